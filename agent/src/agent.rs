@@ -111,7 +111,7 @@ impl Agent {
             logs: Arc::default(),
             reads: Reads::start(dependencies.reads, Arc::new(report_reading)),
             node: Arc::new(Node { id: config.node_id.clone(), hostname: config.hostname.clone() }),
-            timings: config.pace,
+            timings: config.timings,
             restart: CancellationToken::new(),
         };
 
@@ -197,7 +197,7 @@ fn erase_files_at_shutdown(shared: &Shared) -> Result<(), FilesError> {
             return shared.files.wipe_except(&adoptable);
         }
     }
-    shared.files.leave()
+    shared.files.wipe_and_release()
 }
 
 /// Keeps a session open until the node is removed from the cluster. Then ends all tasks and erases all files.

@@ -16,8 +16,7 @@ pub struct AgentConfig {
     pub managers: Vec<String>,
     /// The program that implements the [`crate::executor::shim::COMMAND`] command.
     pub shim: PathBuf,
-    // RENAME: timings
-    pub pace: TaskTimings,
+    pub timings: TaskTimings,
     /// Facts about this node to report to the managers, in addition to those that the agent finds itself.
     pub facts: BTreeMap<String, String>,
 }

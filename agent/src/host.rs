@@ -50,13 +50,12 @@ impl Host {
 
     /// Ends the tasks that cannot be adopted, and returns the number of the others. This is for a node whose agent
     /// cannot start yet.
-    // RENAME: keep_adoptable_tasks
-    pub fn keep_tasks(&self) -> Result<usize, HostError> {
+    pub fn keep_adoptable_tasks(&self) -> Result<usize, HostError> {
         let Prepared { files, .. } = self.prepare()?;
         let leftovers = Leftovers::find(&files);
         leftovers.erase_unadoptable(&files)?;
         if leftovers.adoptable.is_empty() {
-            files.leave()?;
+            files.wipe_and_release()?;
         }
         Ok(leftovers.adoptable.len())
     }
@@ -68,7 +67,7 @@ impl Host {
                 self.remove_workloads_except(TmpfsFiles::new(root), &BTreeSet::new())?;
             }
             // Without any location for secrets, no task can have run on this machine.
-            Err(RootError::Nothing { .. }) => {}
+            Err(RootError::NoLocation { .. }) => {}
             Err(error) => return Err(error),
         }
         erase_node_files(&self.node_id)
@@ -83,7 +82,7 @@ impl Host {
 
     /// Stops the units and containers of all tasks except the `adopted` ones, and removes their service paths.
     fn remove_workloads_except(&self, files: TmpfsFiles, adopted: &BTreeSet<TaskId>) -> Result<Prepared, RootError> {
-        let containers = Containers::on(self.engine.clone(), &self.cluster_id, &self.node_id).adopting(adopted);
+        let containers = Containers::new(self.engine.clone(), &self.cluster_id, &self.node_id).adopting(adopted);
         let service_paths = self.service_paths.clone().map(|base_dir| Arc::new(ServicePaths::new(base_dir)));
         let adopted_directories: Vec<PathBuf> = adopted.iter().map(|task| files.directory(task)).collect();
         block_on(async {

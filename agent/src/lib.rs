@@ -55,7 +55,7 @@ pub use config::AgentConfig;
 pub use host::{Host, HostError};
 pub use ids::TaskId;
 pub use panics::recovers_from_panic;
-pub use session::{Instructions, removal};
+pub use session::{Instructions, removal_message};
 pub use task::TaskTimings;
 
 /// Runs a hidden command if this process was started with one, and returns its exit code. A worker uses these commands

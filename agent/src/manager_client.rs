@@ -11,8 +11,7 @@ use wardroom_api::{BoxStream, CallError, Cause, Method, Net, v1};
 use wardroom_ca::{ExpectPeer, HandshakeError, JoinTls, NodeTls, PeerRefusal};
 
 /// Joins an error and its causes in one line, without repetitions.
-// RENAME: error_chain
-pub fn chain(error: &dyn Error) -> String {
+pub fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut next_cause = error.source();
     while let Some(cause) = next_cause {
@@ -45,8 +44,7 @@ pub enum Obstacle {
     Unreachable,
     NoLeader,
     /// The server could not prove that it is a manager of the cluster. Nothing was sent to it.
-    // RENAME: Unverified
-    Unproven,
+    Unverified,
     /// The server does not have the root certificate that the token specifies. Nothing was sent to it.
     OtherRoot,
 }
@@ -141,8 +139,8 @@ fn handshake_failure(error: HandshakeError) -> CallFailure {
         HandshakeError::Refused(refusal @ PeerRefusal::OtherPin(_)) => {
             CallFailure::Unanswered(Obstacle::OtherRoot, refusal.to_string())
         }
-        HandshakeError::Refused(refusal) => CallFailure::Unanswered(Obstacle::Unproven, refusal.to_string()),
-        other => unreachable(chain(&other)),
+        HandshakeError::Refused(refusal) => CallFailure::Unanswered(Obstacle::Unverified, refusal.to_string()),
+        other => unreachable(error_chain(&other)),
     }
 }
 
@@ -153,7 +151,7 @@ async fn channel_over(stream: BoxStream) -> Result<Channel, CallFailure> {
         let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
         async move { stream.ok_or_else(|| std::io::Error::other("the connection was closed")) }
     };
-    channel::connected(connector).await.map_err(|error| unreachable(chain(&error)))
+    channel::connect(connector).await.map_err(|error| unreachable(error_chain(&error)))
 }
 
 /// Waits for the answer to a call, up to its deadline.

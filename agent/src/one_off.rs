@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use wardroom_api::v1::RunSpec;
 use wardroom_engine::objects::Created;
 pub use wardroom_engine::ports::PortBinding;
-use wardroom_engine::ports::publish;
-use wardroom_engine::{Engine as Docker, EngineError, LocalEngineError, ProgramOutput, escaped, json};
+use wardroom_engine::ports::set_port_bindings;
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngineError, ProgramOutput, json, percent_encode};
 
 use crate::executor::{ContainerError, Job, LocalEngine, Remover, images, kill, remove_container, standalone_request};
 
@@ -88,11 +88,11 @@ pub fn run_attached<'a>(
     Box::pin(async move {
         let docker = engine.connect().await?;
         // An error is ignored, because a proxy in front of the engine may allow only requests about containers.
-        let needs_selinux_labels = docker.info().await.is_ok_and(|info| info.needs_labels());
+        let needs_selinux_labels = docker.info().await.is_ok_and(|info| info.needs_selinux_labels());
         let remover = Remover::start(engine).map_err(OneOffError::Remover)?;
 
         let attachment = one_off.attachment;
-        let path = format!("/containers/create?name={}", escaped(one_off.name.as_deref().unwrap_or_default()));
+        let path = format!("/containers/create?name={}", percent_encode(one_off.name.as_deref().unwrap_or_default()));
         let mut request = create_request(one_off, secrets_dir, needs_selinux_labels);
         request["Labels"] = remover.labels();
         let response = docker.post(&path, &request).await;
@@ -128,7 +128,7 @@ pub fn run_attached<'a>(
 fn create_request(one_off: OneOff, secrets_dir: PathBuf, needs_selinux_labels: bool) -> Value {
     let OneOff { run, network, ports, attachment, .. } = one_off;
     let mut body = standalone_request(&Job { run: Arc::new(run), secrets_dir, ..Job::default() }, needs_selinux_labels);
-    publish(&mut body, ports);
+    set_port_bindings(&mut body, ports);
     // The engine then removes the ended container even if the remover is killed together with this process.
     body["HostConfig"]["AutoRemove"] = true.into();
     if let Some(network) = network {
@@ -196,7 +196,7 @@ impl Container<'_> {
     fn attach_path(&self) -> String {
         // The engine detaches the terminal when these keys are typed. Choose a sequence that is never typed, because
         // the container would be left without a terminal.
-        let keys = escaped(&["ctrl-^"; 16].join(","));
+        let keys = percent_encode(&["ctrl-^"; 16].join(","));
         let stdin = self.attachment.stdin;
         format!("/containers/{}/attach?stream=1&stdin={stdin}&stdout=1&stderr=1&detachKeys={keys}", self.id)
     }

@@ -18,7 +18,7 @@ use crate::executor::{Executors, FilesOnly, HeldFiles};
 use crate::files::erase_after_kill::Eraser;
 use crate::files::{RootError, TmpfsFiles, choose_root};
 use crate::manager_client::{self, CallFailure};
-use crate::reads::{Watcher, started_at};
+use crate::reads::{Watcher, process_start_time};
 use crate::task::TaskTimings;
 
 /// How long a runner that leaves waits for a manager. Without one, the cluster removes it after some heartbeats.
@@ -81,7 +81,7 @@ impl Runner {
 
             let eraser = Eraser::start(&node.node_id).map_err(RunnerError::Eraser)?;
             let pid = std::process::id();
-            let process = format!("{pid}:{}", started_at(pid).unwrap_or_default());
+            let process = format!("{pid}:{}", process_start_time(pid).unwrap_or_default());
             let executor = Arc::new(FilesOnly { runner: Some(process), ..FilesOnly::default() });
             let held_files = executor.held_files.subscribe();
             let dependencies = AgentDependencies {
@@ -99,7 +99,7 @@ impl Runner {
                 version,
                 managers: managers.clone(),
                 shim: PathBuf::new(),
-                pace: TaskTimings::default(),
+                timings: TaskTimings::default(),
                 facts: [].into(),
             };
             let agent = Agent::start(config, tls.clone(), dependencies)?;

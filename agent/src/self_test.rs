@@ -20,7 +20,7 @@ use wardroom_keys::SecretBytes;
 use crate::assignments::AssignedFile;
 use crate::executor::shim::SECRETS_DIR;
 use crate::executor::{ContainerTest, Exit, Job, LocalEngine, Processes, SpawnError, read_in_container};
-use crate::files::{Files, FilesError, NewFile, Reach, RootError, Target, TargetError, TmpfsFiles, lock_root};
+use crate::files::{FileAccess, Files, FilesError, NewFile, RootError, Target, TargetError, TmpfsFiles, lock_root};
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
 use crate::sandbox;
@@ -109,7 +109,7 @@ impl Drop for TestFiles {
     fn drop(&mut self) {
         // `leave` fails if the unit forbids opening files. Then none were written, and the empty directory can still be
         // removed. After any other failure, the next worker that starts cleans up.
-        if self.tmpfs.leave().is_err() {
+        if self.tmpfs.wipe_and_release().is_err() {
             let _ = self.tmpfs.root().release();
         }
     }
@@ -151,14 +151,14 @@ impl Delivery {
             gid: assigned.gid,
             mode: assigned.mode,
             value: &SecretBytes::new(SELF_TEST_CONTENT.to_vec()),
-            kept_in: None,
+            unchanged_in: None,
         };
-        files.tmpfs.publish_and(&task, Reach::Host, &[file], &mut |written| {
+        files.tmpfs.publish_with(&task, FileAccess::Host, &[file], &mut |written| {
             reads.watch_new_file(&assigned, &[], written.handle);
         })?;
 
         let secrets_dir = files.tmpfs.directory(&task);
-        let job = Job { secrets_dir, hidden: files.tmpfs.hidden(), task, reads, ..Job::default() };
+        let job = Job { secrets_dir, secrets_root: files.tmpfs.secrets_root(), task, reads, ..Job::default() };
         Ok(Self { name, files, job, reading })
     }
 

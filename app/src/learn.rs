@@ -8,7 +8,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 use wardroom_cli::standard_output;
 use wardroom_commands::arguments::{Demo, Learn};
 use wardroom_commands::nouns::grammar::Arguments;
-use wardroom_console::lesson::{self, LESSONS, Opened};
+use wardroom_console::lesson::{self, LESSONS, OpenedLesson};
 use wardroom_report::{Exit, Report};
 
 use crate::open_demo;
@@ -79,18 +79,18 @@ fn check_required_programs() -> Result<(), Report> {
 }
 
 /// Opens the built-in lesson with this number, or the lesson in this file. The default is the first unfinished lesson.
-fn open_lesson(number_or_path: Option<&str>) -> Result<Opened, Report> {
-    let Some(number_or_path) = number_or_path else { return Ok(lesson::next_after(&lesson::finished())) };
+fn open_lesson(number_or_path: Option<&str>) -> Result<OpenedLesson, Report> {
+    let Some(number_or_path) = number_or_path else { return Ok(lesson::first_unfinished(&lesson::finished_lessons())) };
     let Ok(number) = number_or_path.parse() else {
         let lesson = lesson::read_file(Path::new(number_or_path), lesson::file::read)?;
-        return Ok(Opened { lesson, number: None });
+        return Ok(OpenedLesson { lesson, number: None });
     };
-    let lesson = lesson::numbered(number).ok_or_else(|| {
+    let lesson = lesson::by_number(number).ok_or_else(|| {
         Report::new(
             Exit::NotFound,
             format!("there is no lesson {number}; the lessons are numbered from 1 to {}", LESSONS.len()),
         )
         .hint("`wardroom learn --list` lists them")
     })?;
-    Ok(Opened { lesson, number: Some(number) })
+    Ok(OpenedLesson { lesson, number: Some(number) })
 }

@@ -36,11 +36,11 @@ use wardroom_commands::connection::context_store::{self, Contexts};
 use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
 #[cfg(feature = "embedded")]
-use wardroom_commands::nouns::backup::credential::OPEN_BACKUP;
+use wardroom_commands::nouns::backup::credential::DECRYPT_BACKUP;
 use wardroom_commands::nouns::grammar::{self, Arguments, COMMANDS, Noun};
 use wardroom_commands::obstacle;
 use wardroom_commands::output::config_names;
-use wardroom_console::lesson::{OWN_EXECUTABLE, Opened};
+use wardroom_console::lesson::{OWN_EXECUTABLE, OpenedLesson};
 use wardroom_console::{Exit as ConsoleExit, OperatorIdentity, TuiOptions, settings};
 use wardroom_keys::process_hardening;
 use wardroom_report::{Exit, Report};
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
         return exit_code;
     }
     #[cfg(feature = "embedded")]
-    let _ = OPEN_BACKUP.set(open_backup::open_backup);
+    let _ = DECRYPT_BACKUP.set(open_backup::open_backup);
     harden_process();
     wardroom_cli::completion::complete_if_requested();
 
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     let result = check_read_only(&arguments, changing_command).and_then(|()| run(&arguments));
     match result {
         Ok(code) => ExitCode::from(code),
-        Err(report) => print_command_error(&obstacle::or_next_step(report), &arguments.selection),
+        Err(report) => print_command_error(&obstacle::with_default_hint(report), &arguments.selection),
     }
 }
 
@@ -113,7 +113,7 @@ fn print_command_error(report: &Report, selection: &Selection) -> ExitCode {
     if !report.quiet {
         let text = config_names::with_config_names(&report.to_string());
         // A write error is ignored, because it cannot be reported anywhere.
-        let _ = writeln!(io::stderr(), "{}", Advice::new(selection, &COMMANDS).complete(&text));
+        let _ = writeln!(io::stderr(), "{}", Advice::new(selection, &COMMANDS).add_options(&text));
     }
     ExitCode::from(report.exit as u8)
 }
@@ -203,7 +203,7 @@ fn handle_console_exit(mut console_exit: ConsoleExit, arguments: &Arguments) -> 
 fn run_console_on_context(context: String, arguments: &Arguments) -> Result<ConsoleExit, Report> {
     let selection = Selection { context: Some(context), ..Selection::default() };
     run_console_on(&selection, arguments).map_err(|report| {
-        let hint = report.hint.map(|hint| Advice::new(&selection, &COMMANDS).complete(&hint));
+        let hint = report.hint.map(|hint| Advice::new(&selection, &COMMANDS).add_options(&hint));
         Report { hint, ..report }
     })
 }
@@ -241,9 +241,9 @@ fn run_console_on(selection: &Selection, arguments: &Arguments) -> Result<Consol
     };
 
     #[cfg(feature = "embedded")]
-    if let EndpointKind::Own(_) = target.place {
+    if let EndpointKind::Embedded(_) = target.kind {
         return own_cluster::run_own_cluster(|client, is_own| {
-            run_console(client, TuiOptions { is_own, offers_demo: is_own, ..options })
+            run_console(client, TuiOptions { hosts_cluster: is_own, offers_demo: is_own, ..options })
         });
     }
     single_thread_runtime()?.block_on(async {
@@ -281,7 +281,7 @@ fn run_daemon(_: &arguments::Daemon) -> Result<u8, Report> {
 
 /// Runs a demo cluster, and opens the console on it unless the demo is headless. Returns the exit code.
 #[cfg(feature = "embedded")]
-fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opened>) -> Result<u8, Report> {
+fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<OpenedLesson>) -> Result<u8, Report> {
     if !demo.headless {
         check_terminal()?;
     }
@@ -294,13 +294,13 @@ fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opene
     let options = TuiOptions { lesson, notice, ..console_options(arguments, None)? };
 
     let console_exit = own_cluster::run_demo(demo, shared_dir.as_ref(), &output, |client, is_own| {
-        run_console(client, TuiOptions { is_own, ..options })
+        run_console(client, TuiOptions { hosts_cluster: is_own, ..options })
     })?;
     handle_console_exit(console_exit, arguments)
 }
 
 #[cfg(not(feature = "embedded"))]
-fn open_demo(_: &arguments::Demo, _: &Arguments, _: Option<Opened>) -> Result<u8, Report> {
+fn open_demo(_: &arguments::Demo, _: &Arguments, _: Option<OpenedLesson>) -> Result<u8, Report> {
     Err(Report::failure("this wardroom is only a client and cannot start a cluster")
         .hint("use a build with the feature `embedded`"))
 }
@@ -335,7 +335,7 @@ fn console_options(arguments: &Arguments, context: Option<String>) -> Result<Tui
 
 /// Returns the names of the saved contexts. Errors are ignored, because the console also works without contexts.
 fn context_names() -> Vec<String> {
-    let Some(dir) = context_store::folder(&endpoint::environment) else { return Vec::new() };
+    let Some(dir) = context_store::config_dir(&endpoint::environment) else { return Vec::new() };
     let Ok(contexts) = Contexts::load(&dir) else { return Vec::new() };
     contexts.names().into_iter().map(str::to_owned).collect()
 }
@@ -347,7 +347,7 @@ fn operator_identity(target: &ClusterEndpoint) -> Option<OperatorIdentity> {
     if role.is_node() {
         return None;
     }
-    Some(OperatorIdentity { id, role: role.word() })
+    Some(OperatorIdentity { id, role: role.label() })
 }
 
 async fn run_console(client: Client, options: TuiOptions) -> Result<ConsoleExit, Report> {

@@ -14,11 +14,11 @@ const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 /// If `selected_cluster` would have to be created and this machine manages a Docker Swarm, asks the user which of the
 /// two to open. Returns the Docker Swarm if the user chooses it, and otherwise `None`.
 pub fn offer(selected_cluster: &ClusterEndpoint) -> Result<Option<ClusterEndpoint>, Report> {
-    let is_new_cluster = matches!(&selected_cluster.place, EndpointKind::Own(dir) if !dir.exists());
+    let is_new_cluster = matches!(&selected_cluster.kind, EndpointKind::Embedded(dir) if !dir.exists());
     if !is_new_cluster || !Path::new(DOCKER_SOCKET).exists() {
         return Ok(None);
     }
-    let swarm = ClusterEndpoint { place: EndpointKind::Swarm(EngineHost::Socket(DOCKER_SOCKET.into())), context: None };
+    let swarm = ClusterEndpoint { kind: EndpointKind::Swarm(EngineHost::Socket(DOCKER_SOCKET.into())), context: None };
     let engine = swarm.engine()?;
     if !single_thread_runtime()?.block_on(engine.is_manager()) {
         return Ok(None);

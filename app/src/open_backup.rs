@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use wardroom_commands::nouns::backup::credential::{BackupContents, BackupCredential, TakeValue};
+use wardroom_commands::nouns::backup::credential::{BackupContents, BackupCredential, ValueCallback};
 use wardroom_manager::backup::{self, BackupKey};
 use wardroom_report::{Report, sanitize};
 
@@ -16,7 +16,7 @@ const BACKUP_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 pub fn open_backup(
     path: &Path,
     credential: BackupCredential,
-    take_value: Option<TakeValue<'_>>,
+    take_value: Option<ValueCallback<'_>>,
 ) -> Result<BackupContents, Report> {
     let display_path = sanitize(&path.display().to_string()).into_owned();
     let bytes = read_backup_file(path).map_err(|error| {
@@ -26,7 +26,7 @@ pub fn open_backup(
         BackupCredential::Passphrase(passphrase) => BackupKey::Passphrase(passphrase),
         BackupCredential::Identity(identity) => BackupKey::Identity(identity),
     };
-    let backup = backup::open(&bytes, &key).map_err(|error| Report::failure(format!("{display_path}: {error}")))?;
+    let backup = backup::read(&bytes, &key).map_err(|error| Report::failure(format!("{display_path}: {error}")))?;
 
     if let Some(take_value) = take_value {
         for entry in backup.current_values() {

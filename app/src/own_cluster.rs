@@ -12,10 +12,10 @@ use wardroom_commands::connection::endpoint;
 use wardroom_commands::output::Output;
 use wardroom_console::lesson::{DEMO_AGE, DemoFiles};
 use wardroom_keys::{OsRandom, Random, SeededRandom, process_hardening};
-use wardroom_node::daemon::asked_to_end;
-use wardroom_node::embedded::cluster_dir::{self, ClusterDir, Opened};
+use wardroom_node::daemon::shutdown_signal;
+use wardroom_node::embedded::cluster_dir::{self, ClusterDir, OpenOutcome};
 use wardroom_node::embedded::create_cluster::{NewCluster, cannot_write};
-use wardroom_node::embedded::embedded_cluster::{self, DemoOptions, Embedded};
+use wardroom_node::embedded::embedded_cluster::{self, DemoOptions, EmbeddedCluster};
 use wardroom_node::embedded::in_process_client;
 use wardroom_node::embedded::temp_dir::{self, TempClusterDir};
 use wardroom_node::logging;
@@ -34,14 +34,14 @@ const WORKERS: u8 = 2;
 /// The second argument of `console` tells whether the managers run in this process.
 pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(console: impl FnOnce(Client, bool) -> F) -> ConsoleResult {
     process_hardening::lock_all_memory();
-    let dir = endpoint::own_cluster_dir(&|name| std::env::var_os(name))?;
+    let dir = endpoint::embedded_cluster_dir(&|name| std::env::var_os(name))?;
     let new_cluster =
         NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS, age: Duration::ZERO };
     match cluster_dir::open(&dir, &new_cluster, &OsRandom)? {
-        Opened::Mine(cluster_dir) => {
+        OpenOutcome::Acquired(cluster_dir) => {
             two_thread_runtime()?.block_on(run_with_console(cluster_dir, DemoOptions::default(), None, None, console))
         }
-        Opened::Running { socket, .. } => {
+        OpenOutcome::Running { socket, .. } => {
             two_thread_runtime()?.block_on(async { console(Client::unix(socket), false).await })
         }
     }
@@ -97,18 +97,18 @@ fn open_demo_dir(
 ) -> Result<(Box<ClusterDir>, Option<TempClusterDir>), Report> {
     let Some(dir) = &demo.dir else {
         let mut temp_dir = TempClusterDir::create(demo.keep)?;
-        let Some(lock) = temp_dir.lock() else {
+        let Some(lock) = temp_dir.take_lock() else {
             return Err(already_running(temp_dir.path(), 0, &temp_dir.path().join(SOCKET)));
         };
-        let cluster_dir = cluster_dir::enter(temp_dir.path(), lock, new_cluster, random)?;
+        let cluster_dir = cluster_dir::open_with_lock(temp_dir.path(), lock, new_cluster, random)?;
         return Ok((cluster_dir, Some(temp_dir)));
     };
     match cluster_dir::open(dir, new_cluster, random)? {
-        Opened::Mine(cluster_dir) => {
-            temp_dir::retain(&cluster_dir.dir).map_err(|error| cannot_write(&cluster_dir.dir, &error))?;
+        OpenOutcome::Acquired(cluster_dir) => {
+            temp_dir::make_permanent(&cluster_dir.dir).map_err(|error| cannot_write(&cluster_dir.dir, &error))?;
             Ok((cluster_dir, None))
         }
-        Opened::Running { pid, socket } => Err(already_running(dir, pid, &socket)),
+        OpenOutcome::Running { pid, socket } => Err(already_running(dir, pid, &socket)),
     }
 }
 
@@ -161,7 +161,7 @@ async fn run_with_console<F: Future<Output = ConsoleResult>>(
     let mut start_task = tokio::spawn(async move {
         let cluster = embedded_cluster::start(cluster_dir, options, streams).await?;
         tokio::spawn(setup.run(cluster.clock_setter()));
-        Ok::<Embedded, Report>(cluster)
+        Ok::<EmbeddedCluster, Report>(cluster)
     });
 
     let console = console(client, true);
@@ -210,7 +210,7 @@ impl DemoSetup {
 }
 
 async fn wait_for_console_or_failure(
-    cluster: &mut Embedded,
+    cluster: &mut EmbeddedCluster,
     console: impl Future<Output = ConsoleResult>,
 ) -> ConsoleResult {
     let failure = cluster.failure();
@@ -222,7 +222,9 @@ async fn wait_for_console_or_failure(
 }
 
 /// Returns the result of the task that starts the cluster. A panic in that task becomes an ordinary error.
-fn flatten_start_result(join_result: Result<Result<Embedded, Report>, JoinError>) -> Result<Embedded, Report> {
+fn flatten_start_result(
+    join_result: Result<Result<EmbeddedCluster, Report>, JoinError>,
+) -> Result<EmbeddedCluster, Report> {
     join_result.unwrap_or_else(|panic| Err(Report::failure(format!("the cluster did not start: {panic}"))))
 }
 
@@ -235,7 +237,7 @@ async fn run_headless(
     output: &Output,
 ) -> Result<(), Report> {
     logging::to_stderr();
-    let stop_signal = asked_to_end()?;
+    let stop_signal = shutdown_signal()?;
     tokio::pin!(stop_signal);
     let address = format!("unix://{}", cluster_dir.socket().display());
     let (_client, streams) = in_process_client::open(address.clone());
@@ -261,7 +263,7 @@ async fn run_headless(
 /// Waits until the cluster is unlocked, creates the sample data and the viewer if they were requested, and prints how
 /// to connect.
 async fn prepare_headless(
-    cluster: &Embedded,
+    cluster: &EmbeddedCluster,
     address: &str,
     samples: Option<&DemoFiles>,
     shared_dir: Option<&SharedDir>,
@@ -271,7 +273,7 @@ async fn prepare_headless(
     if cluster.is_locked() {
         output.line(&format!("wardroom is locked: export WARDROOM_HOST={host}; then run `wardroom swarm unlock`"))?;
         output.flush()?;
-        cluster.led().await;
+        cluster.wait_until_ready().await;
     }
     if let Some(files) = samples {
         samples::fill(address, files, cluster.clock_setter()).await;

@@ -34,7 +34,7 @@ impl Store {
     pub(crate) fn wardroom(address: &str, tls: &NodeTls) -> Self {
         let address = address.to_owned();
         let tls = tls.clone();
-        Self::Wardroom(Client::over(address.clone(), move || {
+        Self::Wardroom(Client::with_connector(address.clone(), move || {
             let address = address.clone();
             let tls = tls.clone();
             async move { tls.connect(TcpNet.connect(&address).await?, ExpectPeer::AnyManager).await }

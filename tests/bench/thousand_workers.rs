@@ -274,7 +274,7 @@ impl ObjectWatch {
             if found.len() > before {
                 last = Instant::now();
             }
-            let event = timeout(DEADLINE.saturating_sub(last.elapsed()), self.feed.event()).await;
+            let event = timeout(DEADLINE.saturating_sub(last.elapsed()), self.feed.next_event()).await;
             let event = event.unwrap_or_else(|_elapsed| panic!("{what}: only {} of {nodes}", found.len()));
             self.received.extend(puts(event));
         }

@@ -240,7 +240,7 @@ async fn join(
         let stream = stream.lock().unwrap().take();
         async move { stream.ok_or_else(|| std::io::Error::other("one connection only")) }
     };
-    let channel = channel::connected(connector).await.unwrap();
+    let channel = channel::connect(connector).await.unwrap();
     let admit_request = v1::AdmitRequest {
         token: Some(v1::Confidential::new(token.text().expose().to_vec())),
         csr_pem: own.csr_pem,
@@ -261,7 +261,7 @@ async fn join(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         managers: admitted.managers,
         shim: "/nowhere".into(),
-        pace: TaskTimings::default(),
+        timings: TaskTimings::default(),
         facts: [].into(),
     };
     (config, tls, net)

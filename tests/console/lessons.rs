@@ -9,7 +9,7 @@ use harness::process::CommandOutput;
 use harness::terminal::Terminal;
 use harness::until::until;
 use wardroom_console::lesson::file::Lesson;
-use wardroom_console::lesson::{LESSONS, numbered};
+use wardroom_console::lesson::{LESSONS, by_number};
 
 use crate::binary;
 use crate::packages::image::Image;
@@ -126,7 +126,7 @@ fn learn(terminal: &mut Terminal, number: usize, lesson: &Lesson) {
 fn learn_all(mut terminal: Terminal, numbers: RangeInclusive<usize>) {
     let last = *numbers.end();
     for number in numbers {
-        learn(&mut terminal, number, &numbered(number).unwrap());
+        learn(&mut terminal, number, &by_number(number).unwrap());
         if number < last {
             terminal.keys(NEXT_LESSON);
         }

@@ -323,7 +323,7 @@ fn snapshot(lab: &Lab) -> Option<ClusterView> {
     let first_message = async {
         let mut feed = WatchFeed::new(Client::unix(lab.disks.join("n1/socket")), KINDS, false);
         loop {
-            match feed.event().await {
+            match feed.next_event().await {
                 FeedEvent::Connected => {}
                 FeedEvent::Message(message) => return Some(message),
                 FeedEvent::Lost(_) => return None,
@@ -331,6 +331,6 @@ fn snapshot(lab: &Lab) -> Option<ClusterView> {
         }
     };
     let mut view = ClusterView::default();
-    view.take(block_on_request(first_message)?);
+    view.apply_owned(block_on_request(first_message)?);
     Some(view)
 }

@@ -166,7 +166,7 @@ impl Run {
 
     pub(crate) fn leader(&self) -> Option<usize> {
         let running_managers = self.world.running_managers.borrow();
-        running_managers.iter().find(|(_, process)| process.leadership().mine).map(|(number, _)| *number)
+        running_managers.iter().find(|(_, process)| process.leadership().leads_here).map(|(number, _)| *number)
     }
 
     fn have_measured_slow_disks(&self) -> bool {

@@ -63,7 +63,7 @@ pub(crate) async fn start(number: usize, process_name: &str, world: &Rc<World>) 
         listen: machine.address(),
         advertise: machine.address(),
         timing: Timing::fast(), // as in a daemon
-        kept_entries: SNAPSHOT_EVERY,
+        retained_log_entries: SNAPSHOT_EVERY,
         is_embedded: false,
     };
     let dependencies = Dependencies {
@@ -146,7 +146,7 @@ fn config(machine: &WorkerMachine, world: &World) -> AgentConfig {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         managers: world.cluster.managers.iter().map(|manager| manager.address()).collect(),
         shim: PathBuf::new(),
-        pace: TaskTimings { swap_grace: Duration::from_millis(200), ..TaskTimings::default() },
+        timings: TaskTimings { swap_grace: Duration::from_millis(200), ..TaskTimings::default() },
         facts: [].into(),
     }
 }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use wardroom_api::channel::{request, within};
+use wardroom_api::channel::{request, with_timeout};
 use wardroom_api::{CallError, Client, v1};
 use wardroom_keys::UnlockKey;
 use wardroom_state::State;
@@ -47,26 +47,26 @@ async fn rotate_unlock_key(client: &Client, world: &World) -> Result<(), CallErr
 async fn set_autolock(client: &Client, on: bool) -> Result<(), CallError> {
     let message = v1::UpdateClusterRequest { autolock: Some(on), ..Default::default() };
     let mut control = client.control();
-    within(DEADLINE, control.update_cluster(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.update_cluster(request(message, DEADLINE))).await.map(drop)
 }
 
 async fn begin_unlock_key_rotation(client: &Client) -> Result<(), CallError> {
     let message = v1::RotateUnlockKeyRequest::default();
     let mut control = client.control();
-    within(DEADLINE, control.rotate_unlock_key(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.rotate_unlock_key(request(message, DEADLINE))).await.map(drop)
 }
 
 pub(crate) async fn rotate_deks(client: &Client) -> Result<(), CallError> {
     let message = v1::RotateDekRequest::default();
     let mut control = client.control();
-    within(DEADLINE, control.rotate_dek(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.rotate_dek(request(message, DEADLINE))).await.map(drop)
 }
 
 /// Reads the new unlock key, stores it, and confirms that to the cluster.
 async fn store_unlock_key(client: &Client, world: &World) -> Result<(), CallError> {
     let mut control = client.control();
     let key_request = request(v1::GetUnlockKeyRequest::default(), DEADLINE);
-    let mut response = within(DEADLINE, control.get_unlock_key(key_request)).await?;
+    let mut response = with_timeout(DEADLINE, control.get_unlock_key(key_request)).await?;
     let Some(mut text) = response.key.take() else {
         return Ok(()); // another client has turned autolock off meanwhile
     };
@@ -78,15 +78,15 @@ async fn store_unlock_key(client: &Client, world: &World) -> Result<(), CallErro
     };
     world.cluster.key_store.borrow_mut().insert(response.epoch, key);
     let confirmation = request(v1::KeepUnlockKeyRequest { epoch: response.epoch }, DEADLINE);
-    within(DEADLINE, control.keep_unlock_key(confirmation)).await.map(drop)
+    with_timeout(DEADLINE, control.keep_unlock_key(confirmation)).await.map(drop)
 }
 
 /// The reason why a DEK rotation or a change of the unlock key is not complete on all managers, or `None` if it is.
 pub(crate) fn unsettled(state: &State) -> Option<String> {
     let keys = state.keys();
     if let Some(order) = keys.unfinished_orders().next() {
-        return Some(format!("DEK order {} is owed by {:?}", order.number, state.owing(order.number)));
+        return Some(format!("DEK order {} is owed by {:?}", order.number, state.pending_managers(order.number)));
     }
-    let behind = state.on_earlier_unlock_key();
+    let behind = state.managers_on_earlier_unlock_key();
     if behind.is_empty() { None } else { Some(format!("{behind:?} open with an earlier unlock key")) }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use wardroom_api::channel::{request, within};
+use wardroom_api::channel::{request, with_timeout};
 use wardroom_api::{CallError, Client, v1};
 
 use crate::random_choices::Dice;
@@ -28,17 +28,17 @@ pub(crate) async fn change_managers(client: &Client, dice: &Dice, world: &World)
 
 pub(crate) async fn step_down(client: &Client) -> Result<(), CallError> {
     let mut control = client.control();
-    within(DEADLINE, control.step_down(request(v1::StepDownRequest::default(), DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.step_down(request(v1::StepDownRequest::default(), DEADLINE))).await.map(drop)
 }
 
 pub(crate) async fn set_role(client: &Client, node: &str, role: v1::Role) -> Result<(), CallError> {
     let message = v1::UpdateNodeRequest { reference: node.to_owned(), role: role.into(), ..Default::default() };
     let mut control = client.control();
-    within(DEADLINE, control.update_node(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.update_node(request(message, DEADLINE))).await.map(drop)
 }
 
 pub(crate) async fn remove_by_force(client: &Client, node: &str) -> Result<(), CallError> {
     let message = v1::RemoveNodeRequest { reference: node.to_owned(), force: true, ..Default::default() };
     let mut control = client.control();
-    within(DEADLINE, control.remove_node(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.remove_node(request(message, DEADLINE))).await.map(drop)
 }

@@ -89,7 +89,7 @@ impl ManagerMachine {
     /// Reverts the disk and the keyring to a copy. Call this while the machine is off. `seed` decides which of the
     /// copy's unsynced writes are lost.
     pub(crate) fn put_back(&self, copy: &DiskCopy, seed: u64) {
-        self.disk.memory.put_back(&copy.disk);
+        self.disk.memory.restore(&copy.disk);
         self.disk.memory.set_capacity(None);
         self.disk.crash(seed);
         self.keys.save_keyring(&copy.keyring).expect("a key store in memory accepts every keyring");
@@ -281,7 +281,7 @@ impl ClusterBuilder {
             root_certificate: self.root.certificate_pem().to_owned(),
             root_fingerprint: self.root.fingerprint().to_owned(),
             root_key_id: self.root.key_id().to_owned(),
-            root_not_after_ms: self.root.facts().not_after_ms,
+            root_not_after_ms: self.root.certificate_info().not_after_ms,
             encrypted_root_key: master_key.encrypt_root_key(&self.random, &self.cluster_id, self.root.key_der()),
             retiring: Vec::new(),
             certificate_lifetime_ms: u64::try_from(NODE_LIFETIME.as_millis())
@@ -299,7 +299,7 @@ impl ClusterBuilder {
 }
 
 fn node(name: &str, tls: &NodeTls, role: node::Role) -> Node {
-    let info = tls.facts();
+    let info = tls.certificate_info();
     Node {
         id: NodeId::new(tls.identity().node_id),
         hostname: name.to_owned(),

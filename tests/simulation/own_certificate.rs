@@ -20,7 +20,14 @@ pub(crate) async fn keep_valid(number: usize, process_name: String, manager: Man
     let random = SeededRandom::new(world.seed).derive(&format!("own certificates {process_name}"));
     while !manager.problems().is_closed() {
         let now_ms = machine.clock.now_ms();
-        match issuer::replacement(&manager, &machine.node_id, Role::Manager, Some(&tls.facts()), now_ms, &random) {
+        match issuer::reissue_if_refused(
+            &manager,
+            &machine.node_id,
+            Role::Manager,
+            Some(&tls.certificate_info()),
+            now_ms,
+            &random,
+        ) {
             // With a clock that is far behind, the new certificate does not fit its root. A daemon drops it, too.
             Ok(Some((files, _))) if tls.reload(&files.certificate_pem, &files.key).is_ok() => {
                 machine.save_certificate(files);

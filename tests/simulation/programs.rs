@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tonic::async_trait;
 use wardroom_agent::executor::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent};
-use wardroom_agent::files::Reach;
+use wardroom_agent::files::FileAccess;
 
 use crate::simulated::{Behaviour, Simulated};
 
@@ -56,8 +56,8 @@ impl Programs {
 
 #[async_trait]
 impl Executor for Programs {
-    fn reach(&self) -> Reach {
-        self.running.reach()
+    fn file_access(&self) -> FileAccess {
+        self.running.file_access()
     }
 
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
@@ -99,12 +99,12 @@ impl Running for Program {
         self.workload.pid()
     }
 
-    fn is_checked(&self) -> bool {
-        self.workload.is_checked()
+    fn has_health_check(&self) -> bool {
+        self.workload.has_health_check()
     }
 
-    async fn next(&mut self) -> WorkloadEvent {
-        self.workload.next().await
+    async fn next_event(&mut self) -> WorkloadEvent {
+        self.workload.next_event().await
     }
 
     async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError> {

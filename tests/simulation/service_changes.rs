@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use wardroom_api::channel::{request, within};
+use wardroom_api::channel::{request, with_timeout};
 use wardroom_api::{CallError, CallKind, Client, v1};
 use wardroom_state::State;
 use wardroom_state::model::secret::VersionState;
@@ -45,7 +45,7 @@ async fn update(client: &Client, service: &str) -> Result<(), CallError> {
     let mut control = client.control();
     let list_request =
         v1::ListRequest { kind: v1::Kind::Service.into(), references: vec![service.to_owned()], ..Default::default() };
-    let response = within(DEADLINE, control.list(request(list_request, DEADLINE))).await?;
+    let response = with_timeout(DEADLINE, control.list(request(list_request, DEADLINE))).await?;
     let current = response.objects.into_iter().find_map(|object| match object.kind {
         Some(v1::object::Kind::Service(current)) => Some(*current),
         _ => None,
@@ -58,13 +58,13 @@ async fn update(client: &Client, service: &str) -> Result<(), CallError> {
         expected: Some(version_index),
         ..Default::default()
     };
-    within(DEADLINE, control.update_service(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.update_service(request(message, DEADLINE))).await.map(drop)
 }
 
 async fn roll_back(client: &Client, service: &str) -> Result<(), CallError> {
     let message = v1::RollbackServiceRequest { reference: service.to_owned(), ..Default::default() };
     let mut control = client.control();
-    within(DEADLINE, control.rollback_service(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.rollback_service(request(message, DEADLINE))).await.map(drop)
 }
 
 /// Cancels or resumes a rotation. It never pauses one, because the cluster would then never become stable.
@@ -75,7 +75,7 @@ async fn steer(client: &Client, dice: &Dice, secret: &str) -> Result<(), CallErr
         _ => v1::RotationAction::Resume,
     };
     let message = v1::SteerRotationRequest { reference: secret.to_owned(), action: action.into() };
-    within(DEADLINE, control.steer_rotation(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.steer_rotation(request(message, DEADLINE))).await.map(drop)
 }
 
 /// The spec of [`FAILING_SERVICE`] with this command. A failed update of it is rolled back.
@@ -102,7 +102,7 @@ fn failing_service_spec(command: &str) -> v1::ServiceSpec {
 pub(crate) async fn update_to_failing_program(client: &Client) -> Result<(), CallError> {
     let mut control = client.control();
     let message = v1::CreateServiceRequest { spec: Some(failing_service_spec(RUNS)), ..Default::default() };
-    match within(DEADLINE, control.create_service(request(message, DEADLINE))).await {
+    match with_timeout(DEADLINE, control.create_service(request(message, DEADLINE))).await {
         Err(error) if !matches!(error.kind(), CallKind::AlreadyExists) => return Err(error),
         _ => {}
     }
@@ -111,7 +111,7 @@ pub(crate) async fn update_to_failing_program(client: &Client) -> Result<(), Cal
         spec: Some(failing_service_spec(FAILS)),
         ..Default::default()
     };
-    within(DEADLINE, control.update_service(request(message, DEADLINE))).await.map(drop)
+    with_timeout(DEADLINE, control.update_service(request(message, DEADLINE))).await.map(drop)
 }
 
 /// The reason why a service's update is not finished, or `None` if all are.

@@ -81,7 +81,8 @@ fn read_node<T>(world: &World, machine: &ManagerMachine, read: impl Fn(&Node) ->
 
 /// Reports this node's address, as its request for a new certificate does in either role.
 async fn announce_address(machine: &ManagerMachine, world: &World) {
-    let (leader, host) = match world.running_managers.borrow().values().find(|process| process.leadership().mine) {
+    let (leader, host) = match world.running_managers.borrow().values().find(|process| process.leadership().leads_here)
+    {
         Some(process) => (process.manager.clone(), process.host.clone()),
         None => return,
     };

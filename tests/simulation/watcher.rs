@@ -25,8 +25,8 @@ pub(crate) async fn run(client: Client, world: Rc<World>) {
     let mut view = ClusterView::default();
     let mut listed = BTreeMap::new();
     loop {
-        let FeedEvent::Message(message) = feed.event().await else { continue };
-        view.take(message);
+        let FeedEvent::Message(message) = feed.next_event().await else { continue };
+        view.apply_owned(message);
         if world.cluster.plant == PlantedBug::FalseErasure {
             view.unconfirmed_copies = Grouped::default();
         }
@@ -60,6 +60,6 @@ impl Listed {
             None => None,
         };
         matches!(state, None | Some(VersionState::Revoked | VersionState::Destroyed))
-            && Copies::of(view, &self.secret_id, self.number).is_empty()
+            && Copies::find(view, &self.secret_id, self.number).is_empty()
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use wardroom_api::channel::{request, within};
+use wardroom_api::channel::{request, with_timeout};
 use wardroom_api::{CallError, Client, v1};
 
 use crate::checks::secret_views;
@@ -125,7 +125,7 @@ fn pick(dice: &Dice, choices: &[&str]) -> Option<String> {
 async fn list(process_name: &str, client: &Client, world: &World) {
     let sent_ms = now_ms();
     let message = v1::ListRequest { kind: v1::Kind::Secret.into(), ..Default::default() };
-    if let Ok(answer) = within(DEADLINE, client.control().list(request(message, DEADLINE))).await {
+    if let Ok(answer) = with_timeout(DEADLINE, client.control().list(request(message, DEADLINE))).await {
         let list = ListedSecrets {
             process: process_name.to_owned(),
             sent_ms,
@@ -142,33 +142,33 @@ async fn call(client: &Client, client_request: ClientRequest, dice: &Dice) -> Re
     match client_request {
         ClientRequest::CreateSecret { name, value } => {
             let message = v1::CreateSecretRequest { name, value: Some(bytes(value)), ..Default::default() };
-            let response = within(DEADLINE, control.create_secret(request(message, DEADLINE))).await?;
+            let response = with_timeout(DEADLINE, control.create_secret(request(message, DEADLINE))).await?;
             Ok(Answer { index: response.index, id: response.id, version: 1 })
         }
         ClientRequest::RotateSecret { secret, value } => {
             let message =
                 v1::RotateSecretRequest { reference: secret.clone(), value: Some(bytes(value)), ..Default::default() };
-            let response = within(DEADLINE, control.rotate_secret(request(message, DEADLINE))).await?;
+            let response = with_timeout(DEADLINE, control.rotate_secret(request(message, DEADLINE))).await?;
             Ok(Answer { index: response.index, id: secret, version: response.version })
         }
         ClientRequest::RevokeSecret { secret } => {
             let message = v1::RevokeSecretRequest { reference: secret.clone(), ..Default::default() };
-            let response = within(DEADLINE, control.revoke_secret(request(message, DEADLINE))).await?;
+            let response = with_timeout(DEADLINE, control.revoke_secret(request(message, DEADLINE))).await?;
             Ok(Answer { index: response.index, id: secret, version: 0 })
         }
         ClientRequest::RemoveSecret { secret } => {
             let message = v1::RemoveSecretRequest { reference: secret };
-            let response = within(DEADLINE, control.remove_secret(request(message, DEADLINE))).await?;
+            let response = with_timeout(DEADLINE, control.remove_secret(request(message, DEADLINE))).await?;
             Ok(Answer { index: response.index, id: response.id, version: 0 })
         }
         ClientRequest::CreateService { name, secrets } => {
             let message = v1::CreateServiceRequest { spec: Some(spec(name, secrets, dice)), ..Default::default() };
-            let response = within(DEADLINE, control.create_service(request(message, DEADLINE))).await?;
+            let response = with_timeout(DEADLINE, control.create_service(request(message, DEADLINE))).await?;
             Ok(Answer { index: response.index, id: response.id, version: 0 })
         }
         ClientRequest::RemoveService { service } => {
             let message = v1::RemoveServiceRequest { reference: service };
-            let response = within(DEADLINE, control.remove_service(request(message, DEADLINE))).await?;
+            let response = with_timeout(DEADLINE, control.remove_service(request(message, DEADLINE))).await?;
             Ok(Answer { index: response.index, id: response.id, version: 0 })
         }
     }

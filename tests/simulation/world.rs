@@ -169,7 +169,7 @@ impl World {
         let running_managers = self.running_managers.borrow();
         ChangeWatch {
             changes: self.changes.subscribe(),
-            indices: running_managers.values().map(|process| process.manager.replica().indices()).collect(),
+            indices: running_managers.values().map(|process| process.manager.replica().subscribe_index()).collect(),
         }
     }
 

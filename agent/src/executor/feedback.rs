@@ -18,8 +18,7 @@ const ANSWER_BYTES_MAX: u64 = 512;
 /// Whether a program works with its changed files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    // RENAME: Accepted
-    Taken,
+    Accepted,
     /// The reason must contain no secret, because everyone who can view the cluster can read it.
     Failed(String),
 }
@@ -28,14 +27,14 @@ impl Outcome {
     /// Encodes the outcome as one line, without a newline.
     pub fn encode(&self) -> String {
         match self {
-            Self::Taken => "+".to_owned(),
+            Self::Accepted => "+".to_owned(),
             Self::Failed(reason) => format!("-{}", printable(reason)),
         }
     }
 
     pub fn decode(text: &str) -> Option<Self> {
         if text == "+" {
-            return Some(Self::Taken);
+            return Some(Self::Accepted);
         }
         let reason = text.strip_prefix('-')?;
         Some(Self::Failed(printable(reason)))
@@ -100,7 +99,7 @@ impl Feedback {
             Err(error) => return Err(error.into()),
         }
         match Outcome::decode(&String::from_utf8_lossy(&text)) {
-            Some(Outcome::Taken) => Ok(Answer::Accepted),
+            Some(Outcome::Accepted) => Ok(Answer::Accepted),
             Some(Outcome::Failed(reason)) => Err(FeedbackError::Failed { reason }),
             None => Ok(Answer::Ended),
         }

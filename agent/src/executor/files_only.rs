@@ -17,9 +17,9 @@ use super::feedback::{Answer, Feedback};
 use super::process::exit_handle;
 use super::reload::ReloadError;
 use super::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent, reload, unit};
-use crate::files::Reach;
+use crate::files::FileAccess;
 use crate::files::service_paths::{ServicePath, ServicePaths};
-use crate::reads::{TaskReads, started_at};
+use crate::reads::{TaskReads, process_start_time};
 use crate::sandbox;
 
 /// Ties a task to a process, as `PID:STARTED`: the process id and the 22nd field of its `/proc/PID/stat`.
@@ -44,13 +44,13 @@ pub struct FilesOnly {
 
 #[tonic::async_trait]
 impl Executor for FilesOnly {
-    fn reach(&self) -> Reach {
-        Reach::Host
+    fn file_access(&self) -> FileAccess {
+        FileAccess::Host
     }
 
     /// Refuses the task if the host's programs could not see its files, so that they never count as delivered.
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
-        let Some(secrets_root) = &job.hidden else { return Ok(()) };
+        let Some(secrets_root) = &job.secrets_root else { return Ok(()) };
         Ok(sandbox::check_host_sees(secrets_root, self.service_paths.as_deref().map(ServicePaths::base_dir))?)
     }
 
@@ -175,7 +175,7 @@ impl Lifetime {
         let (pid, start_time) = parse_process(process).ok_or(ExecutorError::InvalidProcess)?;
         let handle = exit_handle(pid);
         // Check the start time after taking the handle. If the process id was reused, the start time differs.
-        let is_same_process = started_at(pid.as_raw_nonzero().get().unsigned_abs()) == Some(start_time);
+        let is_same_process = process_start_time(pid.as_raw_nonzero().get().unsigned_abs()) == Some(start_time);
         match handle {
             Ok(handle) if is_same_process => Ok(Self::UntilProcessExits(handle)),
             _ => Ok(Self::Ended),
@@ -189,7 +189,7 @@ impl Running for FilesTask {
         0
     }
 
-    async fn next(&mut self) -> WorkloadEvent {
+    async fn next_event(&mut self) -> WorkloadEvent {
         match &self.lifetime {
             Lifetime::UntilStopped => std::future::pending().await,
             Lifetime::UntilProcessExits(handle) => {
@@ -217,7 +217,7 @@ impl Running for FilesTask {
         self.feedback.is_some()
     }
 
-    async fn changed(&mut self, _absolute_paths: &[String]) -> Result<(), ExecutorError> {
+    async fn notify_changed(&mut self, _absolute_paths: &[String]) -> Result<(), ExecutorError> {
         if let Some(feedback) = &self.feedback
             && matches!(feedback.ask().await?, Answer::Ended)
         {
@@ -288,22 +288,22 @@ mod tests {
     #[tokio::test]
     async fn a_task_ends_with_the_process_it_was_created_for() {
         let mut process = Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
-        let named = format!("{}:{}", process.id(), started_at(process.id()).unwrap());
+        let named = format!("{}:{}", process.id(), process_start_time(process.id()).unwrap());
         let mut task = FilesOnly::default().start(&job(&named), &[]).await.unwrap();
-        let early = tokio::time::timeout(Duration::from_millis(20), task.next()).await;
+        let early = tokio::time::timeout(Duration::from_millis(20), task.next_event()).await;
         assert!(early.is_err(), "the process lives");
         drop(process.stdin.take());
-        assert_eq!(task.next().await, WorkloadEvent::Ended(Exit::with_code(0)));
-        assert_eq!(task.next().await, WorkloadEvent::Ended(Exit::with_code(0)), "and again");
+        assert_eq!(task.next_event().await, WorkloadEvent::Ended(Exit::with_code(0)));
+        assert_eq!(task.next_event().await, WorkloadEvent::Ended(Exit::with_code(0)), "and again");
         process.wait().unwrap();
         let mut late = FilesOnly::default().start(&job(&named), &[]).await.unwrap();
-        assert_eq!(late.next().await, WorkloadEvent::Ended(Exit::with_code(0)), "it was over before");
+        assert_eq!(late.next_event().await, WorkloadEvent::Ended(Exit::with_code(0)), "it was over before");
     }
 
     #[tokio::test]
     async fn another_process_with_the_same_id_is_not_followed() {
         let mut task = FilesOnly::default().start(&job(&format!("{}:1", std::process::id())), &[]).await.unwrap();
-        assert_eq!(task.next().await, WorkloadEvent::Ended(Exit::with_code(0)));
+        assert_eq!(task.next_event().await, WorkloadEvent::Ended(Exit::with_code(0)));
         for wrong in ["", "1", "x:1", "0:1", "-4:1", "4:x"] {
             assert!(FilesOnly::default().start(&job(wrong), &[]).await.is_err(), "{wrong}");
         }

@@ -35,7 +35,7 @@ pub(crate) use unit::stop_bound_units;
 pub use wardroom_engine::LocalEngine;
 
 use crate::assignments::ServiceInfo;
-use crate::files::Reach;
+use crate::files::FileAccess;
 use crate::ids::TaskId;
 use crate::output::Log;
 use crate::reads::TaskReads;
@@ -54,8 +54,7 @@ pub struct Job {
     pub run: Arc<RunSpec>,
     pub secrets_dir: PathBuf,
     /// The path on the host that contains other tasks' files. The workload must not see it.
-    // RENAME: secrets_root
-    pub hidden: Option<PathBuf>,
+    pub secrets_root: Option<PathBuf>,
     pub log: Arc<Log>,
     /// Must be notified of health checks and `exec` sessions, because they read the task's files, too.
     pub reads: Arc<TaskReads>,
@@ -108,7 +107,7 @@ pub struct IdOffsets {
 #[tonic::async_trait]
 pub trait Executor: Send + Sync {
     /// Which users need access to the task's directory by its path on the host.
-    fn reach(&self) -> Reach;
+    fn file_access(&self) -> FileAccess;
 
     /// The offsets to add to the owner and the group of each file, if workloads run in a user namespace.
     fn id_offsets(&self) -> IdOffsets {
@@ -116,7 +115,7 @@ pub trait Executor: Send + Sync {
     }
 
     /// Facts about the node, for placement constraints.
-    async fn facts(&self) -> BTreeMap<String, String> {
+    async fn node_attributes(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
     }
 
@@ -131,7 +130,7 @@ pub trait Executor: Send + Sync {
     async fn start(&self, job: &Job, absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError>;
 
     /// Connects a task of the swarm executor to the Docker Swarm of the node's engine. Such a task has no workload.
-    async fn swarm(&self, _job: &Job) -> Result<SwarmSync, ExecutorError> {
+    async fn connect_swarm(&self, _job: &Job) -> Result<SwarmSync, ExecutorError> {
         Err(ExecutorError::NoContainers)
     }
 
@@ -152,26 +151,26 @@ pub trait Executor: Send + Sync {
 
 /// A running workload. It is killed if this is dropped without [`Running::stop`].
 ///
-/// [`Running::next`] can be cancelled at any await point and called again. So can [`Running::changed`], if the workload
-/// keeps copies or gives feedback. All other calls must run to their end.
+/// [`Running::next_event`] can be cancelled at any await point and called again. So can [`Running::notify_changed`], if
+/// the workload keeps copies or gives feedback. All other calls must run to their end.
 #[tonic::async_trait]
 pub trait Running: Send {
     /// The process id, or 0 if there is no process.
     fn pid(&self) -> u32;
 
     /// Whether the workload has a health check. If so, it only counts as running after the first success.
-    fn is_checked(&self) -> bool {
+    fn has_health_check(&self) -> bool {
         false
     }
 
     /// Waits for the next event. Can be cancelled without losing anything. Once the workload has ended, every call
     /// returns [`WorkloadEvent::Ended`].
-    async fn next(&mut self) -> WorkloadEvent;
+    async fn next_event(&mut self) -> WorkloadEvent;
 
     /// Waits until the workload has ended, and ignores all other events.
     async fn wait(&mut self) -> Exit {
         loop {
-            if let WorkloadEvent::Ended(exit) = self.next().await {
+            if let WorkloadEvent::Ended(exit) = self.next_event().await {
                 return exit;
             }
         }
@@ -182,19 +181,20 @@ pub trait Running: Send {
         false
     }
 
-    /// Removes the workload's copies of its files, before the files change. [`Running::changed`] creates new copies.
+    /// Removes the workload's copies of its files, before the files change. [`Running::notify_changed`] creates new
+    /// copies.
     async fn remove_copies(&mut self) -> Result<(), ExecutorError> {
         Ok(())
     }
 
-    /// Whether [`Running::changed`] waits until the program of `wardroom run` works with the new files.
+    /// Whether [`Running::notify_changed`] waits until the program of `wardroom run` works with the new files.
     fn gives_feedback(&self) -> bool {
         false
     }
 
     /// Notifies the workload that its files have changed, in the way that its service specifies. `_absolute_paths` are
     /// the targets outside the secrets directory, at which a container needs links.
-    async fn changed(&mut self, _absolute_paths: &[String]) -> Result<(), ExecutorError> {
+    async fn notify_changed(&mut self, _absolute_paths: &[String]) -> Result<(), ExecutorError> {
         Ok(())
     }
 

@@ -20,7 +20,7 @@ use wardroom_api::v1::{PidfileSignal, ReloadCommand};
 use super::Job;
 use super::process::{SignalError, parse_signal, pid_of};
 use super::shim::SECRETS_DIR;
-use crate::output::read_end;
+use crate::output::read_tail;
 use crate::sandbox::HiddenDirectoryHint;
 
 const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
@@ -119,8 +119,7 @@ pub struct ProcessGroup {
 }
 
 impl ProcessGroup {
-    // RENAME: led_by
-    pub fn of(child: &Child) -> Self {
+    pub fn led_by(child: &Child) -> Self {
         Self { leader: pid_of(child) }
     }
 
@@ -146,10 +145,10 @@ async fn run_command(command: &[String], job: &Job, limit: Duration) -> Result<(
         .env(SECRETS_DIR, &job.secrets_dir)
         .spawn()
         .map_err(|source| CommandError::Start { program: program.clone(), source })?;
-    let mut group = ProcessGroup::of(&child);
+    let mut group = ProcessGroup::led_by(&child);
 
     let completion = async {
-        let stderr = read_end(child.stderr.take()).await;
+        let stderr = read_tail(child.stderr.take()).await;
         let status = child.wait().await;
         // The process was reaped, so its id may be reused from now on.
         group.leader = None;

@@ -61,7 +61,7 @@ pub fn look_up(user: &str, groups: &[String]) -> Result<ProcessUser, UserError> 
     };
     let uid = match &account {
         Some(account) => account.uid(),
-        None => number(name).ok_or_else(|| unknown_user(name))?,
+        None => parse_id(name).ok_or_else(|| unknown_user(name))?,
     };
     Ok(ProcessUser {
         uid,
@@ -79,7 +79,7 @@ fn find_account(name: &str) -> Result<Option<uzers::User>, UserError> {
         return Ok(uzers::get_user_by_uid(geteuid().as_raw()));
     }
     // As in Docker, a name that consists of digits is a user id.
-    if let Some(uid) = number(name) {
+    if let Some(uid) = parse_id(name) {
         return Ok(uzers::get_user_by_uid(uid));
     }
     let account = uzers::get_user_by_name(name).ok_or_else(|| unknown_user(name))?;
@@ -87,7 +87,7 @@ fn find_account(name: &str) -> Result<Option<uzers::User>, UserError> {
 }
 
 fn group_id(group: &str) -> Result<u32, UserError> {
-    if let Some(gid) = number(group) {
+    if let Some(gid) = parse_id(group) {
         return Ok(gid);
     }
     match uzers::get_group_by_name(group) {
@@ -97,8 +97,7 @@ fn group_id(group: &str) -> Result<u32, UserError> {
 }
 
 /// Parses a user or group id. Refuses the id with all bits set, which the kernel treats as "do not change".
-// RENAME: parse_id
-pub fn number(text: &str) -> Option<u32> {
+pub fn parse_id(text: &str) -> Option<u32> {
     match text.parse() {
         Ok(u32::MAX) | Err(_) => None,
         Ok(id) => Some(id),

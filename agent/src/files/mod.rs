@@ -76,13 +76,12 @@ pub struct NewFile<'a> {
     pub mode: u32,
     pub value: &'a SecretBytes,
     /// An earlier set that contains this file unchanged. The file is not written again, and the new set links to it.
-    // RENAME: unchanged_in
-    pub kept_in: Option<&'a SetName>,
+    pub unchanged_in: Option<&'a SetName>,
 }
 
 /// Which users, besides root and the worker's own, may enter a task's directory on the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum FileAccess {
     /// No other user, because the task sees its files through its own mount.
     Task,
     /// No other user, because the files are mounted into a container. Only containers can have files at absolute paths.
@@ -130,32 +129,32 @@ pub trait Files: Send + Sync {
     fn directory(&self, task: &TaskId) -> PathBuf;
 
     /// The path on the host that contains the files of all tasks, if there is one. Tasks must not see it.
-    fn hidden(&self) -> Option<PathBuf>;
+    fn secrets_root(&self) -> Option<PathBuf>;
 
     /// Writes a complete set and then makes it visible in one step. Calls `on_written` for each newly written file,
     /// before the set is visible. The previous set stays until it is erased.
     ///
     /// After an error, the previous set is still visible. Nothing of the new set is left, unless the error is
     /// [`FilesError::Abandoned`].
-    fn publish_and(
+    fn publish_with(
         &self,
         task: &TaskId,
-        reach: Reach,
+        reach: FileAccess,
         files: &[NewFile<'_>],
         on_written: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError>;
 
-    fn publish(&self, task: &TaskId, reach: Reach, files: &[NewFile<'_>]) -> Result<SetName, FilesError> {
-        self.publish_and(task, reach, files, &mut |_| ())
+    fn publish(&self, task: &TaskId, reach: FileAccess, files: &[NewFile<'_>]) -> Result<SetName, FilesError> {
+        self.publish_with(task, reach, files, &mut |_| ())
     }
 
     /// Returns the state of the file that the task sees at `target`. The file is not opened, because that would count
     /// as a read.
-    fn find(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError>;
+    fn file_state(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError>;
 
     /// Fails if a task does not find the file with this state at `target`.
     fn check_visible(&self, task: &TaskId, target: &Target, state: FileState) -> Result<(), FilesError> {
-        if self.find(task, target)? == state {
+        if self.file_state(task, target)? == state {
             return Ok(());
         }
         let action = format!("find the file that was written as {target} of task {task}");
@@ -187,7 +186,7 @@ pub trait Files: Send + Sync {
     fn leftovers(&self) -> Vec<Leftover>;
 
     /// A handle by which the file at `target` can be watched. Simulated files have none.
-    fn handle(&self, _task: &TaskId, _target: &Target) -> Option<OwnedFd> {
+    fn watch_handle(&self, _task: &TaskId, _target: &Target) -> Option<OwnedFd> {
         None
     }
 
@@ -199,7 +198,7 @@ pub trait Files: Send + Sync {
     }
 
     /// Does the same as [`Files::wipe`], and then removes the directory or mount. No set can be published afterwards.
-    fn leave(&self) -> Result<(), FilesError>;
+    fn wipe_and_release(&self) -> Result<(), FilesError>;
 }
 
 #[derive(Debug, Error)]

@@ -26,8 +26,8 @@ fn a_full_file_system_gives_a_clear_error() {
     let target = Target::parse("a").unwrap();
     let publish = |bytes: usize| {
         let value = SecretBytes::new(vec![7; bytes]);
-        let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o400, value: &value, kept_in: None };
-        files.publish(&task(), Reach::Task, &[file])
+        let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o400, value: &value, unchanged_in: None };
+        files.publish(&task(), FileAccess::Task, &[file])
     };
     publish(16 * 1024).unwrap();
     let full = publish(100 * 1024);
@@ -38,7 +38,7 @@ fn a_full_file_system_gives_a_clear_error() {
     assert!(filler.is_err(), "not a byte is free");
     files.erase_files(&task(), &set, &[target]).unwrap();
     assert!(!files.directory(&task()).join("a").exists(), "an erasure needs no room");
-    files.leave().unwrap();
+    files.wipe_and_release().unwrap();
     drop(files);
     rustix::mount::unmount(home.path(), rustix::mount::UnmountFlags::DETACH).unwrap();
 }
@@ -64,13 +64,13 @@ fn root_gets_its_own_mount_and_removes_it_at_the_end() {
     drop(choose_root(&node).unwrap());
     assert!(path.exists());
     // If it never starts again, another worker removes the mount, but not one that its worker may be about to lock.
-    let other = || TmpfsFiles::new(choose_root(&format!("{node}other")).unwrap()).leave().unwrap();
+    let other = || TmpfsFiles::new(choose_root(&format!("{node}other")).unwrap()).wipe_and_release().unwrap();
     other();
     assert!(path.exists());
     fs::File::open(&path).unwrap().set_modified(SystemTime::now() - Duration::from_secs(3600)).unwrap();
     other();
     assert!(!path.exists());
     // A worker that ends removes its mount itself.
-    TmpfsFiles::new(choose_root(&node).unwrap()).leave().unwrap();
+    TmpfsFiles::new(choose_root(&node).unwrap()).wipe_and_release().unwrap();
     assert!(!path.exists());
 }

@@ -30,8 +30,7 @@ pub enum RootError {
     )]
     NotMemory { path: PathBuf, kind: u64 },
     #[error("no memory-backed directory is available ({tried}); mount a tmpfs at /dev/shm")]
-    // RENAME: NoLocation
-    Nothing { tried: String },
+    NoLocation { tried: String },
     #[error("{path} is in use by another agent of this node; stop that agent first")]
     Busy { path: PathBuf },
     #[error("{path} belongs to another user; remove it")]

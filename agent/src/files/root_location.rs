@@ -117,7 +117,7 @@ fn lock_first_usable(locations: &[RootLocation]) -> Result<Root, RootError> {
             Err(error) => failures.push(format!("{}: {}", path.display(), short_reason(&error))),
         }
     }
-    Err(RootError::Nothing { tried: failures.join("; ") })
+    Err(RootError::NoLocation { tried: failures.join("; ") })
 }
 
 /// The possible locations for `node`, in order of preference.

@@ -11,7 +11,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use super::Reach;
+use super::FileAccess;
 
 /// The directory in a set for files with absolute targets.
 pub(crate) const ABSOLUTE_DIR: &str = "..absolute";
@@ -48,9 +48,9 @@ impl Target {
     }
 
     /// Refuses absolute targets for tasks other than containers.
-    pub fn check(&self, reach: Reach) -> Result<(), TargetError> {
+    pub fn check(&self, reach: FileAccess) -> Result<(), TargetError> {
         match self.absolute() {
-            Some(path) if reach != Reach::Container => Err(TargetError::new(path)),
+            Some(path) if reach != FileAccess::Container => Err(TargetError::new(path)),
             _ => Ok(()),
         }
     }
@@ -136,11 +136,11 @@ mod tests {
         assert_eq!(target.as_str(), "..absolute/etc/tls/key.pem");
         assert_eq!(target.absolute(), Some("/etc/tls/key.pem"));
         assert_eq!(target.to_string(), "/etc/tls/key.pem");
-        assert_eq!(target.check(Reach::Container), Ok(()));
-        assert_eq!(target.check(Reach::Host), Err(TargetError("/etc/tls/key.pem".into())));
+        assert_eq!(target.check(FileAccess::Container), Ok(()));
+        assert_eq!(target.check(FileAccess::Host), Err(TargetError("/etc/tls/key.pem".into())));
         let below = Target::parse("/run/secrets/tls/key.pem").unwrap();
         assert_eq!((below.as_str(), below.absolute()), ("tls/key.pem", None));
-        assert_eq!(below.check(Reach::Host), Ok(()));
+        assert_eq!(below.check(FileAccess::Host), Ok(()));
     }
 
     proptest! {

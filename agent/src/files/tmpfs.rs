@@ -20,7 +20,7 @@ use wardroom_api::spec::mistakes::{VAR_RUN_SECRETS, name_in_var_run};
 use wardroom_keys::SecretBytes;
 
 use super::{
-    ABSOLUTE_DIR, FileState, Files, FilesError, Leftover, NewFile, Reach, Root, SetName, Target, Written, erase,
+    ABSOLUTE_DIR, FileAccess, FileState, Files, FilesError, Leftover, NewFile, Root, SetName, Target, Written, erase,
     open_beneath, open_files, record_file, to_errno,
 };
 use crate::ids::TaskId;
@@ -118,8 +118,8 @@ enum DirectoryAccess {
 
 impl DirectoryAccess {
     /// Chooses the access that lets the readers of the `files` in, but exposes no world-readable file to other users.
-    fn for_files(reach: Reach, files: &[NewFile<'_>]) -> Self {
-        if reach != Reach::Host {
+    fn for_files(reach: FileAccess, files: &[NewFile<'_>]) -> Self {
+        if reach != FileAccess::Host {
             return Self::Nobody;
         }
         let files_deny_others = files.iter().all(|file| file.mode & 0o006 == 0);
@@ -149,14 +149,14 @@ impl Files for TmpfsFiles {
         self.root.path().join(task.as_str()).join(SECRETS)
     }
 
-    fn hidden(&self) -> Option<PathBuf> {
+    fn secrets_root(&self) -> Option<PathBuf> {
         Some(self.root.path().to_owned())
     }
 
-    fn publish_and(
+    fn publish_with(
         &self,
         task: &TaskId,
-        reach: Reach,
+        reach: FileAccess,
         files: &[NewFile<'_>],
         on_written: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError> {
@@ -182,7 +182,7 @@ impl Files for TmpfsFiles {
         Ok(set)
     }
 
-    fn find(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError> {
+    fn file_state(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError> {
         open_beneath::find(self.open_secrets_dir(task)?, target.as_str())
             .and_then(file_state)
             .map_err(FilesError::io(format!("find {target} of task {task}")))
@@ -244,7 +244,7 @@ impl Files for TmpfsFiles {
         tasks.into_iter().filter_map(|(name, _)| self.read_leftover(TaskId::new(name))).collect()
     }
 
-    fn handle(&self, task: &TaskId, target: &Target) -> Option<OwnedFd> {
+    fn watch_handle(&self, task: &TaskId, target: &Target) -> Option<OwnedFd> {
         open_beneath::find(self.open_secrets_dir(task).ok()?, target.as_str()).ok()
     }
 
@@ -253,7 +253,7 @@ impl Files for TmpfsFiles {
             .map_err(FilesError::io("erase everything"))
     }
 
-    fn leave(&self) -> Result<(), FilesError> {
+    fn wipe_and_release(&self) -> Result<(), FilesError> {
         self.wipe()?;
         self.root.release().map_err(FilesError::io("remove the directory"))
     }
@@ -287,7 +287,7 @@ fn write_files(
 ) -> Result<(), FilesError> {
     for (index, file) in files.iter().enumerate() {
         let action = format!("write {}", file.target);
-        if let Some(home_set) = file.kept_in {
+        if let Some(home_set) = file.unchanged_in {
             link_to_earlier_set(set_dir, file.target, home_set).map_err(FilesError::io(action))?;
             continue;
         }

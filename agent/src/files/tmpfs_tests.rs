@@ -37,9 +37,9 @@ impl Fixture {
             .collect();
         let new: Vec<NewFile<'_>> = owned
             .iter()
-            .map(|(target, value)| NewFile { target, uid: 0, gid: 0, mode, value, kept_in: None })
+            .map(|(target, value)| NewFile { target, uid: 0, gid: 0, mode, value, unchanged_in: None })
             .collect();
-        self.files.publish(&task(), Reach::Task, &new)
+        self.files.publish(&task(), FileAccess::Task, &new)
     }
 
     fn path(&self, target: &str) -> PathBuf {
@@ -74,7 +74,7 @@ fn a_set_is_visible_at_its_targets_including_nested_ones() {
     assert_eq!(fixture.read("tls/pay.pem"), "two");
     assert_eq!(fixture.listed(), ["..data", set.0.as_str(), "db_password", "tls"]);
     assert_eq!(fs::read_link(fixture.path("tls")).unwrap(), Path::new("..data/tls"));
-    assert!(fixture.files.find(&task(), &Target::parse("tls/pay.pem").unwrap()).is_ok());
+    assert!(fixture.files.file_state(&task(), &Target::parse("tls/pay.pem").unwrap()).is_ok());
 }
 
 #[test]
@@ -93,14 +93,14 @@ fn owners_are_applied_only_if_the_worker_is_root() {
     let fixture = fixture();
     let target = Target::parse("a").unwrap();
     let value = SecretBytes::new(b"x".to_vec());
-    let file = NewFile { target: &target, uid: 1234, gid: 4321, mode: 0o400, value: &value, kept_in: None };
-    fixture.files.publish(&task(), Reach::Task, &[file]).unwrap();
+    let file = NewFile { target: &target, uid: 1234, gid: 4321, mode: 0o400, value: &value, unchanged_in: None };
+    fixture.files.publish(&task(), FileAccess::Task, &[file]).unwrap();
     let seen = fs::metadata(fixture.path("a")).unwrap();
     if geteuid().is_root() {
         assert_eq!((seen.uid(), seen.gid()), (1234, 4321));
         let nobody = NewFile { uid: u32::MAX, ..file };
         assert!(
-            fixture.files.publish(&task(), Reach::Task, &[nobody]).is_err(),
+            fixture.files.publish(&task(), FileAccess::Task, &[nobody]).is_err(),
             "the id that means `leave it` is nobody's"
         );
     } else {
@@ -251,7 +251,7 @@ fn conflicting_targets_are_refused_and_leave_nothing() {
 fn a_task_id_must_be_a_single_name() {
     let fixture = fixture();
     for id in ["", "..", "../x", "a/b", "a b", &"x".repeat(65)] {
-        let outcome = fixture.files.publish(&TaskId::new(id), Reach::Task, &[]);
+        let outcome = fixture.files.publish(&TaskId::new(id), FileAccess::Task, &[]);
         assert!(matches!(outcome, Err(FilesError::TaskName(_))), "{id:?}");
     }
 }
@@ -272,7 +272,10 @@ fn planted_links_are_not_followed() {
     // The same applies inside a task's directory.
     fixture.publish(&[("a", "x")]).unwrap();
     symlink(&victim, fixture.path("planted")).unwrap();
-    assert!(fixture.files.find(&task(), &Target::parse("planted").unwrap()).is_err(), "a link out of the directory");
+    assert!(
+        fixture.files.file_state(&task(), &Target::parse("planted").unwrap()).is_err(),
+        "a link out of the directory"
+    );
     fixture.files.erase_task(&task()).unwrap();
     assert_eq!(fs::read_to_string(&victim).unwrap(), "keep me");
 }
@@ -291,7 +294,7 @@ fn a_new_start_wipes_the_files_of_the_previous_run() {
     let mut rest = String::new();
     before.read_to_string(&mut rest).unwrap();
     assert_eq!(rest, "");
-    again.leave().unwrap();
+    again.wipe_and_release().unwrap();
     assert!(!root.exists());
 }
 
@@ -309,8 +312,8 @@ fn other_users_cannot_enter_a_task_whose_files_they_could_read() {
     let task = TaskId::new(TASK);
     let (target, value) = (Target::parse("db").unwrap(), SecretBytes::new(b"value".to_vec()));
     for (mode, of_directory) in [(0o444, 0o700), (0o440, 0o711), (0o404, 0o700)] {
-        let file = NewFile { target: &target, uid: 0, gid: 0, mode, value: &value, kept_in: None };
-        fixture.files.publish(&task, Reach::Host, &[file]).unwrap();
+        let file = NewFile { target: &target, uid: 0, gid: 0, mode, value: &value, unchanged_in: None };
+        fixture.files.publish(&task, FileAccess::Host, &[file]).unwrap();
         let own = fs::metadata(fixture.files.directory(&task).parent().unwrap()).unwrap();
         assert_eq!(own.mode() & 0o777, of_directory, "{mode:o}");
     }

@@ -70,8 +70,7 @@ impl OutputReaders {
 }
 
 /// Reads a stream to its end. Returns only its last 4 KiB, because those usually explain an error.
-// RENAME: read_tail
-pub async fn read_end(source: Option<impl AsyncRead + Unpin>) -> SecretBytes {
+pub async fn read_tail(source: Option<impl AsyncRead + Unpin>) -> SecretBytes {
     let mut tail = SecretBytes::default();
     let Some(mut source) = source else { return tail };
     loop {

@@ -24,7 +24,7 @@ use wardroom_ca::{Clock, SystemClock};
 use wardroom_keys::SecretBytes;
 
 pub(crate) use fingerprints::SavedFingerprints;
-pub use lines::read_end;
+pub use lines::read_tail;
 pub(crate) use lines::{Lines, OutputReaders, drain};
 pub(crate) use ring::Chunk;
 pub use ring::{Line, Stream};

@@ -42,7 +42,7 @@ use wardroom_api::v1::Executor as ExecutorKind;
 
 use self::event_thread::EventThread;
 use self::kernel_events::Events;
-pub use self::processes::started_at;
+pub use self::processes::process_start_time;
 pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
 use crate::ids::{ReceiptKey, TaskId};

@@ -62,8 +62,7 @@ struct ProcessCache {
 }
 
 /// The start time of a running process. Together with the process id, it identifies the process.
-// RENAME: process_start_time
-pub fn started_at(pid: u32) -> Option<u64> {
+pub fn process_start_time(pid: u32) -> Option<u64> {
     read_stat(pid).map(|stat| stat.started)
 }
 
@@ -75,7 +74,7 @@ impl ProcFs {
 
     /// The running process with this id, if there is one.
     pub(super) fn find(pid: u32) -> Option<Process> {
-        started_at(pid).map(|started| Process { pid, started })
+        process_start_time(pid).map(|started| Process { pid, started })
     }
 }
 

@@ -208,14 +208,14 @@ fn simulated_programs_read_at_once() {
 fn what_watching_costs() {
     use wardroom_keys::SecretBytes;
 
-    use crate::files::{Files, NewFile, Reach, Target, TmpfsFiles, root_at};
+    use crate::files::{FileAccess, Files, NewFile, Target, TmpfsFiles, root_at};
 
     const ROUNDS: usize = 200;
     let home = tempfile::tempdir_in("/dev/shm").unwrap();
     let files = TmpfsFiles::new(root_at(&home.path().join("node1")).unwrap());
     let value = SecretBytes::new(vec![7; 64]);
     let target = Target::parse("pw").unwrap();
-    let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o400, value: &value, kept_in: None };
+    let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o400, value: &value, unchanged_in: None };
     let tasks: Vec<TaskId> = (0..10).map(|number| TaskId::new(format!("t{number}"))).collect();
     let watchers = [Watcher::Disabled, Watcher::Kernel].map(|watcher| {
         let reads = Reads::start(watcher, Arc::new(|_, _| ()));
@@ -229,7 +229,7 @@ fn what_watching_costs() {
             for (task, reads) in tasks.iter().zip(reads) {
                 let written =
                     &mut |written: crate::files::Written<'_>| reads.watch_new_file(&wanted(), &[], written.handle);
-                files.publish_and(task, Reach::Task, &[file], written).unwrap();
+                files.publish_with(task, FileAccess::Task, &[file], written).unwrap();
             }
             times.push(begun.elapsed());
             files.wipe().unwrap();

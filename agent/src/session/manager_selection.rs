@@ -109,7 +109,7 @@ impl Managers {
         }
         self.tried.clear();
         self.hints_in_a_row = 0;
-        NextStep::Wait(jittered(self.backoff.fail(), random))
+        NextStep::Wait(jittered(self.backoff.record_failure(), random))
     }
 
     /// The first manager that has not been tried in this round. Managers that have failed come last.

@@ -115,7 +115,7 @@ impl From<SessionError> for SessionEnd {
 
 impl From<Status> for SessionEnd {
     fn from(status: Status) -> Self {
-        if let Some(message) = removal(&status) {
+        if let Some(message) = removal_message(&status) {
             return Self::Removed(message);
         }
         if let Some(leader) = status.metadata().get(LEADER_KEY)
@@ -170,8 +170,7 @@ impl Instructions {
 }
 
 /// Returns the manager's message, if `status` means that this node was removed from the cluster.
-// RENAME: removal_message
-pub fn removal(status: &tonic::Status) -> Option<String> {
+pub fn removal_message(status: &tonic::Status) -> Option<String> {
     let is_removal = CallError::from(status.clone()).cause() == Some(Cause::NodeRemoved);
     if is_removal { Some(status.message().to_owned()) } else { None }
 }
@@ -250,7 +249,7 @@ impl SessionKeeper {
         let request = SessionRequest {
             hostname: self.config.hostname.clone(),
             version: self.config.version.clone(),
-            facts: self.node_facts().await,
+            attributes: self.node_facts().await,
         };
         let mut messages = with_timeout(CALL_DEADLINE, client.session(request)).await?.into_inner();
         let first_message = with_timeout(CALL_DEADLINE, messages.message()).await?.ok_or(SessionError::EndedAtOnce)?;
@@ -265,7 +264,7 @@ impl SessionKeeper {
     /// until the next session.
     async fn node_facts(&self) -> BTreeMap<String, String> {
         let mut facts = match &self.shared.executors.container {
-            Some(containers) => timeout(ENGINE_TIMEOUT, containers.facts()).await.unwrap_or_default(),
+            Some(containers) => timeout(ENGINE_TIMEOUT, containers.node_attributes()).await.unwrap_or_default(),
             None => BTreeMap::new(),
         };
         let architecture = match std::env::consts::ARCH {
@@ -451,8 +450,8 @@ mod tests {
     #[test]
     fn only_the_managers_removal_message_removes_a_node() {
         let message = "Permission denied: node n1 was removed from swarm. It must join the cluster again";
-        assert_eq!(removal(&tonic::Status::permission_denied(message)).as_deref(), Some(message));
-        assert_eq!(removal(&tonic::Status::unavailable(message)), None);
-        assert_eq!(removal(&tonic::Status::permission_denied("no rule allows it")), None);
+        assert_eq!(removal_message(&tonic::Status::permission_denied(message)).as_deref(), Some(message));
+        assert_eq!(removal_message(&tonic::Status::unavailable(message)), None);
+        assert_eq!(removal_message(&tonic::Status::permission_denied("no rule allows it")), None);
     }
 }

@@ -55,7 +55,7 @@ impl AssignmentsReader {
 fn add_change(update: &mut Update, change: Wire, decryptor: &mut TransitDecryptor) -> Result<(), TransitError> {
     match change {
         Wire::Secret(secret) => {
-            let decrypted = decryptor.open(&secret.version_id, &secret.encrypted)?;
+            let decrypted = decryptor.decrypt(&secret.version_id, &secret.encrypted)?;
             let value = Value {
                 bytes: decrypted.value,
                 digest_key: decrypted.digest_key,
@@ -66,7 +66,7 @@ fn add_change(update: &mut Update, change: Wire, decryptor: &mut TransitDecrypto
         }
         Wire::Task(task) => {
             if !task.registry_credentials.is_empty() {
-                let decrypted = decryptor.open(&task.id, &task.registry_credentials)?;
+                let decrypted = decryptor.decrypt(&task.id, &task.registry_credentials)?;
                 let credentials = Value { bytes: decrypted.value, ..Value::default() };
                 update.values.insert(credentials_id(&task.id), Some(credentials));
             }
@@ -140,7 +140,7 @@ fn to_assigned_file(file: v1::SecretFile) -> AssignedFile {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_keys::{Opened, SecretBytes, SeededRandom, TransitEncryptor, TransitOffer};
+    use wardroom_keys::{Decrypted, SecretBytes, SeededRandom, TransitEncryptor, TransitOffer};
 
     use super::*;
 
@@ -157,7 +157,7 @@ mod tests {
 
     fn encrypted(encryptor: &mut TransitEncryptor) -> v1::SecretAssignment {
         let opened =
-            Opened { value: SecretBytes::new(b"plaintext".to_vec()), digest_key: SecretBytes::new(vec![7; 32]) };
+            Decrypted { value: SecretBytes::new(b"plaintext".to_vec()), digest_key: SecretBytes::new(vec![7; 32]) };
         v1::SecretAssignment {
             version_id: "v1".into(),
             secret_id: "s".into(),

@@ -8,7 +8,7 @@ use wardroom_keys::{SecretBytes, receipt_digest};
 use super::fixture::{KEY, TestWorker, assigned, file, start_worker, value, version_id};
 use super::*;
 use crate::assignments::Desired;
-use crate::files::{NewFile, Reach, Target};
+use crate::files::{FileAccess, NewFile, Target};
 use crate::ids::SecretId;
 use crate::output::Stream;
 use crate::report::Ledger;
@@ -55,7 +55,7 @@ async fn start(files: Arc<SimulatedFiles>) -> TestWorker {
 #[tokio::test(start_paused = true)]
 async fn the_first_inventory_proves_the_adopted_files_and_an_unchanged_task_is_left_alone() {
     let files = stop(running(vec![signalled("a", 1)]).await).await;
-    let before = files.find(&t1(), &Target::parse("a").unwrap()).unwrap();
+    let before = files.file_state(&t1(), &Target::parse("a").unwrap()).unwrap();
     let mut next = start(files).await;
     let inventory = &next.received.reports[0];
     let listed: Vec<_> = inventory.receipts.iter().map(|receipt| (receipt.state(), receipt.digest.clone())).collect();
@@ -64,7 +64,7 @@ async fn the_first_inventory_proves_the_adopted_files_and_an_unchanged_task_is_l
     next.assign(Desired::Running, vec![signalled("a", 1)]);
     sleep(Duration::from_secs(5)).await;
     next.until(|received| received.state("t1") == Some(TaskState::Running)).await;
-    assert_eq!(next.files.find(&t1(), &Target::parse("a").unwrap()).unwrap(), before);
+    assert_eq!(next.files.file_state(&t1(), &Target::parse("a").unwrap()).unwrap(), before);
     assert_eq!((next.workloads.running(), next.workloads.signals()), (1, 0));
 }
 
@@ -163,8 +163,8 @@ async fn a_bad_record_erases_the_files_and_ends_the_task_with_the_reason() {
             |files, _| {
                 let (target, value) = (&Target::parse("a").unwrap(), &SecretBytes::new(value(1)));
                 files.abandon_set(1);
-                let new = NewFile { target, uid: 0, gid: 0, mode: 0o444, value, kept_in: None };
-                files.publish(&t1(), Reach::Task, &[new]).unwrap_err();
+                let new = NewFile { target, uid: 0, gid: 0, mode: 0o444, value, unchanged_in: None };
+                files.publish(&t1(), FileAccess::Task, &[new]).unwrap_err();
             },
             RecordError::Mismatch,
         ),

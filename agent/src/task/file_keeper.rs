@@ -181,7 +181,7 @@ impl FileKeeper {
         self.sets.id_offsets = executor.id_offsets();
         self.sets.note_expired(&self.receipts.expired_files);
 
-        let outcome = match self.sets.publish(executor.reach(), files, &self.context.shared) {
+        let outcome = match self.sets.publish(executor.file_access(), files, &self.context.shared) {
             Ok(digests) => {
                 reach(FAILPOINT);
                 self.update_log_mask();

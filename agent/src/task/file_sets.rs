@@ -23,7 +23,7 @@ use super::record::{SavedFile, SavedSets};
 use super::{Shared, TaskTimings};
 use crate::assignments::{AssignedFile, AssignedTask, FileKey};
 use crate::executor::IdOffsets;
-use crate::files::{FileState, Files, FilesError, NewFile, Reach, SetName, Target};
+use crate::files::{FileAccess, FileState, Files, FilesError, NewFile, SetName, Target};
 use crate::ids::{TaskId, VersionId};
 use crate::reads::TaskReads;
 use crate::template::TemplateContext;
@@ -107,7 +107,7 @@ impl PlannedFile {
             gid: file.gid.saturating_add(id_offsets.gid),
             mode: file.mode,
             value: self.content.bytes(),
-            kept_in: self.stored.as_ref().map(|stored| &stored.home_set),
+            unchanged_in: self.stored.as_ref().map(|stored| &stored.home_set),
         }
     }
 
@@ -207,7 +207,7 @@ impl FileSets {
         for SavedFile { file, home: home_set, state, content: digest, inputs, is_visible } in saved.files {
             let target = Target::parse(&file.target).expect("the record was checked");
             if is_visible {
-                let handle = self.files.handle(&self.task, &target);
+                let handle = self.files.watch_handle(&self.task, &target);
                 self.reads.watch_adopted_file(&file, &inputs, handle.as_ref().map(AsFd::as_fd));
             }
             let stage = if is_visible { Stage::Visible } else { Stage::Replaced { replaced_at: now, erase_at } };
@@ -226,7 +226,7 @@ impl FileSets {
     /// starts their container, which would otherwise look as if they had been modified.
     pub(super) fn accept_selinux_labels(&mut self) {
         for stored in self.stored.iter_mut().filter(|stored| stored.is_visible()) {
-            if let Ok(state) = self.files.find(&self.task, &stored.target)
+            if let Ok(state) = self.files.file_state(&self.task, &stored.target)
                 && state.inode == stored.state.inode
             {
                 stored.state = state;
@@ -291,7 +291,7 @@ impl FileSets {
     /// receipts of the files, and of the values that templates have inserted.
     pub(super) fn publish(
         &mut self,
-        reach: Reach,
+        reach: FileAccess,
         assigned: &[AssignedFile],
         shared: &Shared,
     ) -> Result<Vec<FileDigest>, PublishError> {
@@ -318,7 +318,7 @@ impl FileSets {
     }
 
     /// Checks the target of a file, and finds out whether the visible file at that target can be reused.
-    fn plan_file(&self, reach: Reach, content: Content) -> Result<PlannedFile, FilesError> {
+    fn plan_file(&self, reach: FileAccess, content: Content) -> Result<PlannedFile, FilesError> {
         let target = Target::parse(&content.file.target)?;
         target.check(reach)?;
         let stored = self.find_unchanged_file(&target, &content);
@@ -345,11 +345,11 @@ impl FileSets {
 
     /// Writes the planned files as a new set, makes that set visible, and returns its name. Fills in `stored` for each
     /// file that was written.
-    fn write_set(&mut self, reach: Reach, planned_files: &mut [PlannedFile]) -> Result<SetName, FilesError> {
+    fn write_set(&mut self, reach: FileAccess, planned_files: &mut [PlannedFile]) -> Result<SetName, FilesError> {
         let new_files: Vec<_> = planned_files.iter().map(|planned| planned.to_new_file(self.id_offsets)).collect();
         // The files are read back before they are visible, so that every later read is by another program.
         let mut read_backs = Vec::new();
-        let result = self.files.publish_and(&self.task, reach, &new_files, &mut |written| {
+        let result = self.files.publish_with(&self.task, reach, &new_files, &mut |written| {
             let content = &planned_files[written.index].content;
             self.reads.watch_new_file(&content.file, &content.inputs(), written.handle);
             let digest = content.digest(&written.read_back);

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use super::fixture::{file, test_worker, value, version_id, wanted};
 use super::*;
 use crate::assignments::Desired;
-use crate::files::{Reach, TmpfsFiles, root_at};
+use crate::files::{FileAccess, TmpfsFiles, root_at};
 use crate::ids::TaskId;
 
 #[tokio::test(start_paused = true)]
@@ -30,11 +30,11 @@ async fn a_rotation_does_not_touch_the_other_files() {
         versions.sort_unstable();
         versions
     };
-    sets.publish(Reach::Task, &[file("tls/a", 1), file("b", 2)], &shared).unwrap();
+    sets.publish(FileAccess::Task, &[file("tls/a", 1), file("b", 2)], &shared).unwrap();
     let a = identity("tls/a");
     let b = identity("b");
     for version in 3..=6 {
-        let digests = sets.publish(Reach::Task, &[file("tls/a", 1), file("b", version)], &shared);
+        let digests = sets.publish(FileAccess::Task, &[file("tls/a", 1), file("b", version)], &shared);
         assert_eq!(digests.unwrap().len(), 2, "both are read back and proven");
         assert_eq!(identity("tls/a"), a, "not written, not linked, not moved");
         tokio::time::advance(shared.timings.swap_grace).await;
@@ -53,7 +53,7 @@ async fn a_rotation_does_not_touch_the_other_files() {
     let file_sets::Erasure { erased_files, error } = sets.erase_unassigned(&[file("b", 6)]);
     assert!(error.is_none() && erased_files == [file("tls/a", 1)], "{erased_files:?}");
     assert!(!directory.join("tls").exists());
-    sets.publish(Reach::Task, &[file("tls/a", 7), file("b", 6)], &shared).unwrap();
+    sets.publish(FileAccess::Task, &[file("tls/a", 7), file("b", 6)], &shared).unwrap();
     assert_ne!(identity("tls/a").0, a.0, "another version is another inode");
     assert_eq!(sets.erase_all().unwrap().len(), 2);
     assert!(!directory.exists());

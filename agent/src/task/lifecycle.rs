@@ -22,7 +22,7 @@ use super::swarm::SwarmTask;
 use super::{FAILPOINT, Order, Predecessor, Shared, TaskEnd, Withdrawn};
 use crate::assignments::{AssignedTask, Desired};
 use crate::executor::{Executor, Job, RegistryCredentials};
-use crate::files::Reach;
+use crate::files::FileAccess;
 use crate::panics;
 
 /// Whether a task is new, or comes from an earlier run of the worker.
@@ -138,7 +138,7 @@ impl TaskRunner {
         let start_result = self.files.run_to_completion(executor.start(&job, &absolute_paths)).await;
         let running = start_result.map_err(|error| TaskEnd::failed("starting failed", error.to_string()))?;
         self.context.reads.set_first_process(running.pid());
-        if executor.reach() == Reach::Container {
+        if executor.file_access() == FileAccess::Container {
             self.files.accept_selinux_labels();
         }
 
@@ -175,7 +175,7 @@ impl TaskRunner {
             credentials: RegistryCredentials(credentials),
             progress: Arc::default(),
             secrets_dir: shared.files.directory(&task.id),
-            hidden: shared.files.hidden(),
+            secrets_root: shared.files.secrets_root(),
             log: Arc::clone(log),
             reads: Arc::clone(reads),
         };

@@ -14,7 +14,7 @@ use super::*;
 use crate::assignments::Desired;
 use crate::assignments::tests::Change;
 use crate::executor::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent};
-use crate::files::Reach;
+use crate::files::FileAccess;
 use crate::simulated::{Behaviour, Simulated};
 
 /// Random numbers from a seed.
@@ -42,8 +42,8 @@ struct InterruptedRunning(Box<dyn Running>, Seeded);
 
 #[tonic::async_trait]
 impl Executor for Interrupted {
-    fn reach(&self) -> Reach {
-        self.0.reach()
+    fn file_access(&self) -> FileAccess {
+        self.0.file_access()
     }
 
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
@@ -62,15 +62,15 @@ impl Running for InterruptedRunning {
         self.0.pid()
     }
 
-    fn is_checked(&self) -> bool {
-        self.0.is_checked()
+    fn has_health_check(&self) -> bool {
+        self.0.has_health_check()
     }
 
     /// Cancels the wait after one to four wake-ups, and starts it again.
-    async fn next(&mut self) -> WorkloadEvent {
+    async fn next_event(&mut self) -> WorkloadEvent {
         loop {
             let mut wakes = 1 + self.1.below(4);
-            let mut wait = pin!(self.0.next());
+            let mut wait = pin!(self.0.next_event());
             let piece = poll_fn(|context| {
                 if wakes == 0 {
                     return Poll::Ready(None);

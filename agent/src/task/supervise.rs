@@ -139,14 +139,14 @@ impl<'a> Supervisor<'a> {
             };
             let is_up_to_date = self.apply_assignment(&assignment, attempt).await;
 
-            let retry_at = if is_up_to_date { None } else { Some(Instant::now() + backoff.pause()) };
+            let retry_at = if is_up_to_date { None } else { Some(Instant::now() + backoff.next_pause()) };
             let record_is_outdated = async {
                 self.context.reads.wait_for_new_reader().await;
                 sleep(RECORD_UPDATE_DELAY).await;
             };
             let event = tokio::select! {
                 biased;
-                event = self.running.next() => event,
+                event = self.running.next_event() => event,
                 () = self.files.wait_for_order() => {
                     attempt = Attempt::First;
                     backoff.reset();
@@ -155,7 +155,7 @@ impl<'a> Supervisor<'a> {
                 () = record_is_outdated, if self.record.exists() => continue,
                 () = sleep_until_due(retry_at) => {
                     attempt = Attempt::Retry;
-                    backoff.fail();
+                    backoff.record_failure();
                     continue;
                 }
             };
@@ -290,7 +290,7 @@ impl<'a> Supervisor<'a> {
             let sets = self.files.sets();
             tokio::select! {
                 biased;
-                result = self.running.changed(&absolute_paths) => Some(result),
+                result = self.running.notify_changed(&absolute_paths) => Some(result),
                 () = wait_for_stop_or_other_files(orders, |files| sets.is_published(files)) => None,
             }
         } else if self.running.gives_feedback() {
@@ -298,12 +298,12 @@ impl<'a> Supervisor<'a> {
                 tokio::select! {
                     biased;
                     () = wait_for_stop_or_other_files(orders, |files| files == assigned) => None,
-                    result = self.running.changed(&absolute_paths) => Some(result),
+                    result = self.running.notify_changed(&absolute_paths) => Some(result),
                 }
             };
             self.files.run_to_completion(feedback).await
         } else {
-            Some(self.files.run_to_completion(self.running.changed(&absolute_paths)).await)
+            Some(self.files.run_to_completion(self.running.notify_changed(&absolute_paths)).await)
         }
     }
 
@@ -368,7 +368,7 @@ impl<'a> Supervisor<'a> {
 
 /// The report about a workload that has just started.
 fn first_report(job: &Job, running: &dyn Running) -> TaskReport {
-    let mut report = if running.is_checked() {
+    let mut report = if running.has_health_check() {
         let starting = task_report(&job.task, TaskState::Starting, "waiting for its health check");
         TaskReport { health: "starting".to_owned(), ..starting }
     } else {

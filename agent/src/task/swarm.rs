@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use wardroom_api::TaskActivity;
 use wardroom_api::v1::{SwarmProgress, SwarmReport, TaskReport, TaskState};
-use wardroom_docker::CONFIG;
+use wardroom_docker::CONFIG_PREFIX;
 use wardroom_docker::sync::{SwarmSync, SyncStatus, SyncedFile, ValueId};
 use wardroom_keys::SecretBytes;
 
@@ -39,7 +39,7 @@ impl<'a> SwarmTask<'a> {
     /// Keeps the Swarm in sync until the task ends. Returns an error if the task is rejected before anything was
     /// written to the Swarm.
     pub(super) async fn run(mut self, executor: &dyn Executor, job: &Job) -> Result<TaskEnd, TaskEnd> {
-        let mut swarm = self.files.run_to_completion(executor.swarm(job)).await.map_err(TaskEnd::rejected)?;
+        let mut swarm = self.files.run_to_completion(executor.connect_swarm(job)).await.map_err(TaskEnd::rejected)?;
         self.files.run_to_completion(swarm.check()).await.map_err(TaskEnd::rejected)?;
         // The task runs even if its files cannot be written, because it may have to remove a revoked value.
         while let Some(assignment) = self.files.current_assignment() {
@@ -191,7 +191,7 @@ fn values_to_remove(task: &AssignedTask) -> BTreeSet<ValueToRemove<'_>> {
 
 /// The name under which a file is synced: its target, with a prefix if it is a config.
 fn docker_name(file: &AssignedFile) -> String {
-    let prefix = if file.is_config { CONFIG } else { "" };
+    let prefix = if file.is_config { CONFIG_PREFIX } else { "" };
     format!("{prefix}{}", file.target)
 }
 

@@ -22,12 +22,12 @@ fn start(runtime: &Runtime, test: &TestHost, mut health: HealthCheck) -> Box<dyn
     }
     let job = test.job_with("sleep 1000", |run| run.health = Some(health));
     let running = runtime.block_on(test.processes.start(&job, &[])).unwrap();
-    assert!(running.is_checked());
+    assert!(running.has_health_check());
     running
 }
 
 fn next(runtime: &Runtime, running: &mut Box<dyn Running>) -> WorkloadEvent {
-    let next = async { tokio::time::timeout(TIMEOUT, running.next()).await };
+    let next = async { tokio::time::timeout(TIMEOUT, running.next_event()).await };
     runtime.block_on(next).expect("something happens")
 }
 

@@ -17,7 +17,7 @@ async fn end_in_pieces(running: &mut dyn Running, mut seed: u64) -> Exit {
     loop {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let mut wakes = 1 + (seed >> 62);
-        let mut wait = pin!(running.next());
+        let mut wait = pin!(running.next_event());
         let piece = poll_fn(|context| {
             if wakes == 0 {
                 return Poll::Ready(None);
@@ -46,6 +46,6 @@ pub(crate) fn a_stop_outlasts_who_holds_the_output(runtime: &Runtime, test: &Tes
     let mut running = test.start(runtime, "setsid sleep 3 >/dev/null & exec sleep 1000");
     let stopped = async { timeout(TIMEOUT, running.stop(Duration::from_millis(100))).await };
     assert_eq!(runtime.block_on(stopped).unwrap().code, 128 + 15);
-    let again = async { timeout(TIMEOUT, running.next()).await };
+    let again = async { timeout(TIMEOUT, running.next_event()).await };
     assert!(matches!(runtime.block_on(again).unwrap(), WorkloadEvent::Ended(exit) if exit.code == 128 + 15));
 }

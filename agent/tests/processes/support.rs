@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use wardroom_agent::TaskId;
 use wardroom_agent::executor::{Executor, Exit, Job, Processes, Running};
-use wardroom_agent::files::{Files, NewFile, Reach, Target, TmpfsFiles, root_at};
+use wardroom_agent::files::{FileAccess, Files, NewFile, Target, TmpfsFiles, root_at};
 use wardroom_api::v1::RunSpec;
 use wardroom_keys::SecretBytes;
 
@@ -34,8 +34,8 @@ impl TestHost {
     pub(crate) fn publish(&self, value: &str) {
         let target = Target::parse("tls/db_password").unwrap();
         let value = SecretBytes::new(value.as_bytes().to_vec());
-        let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o444, value: &value, kept_in: None };
-        self.files.publish(&task(), Reach::Task, &[file]).unwrap();
+        let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o444, value: &value, unchanged_in: None };
+        self.files.publish(&task(), FileAccess::Task, &[file]).unwrap();
     }
 
     pub(crate) fn job(&self, script: &str) -> Job {
@@ -46,7 +46,12 @@ impl TestHost {
     pub(crate) fn job_of(&self, command: &[&str]) -> Job {
         let command = command.iter().map(|&word| word.to_owned()).collect();
         let run = Arc::new(RunSpec { command, ..RunSpec::default() });
-        Job { run, secrets_dir: self.files.directory(&task()), hidden: self.files.hidden(), ..Job::default() }
+        Job {
+            run,
+            secrets_dir: self.files.directory(&task()),
+            secrets_root: self.files.secrets_root(),
+            ..Job::default()
+        }
     }
 
     /// The job of a script, with changed settings.

@@ -44,7 +44,7 @@ fn config(node_id: &str, managers: &[&str]) -> AgentConfig {
         version: "1.2.3".into(),
         managers: managers.iter().map(|name| format!("{name}:2377")).collect(),
         shim: "/nowhere".into(),
-        pace: TaskTimings::default(),
+        timings: TaskTimings::default(),
         facts: [].into(),
     }
 }

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 use wardroom_api::v1::dispatcher_server::{Dispatcher, DispatcherServer};
 use wardroom_api::v1::*;
 use wardroom_ca::{IssueRequest, Issued, ManualClock, NODE_LIFETIME, NodeTls, Role, Root};
-use wardroom_keys::{Opened, SecretBytes, SeededRandom, TransitEncryptor, TransitOffer};
+use wardroom_keys::{Decrypted, SecretBytes, SeededRandom, TransitEncryptor, TransitOffer};
 
 use crate::net::MemoryNet;
 
@@ -84,14 +84,14 @@ struct Assigned {
 }
 
 impl Assigned {
-    /// Encrypts the values and sends the message. In scripts, the `encrypted` field contains the digest key and the value
-    /// in clear.
+    /// Encrypts the values and sends the message. In scripts, the `encrypted` field contains the digest key and the
+    /// value in clear.
     async fn send(&mut self, mut message: AssignmentsMessage, changes: &[assignment_change::Change]) {
         for mut change in changes.iter().cloned() {
             if let assignment_change::Change::Secret(secret) = &mut change {
                 let (key, value) = secret.encrypted.split_at(RECEIPT_KEY.len());
                 let opened =
-                    Opened { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(key.to_vec()) };
+                    Decrypted { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(key.to_vec()) };
                 secret.encrypted = self.encryptor.encrypt(&secret.version_id, &opened);
             }
             message.changes.push(AssignmentChange { change: Some(change) });

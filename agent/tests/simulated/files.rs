@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::io::Errno;
 use wardroom_agent::TaskId;
-use wardroom_agent::files::{FileState, Files, FilesError, Leftover, NewFile, Reach, SetName, Target, Written};
+use wardroom_agent::files::{FileAccess, FileState, Files, FilesError, Leftover, NewFile, SetName, Target, Written};
 use wardroom_keys::SecretBytes;
 
 type Set = BTreeMap<Target, Content>;
@@ -128,14 +128,14 @@ impl Files for SimulatedFiles {
         PathBuf::from(format!("/memory/{task}/secrets"))
     }
 
-    fn hidden(&self) -> Option<PathBuf> {
+    fn secrets_root(&self) -> Option<PathBuf> {
         None
     }
 
-    fn publish_and(
+    fn publish_with(
         &self,
         task: &TaskId,
-        _reach: Reach,
+        _reach: FileAccess,
         files: &[NewFile<'_>],
         on_written: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError> {
@@ -146,7 +146,7 @@ impl Files for SimulatedFiles {
         }
         let mut set = Set::new();
         for (index, file) in files.iter().enumerate() {
-            let content = if let Some(home) = file.kept_in {
+            let content = if let Some(home) = file.unchanged_in {
                 Content::In(home.clone())
             } else {
                 let state = FileState { inode: store.next(), changed: (0, 0) };
@@ -166,7 +166,7 @@ impl Files for SimulatedFiles {
         Ok(name)
     }
 
-    fn find(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError> {
+    fn file_state(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError> {
         let mut store = self.store();
         if store.refuse_read > 0 {
             store.refuse_read -= 1;
@@ -202,7 +202,7 @@ impl Files for SimulatedFiles {
         })
     }
 
-    fn leave(&self) -> Result<(), FilesError> {
+    fn wipe_and_release(&self) -> Result<(), FilesError> {
         self.wipe()
     }
 

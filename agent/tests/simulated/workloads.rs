@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use wardroom_agent::executor::{Executor, ExecutorError, Exit, Job, Running, SignalError, SpawnError, WorkloadEvent};
-use wardroom_agent::files::Reach;
+use wardroom_agent::files::FileAccess;
 use wardroom_agent::sandbox::HiddenDirectoryHint;
 
 /// The behaviour of simulated workloads after their start.
@@ -90,8 +90,8 @@ impl Simulated {
 
 #[tonic::async_trait]
 impl Executor for Simulated {
-    fn reach(&self) -> Reach {
-        Reach::Task
+    fn file_access(&self) -> FileAccess {
+        FileAccess::Task
     }
 
     async fn prepare(&self, _job: &Job) -> Result<(), ExecutorError> {
@@ -152,11 +152,11 @@ impl Running for Timer {
         self.pid
     }
 
-    fn is_checked(&self) -> bool {
+    fn has_health_check(&self) -> bool {
         self.checked
     }
 
-    async fn next(&mut self) -> WorkloadEvent {
+    async fn next_event(&mut self) -> WorkloadEvent {
         let Some((at, event)) = self.next.clone() else {
             return std::future::pending().await;
         };

@@ -141,7 +141,7 @@ pub fn wait_for_swarm_rotations(output: &Output) -> LocalBoxFuture<'_, Result<()
             std::future::pending().await
         };
         let failures = tokio::select! {
-            failures = wardroom_docker::active_rotations::idle() => failures,
+            failures = wardroom_docker::active_rotations::wait_until_idle() => failures,
             never = explain_long_wait => never,
             _ = tokio::signal::ctrl_c() => return Err(swarm_rotation_interrupted()),
         };

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use wardroom_api::{Word, v1};
+use wardroom_api::{Labeled, v1};
 use wardroom_commands::output::{Plan, Table};
 use wardroom_report::sanitize;
 use wardroom_view::plan_text::{PlanLine, PlanText};
@@ -21,16 +21,16 @@ pub fn to_json(plan: &Plan, text: &PlanText) -> Value {
         "leaves": effects.leaves,
         "stays": effects.stays,
         "arrives": effects.arrives,
-        "verdict": { "level": text.level.word(), "text": text.verdict },
+        "verdict": { "level": text.level.label(), "text": text.verdict },
     })
 }
 
 fn step_to_json(step: &v1::PlanStep) -> Value {
-    json!({ "action": step.action().word(), "subject": step.subject, "detail": step.detail })
+    json!({ "action": step.action().label(), "subject": step.subject, "detail": step.detail })
 }
 
 fn check_to_json(check: &v1::PlanCheck) -> Value {
-    json!({ "level": check.level().word(), "text": check.text })
+    json!({ "level": check.level().label(), "text": check.text })
 }
 
 /// Formats the plan for a person: its verdict, steps, details, affected hosts and notes, in that order.
@@ -64,7 +64,7 @@ pub fn to_text(plan: &v1::Plan, text: &PlanText) -> String {
         append_hosts(&mut page, "Old files kept until reconnected:", &plan.stays);
     }
     for note in notes {
-        let _ = writeln!(page, "{}: {}", note.level.word(), sanitize(&note.text));
+        let _ = writeln!(page, "{}: {}", note.level.label(), sanitize(&note.text));
     }
     page
 }
@@ -72,7 +72,7 @@ pub fn to_text(plan: &v1::Plan, text: &PlanText) -> String {
 fn render_steps(steps: &[&PlanLine]) -> String {
     let mut table = Table::new(&["ACTION", "SUBJECT", "DETAIL"]);
     for step in steps {
-        table.row([step.action.word(), &step.subject, &step.text]);
+        table.row([step.action.label(), &step.subject, &step.text]);
     }
     table.render()
 }

@@ -52,8 +52,7 @@ impl Advice {
     }
 
     /// Adds the options to each command line in the text that needs them.
-    // RENAME: add_options
-    pub fn complete(&self, text: &str) -> String {
+    pub fn add_options(&self, text: &str) -> String {
         let options = &self.options;
         if options.is_empty() {
             return text.to_owned();
@@ -123,7 +122,7 @@ mod tests {
             Some(("--bundle", bundle)) => Selection { bundle: Some(bundle.into()), ..Selection::default() },
             _ => Selection::default(),
         };
-        Advice::new(&selection, &COMMANDS).complete(text)
+        Advice::new(&selection, &COMMANDS).add_options(text)
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tokio::fs::File;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Status, Streaming};
-use wardroom_api::channel::within;
+use wardroom_api::channel::with_timeout;
 use wardroom_api::{CallError, Client, v1};
 use wardroom_ca::durable_file;
 use wardroom_report::{Exit, Report, sanitize};
@@ -35,8 +35,7 @@ pub fn refuse_private_keys(recipients: &[String]) -> Result<(), Report> {
 
 /// Describes a backup that was written completely.
 #[derive(Debug, Default, PartialEq, Eq)]
-// RENAME: BackupSummary
-pub struct BackedUp {
+pub struct BackupSummary {
     /// The Raft index of the saved state.
     pub index: u64,
     pub bytes: u64,
@@ -73,11 +72,11 @@ impl<'a> BackupFile<'a> {
         client: &Client,
         request: v1::BackupRequest,
         on_progress: impl Fn(u64),
-    ) -> Result<BackedUp, Report> {
+    ) -> Result<BackupSummary, Report> {
         let path = std::path::absolute(self.path).unwrap_or_else(|_| self.path.to_owned());
         let chunks = request_stream(client, request).await?;
         let summary = self.save(chunks, on_progress).await?;
-        record(client, &summary, &path.display().to_string()).await;
+        record_backup(client, &summary, &path.display().to_string()).await;
         Ok(summary)
     }
 
@@ -86,7 +85,7 @@ impl<'a> BackupFile<'a> {
         self,
         chunks: impl Stream<Item = Result<v1::BackupChunk, Status>> + Unpin,
         on_progress: impl Fn(u64),
-    ) -> Result<BackedUp, Report> {
+    ) -> Result<BackupSummary, Report> {
         let Self { path, file } = self;
         let write_error = |error: io::Error| cannot_write(path, &error);
         let mut writer = File::from_std(file.reopen().map_err(write_error)?);
@@ -94,14 +93,13 @@ impl<'a> BackupFile<'a> {
         writer.sync_all().await.map_err(write_error)?;
         file.persist_noclobber(path).map_err(|error| write_error(error.error))?;
         // The error is ignored, because some file systems cannot sync a directory.
-        let _ = durable_file::sync_folder_of(path);
+        let _ = durable_file::sync_parent_dir(path);
         Ok(summary)
     }
 }
 
 /// Adds a complete backup to the cluster's list of backups. `file` is empty if it was written to standard output.
-// RENAME: record_backup
-pub async fn record(client: &Client, summary: &BackedUp, file: &str) {
+pub async fn record_backup(client: &Client, summary: &BackupSummary, file: &str) {
     let backup = v1::BackupRecord {
         index: summary.index,
         bytes: summary.bytes,
@@ -122,7 +120,7 @@ pub async fn request_stream(
     let mut control = client.control();
     // The timeout covers only the start of the stream. A deadline in the request's metadata would limit the whole
     // transfer.
-    within(CHUNK_TIMEOUT, control.backup(Request::new(request))).await
+    with_timeout(CHUNK_TIMEOUT, control.backup(Request::new(request))).await
 }
 
 /// Copies the chunks of a backup to `writer`. `on_progress` receives the number of bytes written so far, and
@@ -132,8 +130,8 @@ pub async fn copy(
     writer: &mut (impl AsyncWrite + Unpin),
     on_progress: impl Fn(u64),
     write_error: impl Fn(io::Error) -> Report,
-) -> Result<BackedUp, Report> {
-    let mut summary = BackedUp::default();
+) -> Result<BackupSummary, Report> {
+    let mut summary = BackupSummary::default();
     loop {
         let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, chunks.next()).await {
             Ok(Some(chunk)) => chunk.map_err(CallError::from)?,
@@ -210,7 +208,7 @@ mod tests {
 
     async fn write_backup(
         parts: Vec<Result<v1::BackupChunk, Status>>,
-    ) -> (Result<BackedUp, Report>, Vec<u8>, Vec<u64>) {
+    ) -> (Result<BackupSummary, Report>, Vec<u8>, Vec<u64>) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cluster.age");
         let on_progress = RefCell::new(Vec::new());
@@ -224,7 +222,7 @@ mod tests {
     #[tokio::test]
     async fn the_parts_are_written_to_one_file_and_counted() {
         let (outcome, bytes, on_progress) = write_backup(vec![Ok(part(b"age-")), Ok(part(b"encrypted"))]).await;
-        assert_eq!(outcome.unwrap(), BackedUp { index: 7, bytes: 13 });
+        assert_eq!(outcome.unwrap(), BackupSummary { index: 7, bytes: 13 });
         assert_eq!((bytes.as_slice(), on_progress), (&b"age-encrypted"[..], vec![4, 13]));
     }
 

@@ -2,7 +2,7 @@
 //! the other objects.
 
 use serde_json::{Value, json};
-use wardroom_report::sanitize::clean_lines;
+use wardroom_report::sanitize::sanitize_lines;
 use wardroom_report::{Exit, Report};
 
 use crate::arguments::Format;
@@ -17,7 +17,7 @@ pub async fn inspect(
     describe: impl AsyncFn(&Session, &str) -> Result<Value, Report>,
 ) -> Result<(), Report> {
     let mut documents = Vec::new();
-    let outcome = each(references, session, async |session, reference| {
+    let outcome = for_each(references, session, async |session, reference| {
         documents.push(describe(session, reference).await?);
         Ok(())
     })
@@ -26,7 +26,7 @@ pub async fn inspect(
     if is_pretty && session.output.format == Format::Table {
         for (index, document) in documents.iter().enumerate() {
             let separator = if index == 0 { "" } else { "\n" };
-            session.output.text(&format!("{separator}{}\n", clean_lines(&inspect::readable(document))))?;
+            session.output.text(&format!("{separator}{}\n", sanitize_lines(&inspect::to_readable_text(document))))?;
         }
     } else {
         session.output.json(&Value::Array(documents))?;
@@ -42,7 +42,7 @@ pub async fn change(
     mut change: impl AsyncFnMut(&mut Session, &str) -> Result<Option<String>, Report>,
 ) -> Result<(), Report> {
     let mut changed = Vec::new();
-    let outcome = each(references, session, async |session, reference| {
+    let outcome = for_each(references, session, async |session, reference| {
         let Some(id) = change(session, reference).await? else { return Ok(()) };
         changed.push(json!({ "reference": reference, "id": id }));
         if session.output.is_json() { Ok(()) } else { session.output.line(reference) }
@@ -55,23 +55,21 @@ pub async fn change(
 }
 
 /// Calls `action` for each reference, and returns all errors together at the end.
-// RENAME: for_each
-pub async fn each(
+pub async fn for_each(
     references: &[String],
     session: &mut Session,
     mut action: impl AsyncFnMut(&mut Session, &str) -> Result<(), Report>,
 ) -> Result<(), Report> {
     let mut errors = Vec::new();
     for reference in references {
-        keep(&mut errors, action(session, reference).await)?;
+        collect_error(&mut errors, action(session, reference).await)?;
     }
     combine_errors(errors)
 }
 
 /// Adds the error of `outcome` to `errors`, so that the command can continue with the next object. Only an
 /// interruption or a closed output is returned instead, because it ends the command immediately.
-// RENAME: collect_error
-pub fn keep(errors: &mut Vec<Report>, outcome: Result<(), Report>) -> Result<(), Report> {
+pub fn collect_error(errors: &mut Vec<Report>, outcome: Result<(), Report>) -> Result<(), Report> {
     let Err(error) = outcome else { return Ok(()) };
     if error.exit == Exit::Interrupted || error.quiet {
         return Err(error);
@@ -81,5 +79,5 @@ pub fn keep(errors: &mut Vec<Report>, outcome: Result<(), Report>) -> Result<(),
 }
 
 pub fn combine_errors(errors: Vec<Report>) -> Result<(), Report> {
-    if errors.is_empty() { Ok(()) } else { Err(Report::joined(errors)) }
+    if errors.is_empty() { Ok(()) } else { Err(Report::combine(errors)) }
 }

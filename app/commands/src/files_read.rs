@@ -24,8 +24,7 @@ pub struct FilesRead(BTreeMap<PathBuf, u64>);
 
 impl FilesRead {
     /// Returns a file whose content differs between this record and the `later` one.
-    // RENAME: find_changed
-    pub fn edited_before(&self, later: &Self) -> Option<&Path> {
+    pub fn find_changed(&self, later: &Self) -> Option<&Path> {
         for (path, digest) in &self.0 {
             if later.0.get(path).is_some_and(|later_digest| later_digest != digest) {
                 return Some(path);
@@ -36,20 +35,17 @@ impl FilesRead {
 }
 
 /// Starts a new record of the files that this thread reads.
-// RENAME: start_recording
-pub fn record() {
+pub fn start_recording() {
     RECORD.set(Some(FilesRead::default()));
 }
 
-/// Returns the files that this thread has read since it called [`record`], or none if it never did.
-// RENAME: recorded
-pub fn so_far() -> FilesRead {
+/// Returns the files that this thread has read since it called [`start_recording`], or none if it never did.
+pub fn recorded() -> FilesRead {
     RECORD.with_borrow(Clone::clone).unwrap_or_default()
 }
 
 /// Adds a file to this thread's record. Fails if the file had different content when it was read before.
-// RENAME: record_read
-pub(crate) fn note(path: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn record_read(path: &Path, content: &[u8]) -> io::Result<()> {
     RECORD.with_borrow_mut(|record| {
         let Some(FilesRead(digests)) = record else { return Ok(()) };
         let digest = KEY.hash_one(content);
@@ -68,14 +64,14 @@ mod tests {
     #[test]
     fn a_file_must_keep_its_content_within_one_record() {
         let path = Path::new("value");
-        record();
-        note(path, b"one").expect("the first read");
-        note(path, b"one").expect("the same content");
-        assert!(note(path, b"two").is_err());
-        let planned = so_far();
-        record();
-        assert_eq!(planned.edited_before(&so_far()), None);
-        note(path, b"two").expect("another record");
-        assert_eq!(planned.edited_before(&so_far()), Some(path));
+        start_recording();
+        record_read(path, b"one").expect("the first read");
+        record_read(path, b"one").expect("the same content");
+        assert!(record_read(path, b"two").is_err());
+        let planned = recorded();
+        start_recording();
+        assert_eq!(planned.find_changed(&recorded()), None);
+        record_read(path, b"two").expect("another record");
+        assert_eq!(planned.find_changed(&recorded()), Some(path));
     }
 }

@@ -59,22 +59,19 @@ impl Filters {
     }
 
     /// Whether `matches` accepts the value of any filter with this key. Also true if no filter has the key.
-    // RENAME: matches_any
-    pub fn any(&self, key: &str, matches: impl Fn(&str) -> bool) -> bool {
+    pub fn matches_any(&self, key: &str, matches: impl Fn(&str) -> bool) -> bool {
         !self.has(key) || self.values(key).any(matches)
     }
 
     /// Whether an object matches the `id`, `name` and `label` filters.
-    // RENAME: matches_object
-    pub fn named(&self, id: &str, name: &str, labels: &BTreeMap<String, String>) -> bool {
-        self.any("id", |prefix| id.starts_with(prefix))
-            && self.any("name", |part| name.to_lowercase().contains(&part.to_lowercase()))
-            && self.labels("label", labels)
+    pub fn matches_object(&self, id: &str, name: &str, labels: &BTreeMap<String, String>) -> bool {
+        self.matches_any("id", |prefix| id.starts_with(prefix))
+            && self.matches_any("name", |part| name.to_lowercase().contains(&part.to_lowercase()))
+            && self.matches_labels("label", labels)
     }
 
     /// Whether `labels` satisfy all filters with this key. Each filter's value is either `NAME` or `NAME=VALUE`.
-    // RENAME: matches_labels
-    pub fn labels(&self, key: &str, labels: &BTreeMap<String, String>) -> bool {
+    pub fn matches_labels(&self, key: &str, labels: &BTreeMap<String, String>) -> bool {
         self.values(key).all(|label| match label.split_once('=') {
             Some((name, "")) => labels.contains_key(name),
             Some((name, value)) => labels.get(name).is_some_and(|actual_value| actual_value == value),
@@ -93,15 +90,15 @@ mod tests {
     fn values_of_one_key_are_alternatives_and_labels_are_not() {
         let texts = ["name=web", "name=db", "label=a", "label=b=2"].map(str::to_owned);
         let filters = Filters::parse(&texts, &["name", "label", "id"]).unwrap();
-        assert!(filters.any("name", |value| value == "db"));
-        assert!(!filters.any("name", |value| value == "x"));
-        assert!(filters.any("id", |_| false), "there is no filter for ids");
+        assert!(filters.matches_any("name", |value| value == "db"));
+        assert!(!filters.matches_any("name", |value| value == "x"));
+        assert!(filters.matches_any("id", |_| false), "there is no filter for ids");
         let labels = |pairs: &[(&str, &str)]| {
             pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect::<BTreeMap<_, _>>()
         };
-        assert!(filters.labels("label", &labels(&[("a", "1"), ("b", "2")])));
-        assert!(!filters.labels("label", &labels(&[("a", "1"), ("b", "3")])));
-        assert!(!filters.labels("label", &labels(&[("b", "2")])));
+        assert!(filters.matches_labels("label", &labels(&[("a", "1"), ("b", "2")])));
+        assert!(!filters.matches_labels("label", &labels(&[("a", "1"), ("b", "3")])));
+        assert!(!filters.matches_labels("label", &labels(&[("b", "2")])));
     }
 
     #[test]

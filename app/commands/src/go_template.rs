@@ -15,7 +15,7 @@ pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item =
     // A shell passes `\t` and `\n` on as two characters each.
     let source = source.replace("\\t", "\t").replace("\\n", "\n");
     let budget = Budget::default();
-    let template = LimitedTemplate::parse(prepared(&budget), source.as_bytes(), &budget);
+    let template = LimitedTemplate::parse(engine_with_docker_functions(&budget), source.as_bytes(), &budget);
     let template = template.map_err(|error| template_error(&error, first.borrow()))?;
 
     let mut texts = Vec::new();
@@ -46,7 +46,7 @@ fn template_error(error: &TemplateError, document: &Json) -> Report {
 
 /// Splits a text into a template list, after checking that the budget allows a list of that size.
 pub fn split(text: &str, separator: &str, budget: &Budget) -> Result<Value, TemplateError> {
-    budget.check_room(text.matches(separator).count(), VALUE_BYTES)?;
+    budget.check_can_afford(text.matches(separator).count(), VALUE_BYTES)?;
     Ok(Value::List(text.split(separator).map(ToValue::to_value).collect()))
 }
 
@@ -61,14 +61,13 @@ fn text_arg(args: &[Value], index: usize) -> Result<String, TemplateError> {
 }
 
 /// Returns a template engine with the functions of Docker's command line.
-// RENAME: engine_with_docker_functions
-pub fn prepared(budget: &Budget) -> Template {
+pub fn engine_with_docker_functions(budget: &Budget) -> Template {
     let split_budget = budget.clone();
     let join_budget = budget.clone();
     Template::new("")
         .missing_key(gotmpl::MissingKey::Error)
         .func("json", |args| {
-            let value = args.first().map(json).unwrap_or_default();
+            let value = args.first().map(to_json).unwrap_or_default();
             Ok(value.to_string().to_value())
         })
         .func("lower", |args| Ok(text_arg(args, 0)?.to_lowercase().to_value()))
@@ -97,7 +96,7 @@ fn join(args: &[Value], budget: &Budget) -> Result<Value, TemplateError> {
         return Err(TemplateError::Exec("join expects a list and a separator".to_owned()));
     };
     let separator = separator.to_string();
-    budget.check_room(elements.len(), separator.len())?;
+    budget.check_can_afford(elements.len(), separator.len())?;
     let texts: Vec<String> = elements.iter().map(ToString::to_string).collect();
     Ok(texts.join(&separator).to_value())
 }
@@ -109,17 +108,16 @@ fn padding(args: &[Value], index: usize) -> Result<String, TemplateError> {
 }
 
 /// Converts a template value to JSON.
-// RENAME: to_json
-pub fn json(value: &Value) -> Json {
+pub fn to_json(value: &Value) -> Json {
     match value {
         Value::Bool(boolean) => Json::Bool(*boolean),
         Value::Int(number) => (*number).into(),
         Value::Uint(number) => (*number).into(),
         Value::Float(number) => (*number).into(),
         Value::String(text) => Json::String(text.to_string()),
-        Value::List(elements) => elements.iter().map(json).collect(),
+        Value::List(elements) => elements.iter().map(to_json).collect(),
         Value::Map(fields) => {
-            let fields = fields.iter().map(|(name, field)| (name.to_string(), json(field)));
+            let fields = fields.iter().map(|(name, field)| (name.to_string(), to_json(field)));
             Json::Object(fields.collect())
         }
         _ => Json::Null,

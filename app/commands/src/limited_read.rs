@@ -11,16 +11,15 @@ use crate::files_read;
 /// Reads a file, or standard input for `-`. Reads at most `limit + 1` bytes, so that the caller can detect an excess.
 pub fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     if path.as_os_str() == "-" {
-        return take(io::stdin().lock(), limit);
+        return read_from(io::stdin().lock(), limit);
     }
-    let bytes = take(File::open(path)?, limit)?;
-    files_read::note(path, &bytes)?;
+    let bytes = read_from(File::open(path)?, limit)?;
+    files_read::record_read(path, &bytes)?;
     Ok(bytes)
 }
 
 /// Reads at most `limit + 1` bytes into memory that is wiped on drop.
-// RENAME: read_from
-pub fn take(reader: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+pub fn read_from(reader: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     reader.take(limit as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
@@ -34,6 +33,6 @@ mod tests {
 
     #[test]
     fn reading_stops_one_byte_after_the_limit() {
-        assert_eq!(take(io::repeat(1), 100).unwrap().len(), 101);
+        assert_eq!(read_from(io::repeat(1), 100).unwrap().len(), 101);
     }
 }

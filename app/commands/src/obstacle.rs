@@ -12,8 +12,7 @@ const USERS_MAX: usize = 3;
 
 /// Optional information about the cluster and the refused command, which makes a hint more specific.
 #[derive(Debug, Default)]
-// RENAME: HintContext
-pub struct Surroundings {
+pub struct HintContext {
     /// The names of the objects of the obstacle's kind.
     pub names: Vec<String>,
     /// The kind of another object that has the missing name.
@@ -23,7 +22,7 @@ pub struct Surroundings {
 }
 
 /// Returns the hint that tells the user how to get past an obstacle.
-pub fn next_step(obstacle: &Obstacle, context: &Surroundings) -> String {
+pub fn next_step(obstacle: &Obstacle, context: &HintContext) -> String {
     let Obstacle { kind, condition, .. } = obstacle;
     let name = quoted(&obstacle.name);
     match condition {
@@ -46,21 +45,20 @@ pub fn next_step(obstacle: &Obstacle, context: &Surroundings) -> String {
 
 /// Adds a general hint to an error about an obstacle, unless it has one. This is for callers that cannot list objects
 /// to find a better hint, such as a runner.
-// RENAME: with_default_hint
-pub fn or_next_step(report: Report) -> Report {
-    match report.message.lines().find_map(Obstacle::of) {
-        Some(obstacle) if report.hint.is_none() => report.hint(next_step(&obstacle, &Surroundings::default())),
+pub fn with_default_hint(report: Report) -> Report {
+    match report.message.lines().find_map(Obstacle::parse) {
+        Some(obstacle) if report.hint.is_none() => report.hint(next_step(&obstacle, &HintContext::default())),
         _ => report,
     }
 }
 
 /// Returns the noun of the commands that manage this kind of object.
 fn noun(kind: ObjectKind) -> &'static str {
-    if kind == ObjectKind::Receiver { "alert" } else { kind.word() }
+    if kind == ObjectKind::Receiver { "alert" } else { kind.label() }
 }
 
 /// Says how to change or use the existing object, instead of creating one with the same name.
-fn change_existing_hint(kind: ObjectKind, name: &str, context: &Surroundings) -> String {
+fn change_existing_hint(kind: ObjectKind, name: &str, context: &HintContext) -> String {
     let value = context.value.as_deref().unwrap_or("-");
     let list = format!("`wardroom {} ls`", noun(kind));
     match kind {
@@ -85,8 +83,8 @@ fn change_existing_hint(kind: ObjectKind, name: &str, context: &Surroundings) ->
 }
 
 /// Suggests what the user may have meant by a name that does not exist, or else how to create the object.
-fn missing_hint(Obstacle { kind, name, .. }: &Obstacle, context: &Surroundings) -> String {
-    let list = format!("`wardroom {} ls` lists all {}s", noun(*kind), kind.word());
+fn missing_hint(Obstacle { kind, name, .. }: &Obstacle, context: &HintContext) -> String {
+    let list = format!("`wardroom {} ls` lists all {}s", noun(*kind), kind.label());
     if matches!(kind, ObjectKind::Secret | ObjectKind::Config)
         && let Some(hint) = version_suffix_hint(*kind, name, &context.names)
     {
@@ -99,7 +97,7 @@ fn missing_hint(Obstacle { kind, name, .. }: &Obstacle, context: &Surroundings) 
         return format!("{name} is an operator, and `wardroom operator inspect {name}` shows its access; {list}");
     }
     if let Some(other) = context.namesake {
-        return format!("{name} is a {}, which `wardroom {} ls` shows; {list}", other.word(), noun(other));
+        return format!("{name} is a {}, which `wardroom {} ls` shows; {list}", other.label(), noun(other));
     }
     if let Some(suggestion) = similar_name(name, &context.names) {
         return format!("did you mean {suggestion}? {list}");
@@ -179,7 +177,7 @@ fn release_command(kind: ObjectKind, name: &str, user: &str) -> String {
         ObjectKind::Source => format!("`wardroom secret update --rotate-off {user}`"),
         // A member is moved to another team, because an operator without a team can access all secrets.
         ObjectKind::Team => format!("`wardroom operator update {user} --team TEAM`"),
-        _ => format!("`wardroom service update --{}-rm {name} {user}`", kind.word()),
+        _ => format!("`wardroom service update --{}-rm {name} {user}`", kind.label()),
     }
 }
 
@@ -189,7 +187,7 @@ mod tests {
     use crate::nouns::grammar::COMMANDS;
     use crate::nouns::grammar::mentioned_tests::check;
 
-    fn step(kind: ObjectKind, name: &str, condition: Condition, context: &Surroundings) -> String {
+    fn step(kind: ObjectKind, name: &str, condition: Condition, context: &HintContext) -> String {
         next_step(&Obstacle { kind, name: name.to_owned(), condition }, context)
     }
 
@@ -204,7 +202,7 @@ mod tests {
         cases.extend(ObjectKind::ALL.map(|kind| (kind, Condition::Exists)));
         cases.extend(ObjectKind::ALL.map(|kind| (kind, Condition::Missing)));
         for (kind, condition) in cases {
-            let text = step(kind, "x", condition, &Surroundings::default());
+            let text = step(kind, "x", condition, &HintContext::default());
             let lines: Vec<&str> = text.split('`').filter(|part| part.starts_with("wardroom ")).collect();
             assert!(!lines.is_empty(), "{text}");
             for line in lines {
@@ -217,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_missing_name_is_compared_with_the_known_ones() {
-        let context = Surroundings { names: vec!["db_password".into(), "shop_key".into()], ..Surroundings::default() };
+        let context = HintContext { names: vec!["db_password".into(), "shop_key".into()], ..HintContext::default() };
         let missing = |name| step(ObjectKind::Secret, name, Condition::Missing, &context);
         assert!(missing("db_pasword").starts_with("did you mean db_password?"));
         assert!(missing("key").starts_with("did you mean shop_key?"));

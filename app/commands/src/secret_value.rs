@@ -3,22 +3,21 @@
 use std::fmt;
 
 use wardroom_ca::ForeignCertificate;
-use wardroom_keys::{Encoding, Placeholder, SecretBytes, encoding};
+use wardroom_keys::{Encoding, Placeholder, SecretBytes, detect_encoding};
 use wardroom_report::Report;
 use wardroom_view::{format, time};
 use zeroize::Zeroizing;
 
-pub use wardroom_sources::trimmed;
+pub use wardroom_sources::trim_value;
 
 /// A value must be shorter than this, which is Docker's limit of 500 KiB.
 pub const TOO_LONG: usize = 512_000;
 
 /// Turns bytes into a value, unless they are empty, too long or only whitespace. Errors name `origin` as their source.
-// RENAME: validate
-pub fn checked(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretBytes, Report> {
+pub fn validate(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretBytes, Report> {
     check_size(&bytes, origin)?;
     let value = SecretBytes::new(std::mem::take(&mut *bytes));
-    if trimmed(&value).expose().trim_ascii().is_empty() {
+    if trim_value(&value).expose().trim_ascii().is_empty() {
         return Err(Report::usage(format!("{origin} contains only whitespace"))
             .hint("check that the variable that holds the value is set, or use --generate N for a random value"));
     }
@@ -59,7 +58,7 @@ impl fmt::Display for Addition {
 /// Returns what an editor has probably added to the value.
 pub fn additions(value: &[u8]) -> Vec<Addition> {
     let mut additions = Vec::new();
-    match encoding(value) {
+    match detect_encoding(value) {
         Encoding::Plain => {}
         Encoding::MarkedUtf8 => additions.push(Addition::ByteOrderMark),
         Encoding::Utf16 => additions.push(Addition::Utf16),
@@ -81,7 +80,7 @@ fn is_binary(bytes: &[u8]) -> bool {
 /// Returns a note if the value looks like a placeholder instead of a real secret. The managers decide whether such a
 /// value may replace an existing one.
 pub fn placeholder_note(value: &[u8]) -> Option<String> {
-    Placeholder::of(value).map(|placeholder| format!("the value {placeholder}"))
+    Placeholder::detect(value).map(|placeholder| format!("the value {placeholder}"))
 }
 
 /// Returns the reasons why programs will reject the certificate in a value, if it contains one.
@@ -90,11 +89,10 @@ pub fn certificate_warnings(value: &[u8], now_ms: i64) -> Vec<String> {
 }
 
 /// Returns a note if the expiry date that the managers read from a certificate is not the one that the user may expect.
-// RENAME: expiry_note
-pub fn date_note(value: &[u8]) -> Option<String> {
+pub fn expiry_note(value: &[u8]) -> Option<String> {
     // A PKCS #12 file starts with an ASN.1 sequence, its length, and the version number 3.
     let is_pkcs12 = matches!(value, [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..]);
-    match ForeignCertificate::of(value) {
+    match ForeignCertificate::from_value(value) {
         None if is_pkcs12 => {
             Some("the certificates in this PKCS #12 file are encrypted; specify the expiry date with --expires".into())
         }
@@ -102,9 +100,10 @@ pub fn date_note(value: &[u8]) -> Option<String> {
             "this CA bundle counts as expired when its last certificate expires; use --expires to set a different date"
                 .into(),
         ),
-        Some(ForeignCertificate { expiring_issuer: Some(name), not_after_ms, .. }) => {
-            Some(format!("the issuer {name} expires on {} UTC, before the certificate does", time::date(not_after_ms)))
-        }
+        Some(ForeignCertificate { expiring_issuer: Some(name), not_after_ms, .. }) => Some(format!(
+            "the issuer {name} expires on {} UTC, before the certificate does",
+            time::date_and_time(not_after_ms)
+        )),
         _ => None,
     }
 }
@@ -115,7 +114,7 @@ pub fn describe(value: &[u8], now_ms: i64) -> String {
     let lines = value.split_inclusive(|byte| *byte == b'\n').count();
     let size = format::size(value.len() as u64);
     let lines_text = format::count(lines, "line");
-    if let Some(ForeignCertificate { names, not_after_ms, .. }) = ForeignCertificate::of(value) {
+    if let Some(ForeignCertificate { names, not_after_ms, .. }) = ForeignCertificate::from_value(value) {
         let name = names.first().map(|name| format!(" for {name}")).unwrap_or_default();
         let key = if has_key { " with its key" } else { "" };
         let verb = if not_after_ms > now_ms { "expires" } else { "expired" };

@@ -19,23 +19,21 @@ use crate::{object, time};
 const SHORT_ID: usize = 12;
 
 /// Shortens an id to the length that Docker's tables show.
-// RENAME: short_id
-pub fn short(id: &str) -> &str {
+pub fn short_id(id: &str) -> &str {
     id.get(..SHORT_ID).unwrap_or(id)
 }
 
 /// Prints the tasks of several services or nodes. `request` resolves one reference to the request for its tasks.
-// RENAME: print_for_each
-pub async fn of_each(
+pub async fn print_for_each(
     references: &[String],
     listing: &TaskListing,
     session: &mut Session,
     request: impl AsyncFn(&Session, &str) -> Result<v1::ListRequest, Report>,
 ) -> Result<(), Report> {
     let mut tasks = Vec::new();
-    let outcome = batch::each(references, session, async |session, reference| {
+    let outcome = batch::for_each(references, session, async |session, reference| {
         let request = request(session, reference).await?;
-        tasks.extend(listed(session, request).await?);
+        tasks.extend(list_sorted(session, request).await?);
         Ok(())
     })
     .await;
@@ -44,8 +42,7 @@ pub async fn of_each(
 }
 
 /// Returns the tasks that match the request, sorted by name and then with the newest first.
-// RENAME: list_sorted
-pub async fn listed(session: &Session, request: v1::ListRequest) -> Result<Vec<v1::Task>, Report> {
+pub async fn list_sorted(session: &Session, request: v1::ListRequest) -> Result<Vec<v1::Task>, Report> {
     let (_, mut tasks): (_, Vec<v1::Task>) = session.list(request).await?;
     tasks.sort_by(|a, b| {
         natural_order(&a.name, &b.name).then(b.created_at_ms.cmp(&a.created_at_ms)).then_with(|| a.id.cmp(&b.id))
@@ -106,14 +103,14 @@ pub async fn print(
 }
 
 fn is_selected(task: &v1::Task, filters: &Filters, context: &TaskContext) -> bool {
-    let desired = enum_names::task_state(task.desired).to_lowercase();
-    filters.any("id", |id| task.id.starts_with(id))
-        && filters.any("name", |name| task.name.to_lowercase().starts_with(&name.to_lowercase()))
-        && filters.any("node", |node| {
+    let desired = enum_names::task_state_name(task.desired).to_lowercase();
+    filters.matches_any("id", |id| task.id.starts_with(id))
+        && filters.matches_any("name", |name| task.name.to_lowercase().starts_with(&name.to_lowercase()))
+        && filters.matches_any("node", |node| {
             let node = if node == "self" { &context.connected_node_id } else { node };
             task.node_id == node || context.view.hostname(&task.node_id) == node
         })
-        && filters.any("desired-state", |state| desired == state.to_lowercase())
+        && filters.matches_any("desired-state", |state| desired == state.to_lowercase())
 }
 
 fn table(tasks: &[v1::Task], context: &TaskContext, listing: &TaskListing, now_ms: i64) -> Table {
@@ -124,19 +121,19 @@ fn table(tasks: &[v1::Task], context: &TaskContext, listing: &TaskListing, now_m
         let name = if task.name == previous_name { format!(" \\_ {}", task.name) } else { task.name.clone() };
         previous_name = &task.name;
 
-        let id = if listing.no_trunc { &task.id } else { short(&task.id) };
+        let id = if listing.no_trunc { &task.id } else { short_id(&task.id) };
         let run = context.run_spec(task);
         let node = if listing.no_resolve { &task.node_id } else { context.view.hostname(&task.node_id) };
         let age = time::ago(task.state_since_ms, now_ms).to_lowercase();
-        let is_unreachable = wardroom_view::members::is_unreachable(&context.view, task);
+        let is_unreachable = wardroom_view::members::is_task_unreachable(&context.view, task);
         let problem = if is_unreachable { Some("its node is down") } else { wardroom_view::format::task_problem(task) };
         table.row([
             id,
             &name,
             image(task, run),
             node,
-            enum_names::task_state(task.desired),
-            &format!("{} {age}", enum_names::task_state(task.state)),
+            enum_names::task_state_name(task.desired),
+            &format!("{} {age}", enum_names::task_state_name(task.state)),
             &error_cell(problem.unwrap_or_default(), listing.no_trunc),
             &ports_cell(task, run),
         ]);
@@ -173,7 +170,7 @@ fn ports_cell(task: &v1::Task, run: Option<&v1::RunSpec>) -> String {
         .ports
         .iter()
         .filter(|port| port.published > 0)
-        .map(|port| format!("*:{}->{}/{}", port.published, port.target, enum_names::protocol(port.protocol)))
+        .map(|port| format!("*:{}->{}/{}", port.published, port.target, enum_names::protocol_name(port.protocol)))
         .collect();
     ports.join(",")
 }
@@ -185,8 +182,8 @@ fn task_json(task: &v1::Task, context: &TaskContext) -> Value {
         image: image(task, context.run_spec(task)),
         node: context.view.hostname(&task.node_id),
         node_id,
-        desired_state: enum_names::task_state(task.desired).to_lowercase(),
-        state: enum_names::task_state(task.state).to_lowercase(),
+        desired_state: enum_names::task_state_name(task.desired).to_lowercase(),
+        state: enum_names::task_state_name(task.state).to_lowercase(),
         since: time::rfc3339(task.state_since_ms),
         health, error, message, exit_code, pid, secrets_dir,
         secrets: files.collect::<Value>(),

@@ -9,16 +9,14 @@ use wardroom_spec::duration::DurationError;
 
 /// An expiry date as the user has specified it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: Expiry
-pub enum End {
+pub enum Expiry {
     At(Timestamp),
     After(Duration),
     Never,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-// RENAME: ExpiryError
-pub enum EndError {
+pub enum ExpiryError {
     #[error(
         "expected a date such as 2027-03-01, a time such as 2027-03-01T09:00:00Z, a duration such as 90d, or never"
     )]
@@ -27,10 +25,10 @@ pub enum EndError {
     Duration(DurationError),
 }
 
-impl End {
+impl Expiry {
     /// Parses a date, a time, a duration or `never`. A date or time without a zone is in UTC. The form that
     /// `openssl x509` prints is accepted too.
-    pub fn parse(text: &str) -> Result<Self, EndError> {
+    pub fn parse(text: &str) -> Result<Self, ExpiryError> {
         let civil = parse_without_zone(text);
         // Certificates and databases use the year 9999 to mean "never expires".
         if text == "never" || civil.is_some_and(|civil| civil.year() == 9999) {
@@ -50,8 +48,8 @@ impl End {
 
         match wardroom_spec::duration::parse_positive(text) {
             Ok(span) => Ok(Self::After(span)),
-            Err(error @ DurationError::Months(_)) => Err(EndError::Duration(error)),
-            Err(_) => Err(EndError::Unknown),
+            Err(error @ DurationError::Months(_)) => Err(ExpiryError::Duration(error)),
+            Err(_) => Err(ExpiryError::Unknown),
         }
     }
 
@@ -189,9 +187,9 @@ mod tests {
     #[test]
     fn an_end_is_read_as_other_tools_print_it() {
         for text in ["2027-03-01 12:00:00 UTC", "Mar  1 12:00:00 2027 GMT", "notAfter=Mar  1 12:00:00 2027 GMT"] {
-            assert_eq!(End::parse(text), End::parse("2027-03-01T12:00:00Z"), "{text}");
+            assert_eq!(Expiry::parse(text), Expiry::parse("2027-03-01T12:00:00Z"), "{text}");
         }
-        assert_eq!(End::parse("9999-12-31"), Ok(End::Never));
-        assert!(matches!(End::parse("6M"), Err(EndError::Duration(_))));
+        assert_eq!(Expiry::parse("9999-12-31"), Ok(Expiry::Never));
+        assert!(matches!(Expiry::parse("6M"), Err(ExpiryError::Duration(_))));
     }
 }

@@ -13,8 +13,7 @@ pub fn plan_option(args: &[String]) -> Option<&str> {
 
 /// Returns a warning if one of wardroom's options directly follows the image, as in `service create web --secret db`.
 /// This is not an error, because the program may have an option of the same name.
-// RENAME: misplaced_option_warning
-pub fn misplaced_option(args: &[String]) -> Option<String> {
+pub fn misplaced_option_warning(args: &[String]) -> Option<String> {
     let [image, option, ..] = args else { return None };
     let option = option.split('=').next()?;
     if !["--name", "--secret", "--replicas"].contains(&option) {

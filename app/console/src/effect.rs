@@ -19,19 +19,16 @@ pub enum Effect {
     /// Runs wardroom commands in the background, either to get their plans or to carry them out.
     Run(RequestId, Job),
     /// Looks up the file at a path on this machine, and the possible completions of that path.
-    // RENAME: LookUpPath
-    LookAtPath(RequestId, String),
+    LookUpPath(RequestId, String),
     /// Reads the output of tasks until `StopLogs`. Only one stream runs at a time.
     ReadLogs(RequestId, LogsRequest),
     StopLogs,
     /// Copies a name to the terminal's clipboard.
     Copy(String),
     /// Copies a token or key to the clipboard, when the user asks for it.
-    // RENAME: CopyConfidential
-    CopyHidden(Confidential),
+    CopyConfidential(Confidential),
     /// Opens the console on the cluster of another context.
-    // RENAME: SwitchContext
-    Switch(String),
+    SwitchContext(String),
     /// Ends the console, and runs this wardroom command instead, such as `demo`.
     Start(&'static str),
     /// Reconnects the watch stream at once, without the pause between two attempts.
@@ -70,16 +67,13 @@ pub enum ReadFileError {
 #[derive(Debug, thiserror::Error)]
 pub enum EditorError {
     #[error("no in-memory directory was found: $XDG_RUNTIME_DIR or /dev/shm must be on a tmpfs")]
-    // RENAME: NoInMemoryDirectory
-    NoFolderInMemory,
+    NoInMemoryDirectory,
     #[error("cannot write to {}: {source}", parent.display())]
-    // RENAME: CreateDirectory
-    CreateFolder { parent: PathBuf, source: io::Error },
+    CreateDirectory { parent: PathBuf, source: io::Error },
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
     #[error("cannot parse $EDITOR: unclosed quote in {command}")]
-    // RENAME: UnclosedQuote
-    OpenQuote { command: String },
+    UnclosedQuote { command: String },
     #[error("cannot start {program}: {source}; set $EDITOR to a terminal editor")]
     Start { program: String, source: io::Error },
     #[error("{program} exited with an error; nothing was changed")]

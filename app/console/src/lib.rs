@@ -96,8 +96,8 @@ pub fn run(client: Client, options: TuiOptions) -> LocalBoxFuture<'static, Resul
         )
         .map_err(TuiError::Terminal)?;
 
-        let mut model = Model::new(client.address(), screen.size(), now_ms()).with(options);
-        update::lesson::open(&mut model, lesson::finished());
+        let mut model = Model::new(client.address(), screen.size(), now_ms()).with_options(options);
+        update::lesson::open(&mut model, lesson::finished_lessons());
 
         let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);
         let executor = EffectExecutor::new(client.clone(), sender.clone(), &model.options);
@@ -123,7 +123,7 @@ fn input_stream(early_input: EarlyInput) -> impl Stream<Item = Option<Msg>> {
     let later_messages = terminal_events.map(move |event| {
         // Ignore single read errors. If the terminal is gone, the stream ends.
         let event = event.ok()?;
-        if reply.takes(&event) { None } else { events::message(event) }
+        if reply.consume(&event) { None } else { events::to_message(event) }
     });
     stream::iter(keys).map(|key| Some(Msg::Key(key))).chain(later_messages)
 }
@@ -144,7 +144,7 @@ fn choose_theme(background: Background, early_input: &mut EarlyInput) -> Theme {
         Background::Dark => false,
         Background::Auto => match theme::is_light(&env_var("COLORFGBG")) {
             Some(is_light) => is_light,
-            None => terminal::is_light(early_input).unwrap_or(false),
+            None => terminal::query_light_background(early_input).unwrap_or(false),
         },
     };
     Theme::new(is_light, &env_var("TERM"), &env_var("COLORTERM"))

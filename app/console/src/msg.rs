@@ -25,15 +25,12 @@ pub enum Msg {
     Feed(Box<FeedEvent>),
     Response(RequestId, Result<Response, CallError>),
     /// A job has finished, with one transcript for each command that ran. A change stops at the first failed command.
-    // RENAME: JobFinished
-    Ran(RequestId, Vec<Transcript>),
-    // RENAME: PathLookedUp
-    PathSeen(RequestId, PathInfo),
+    JobFinished(RequestId, Vec<Transcript>),
+    PathLookedUp(RequestId, PathInfo),
     /// A running job describes its progress.
     Progress(RequestId, String),
     /// New lines have arrived on the log stream.
-    // RENAME: LogLines
-    Logged(RequestId, Vec<LogLine>),
+    LogLines(RequestId, Vec<LogLine>),
     LogsEnded(RequestId, Result<(), CallError>),
     /// The editor has exited. Contains the saved text, or the reason why there is none.
     Edited(Result<Vec<u8>, EditorError>),
@@ -55,8 +52,6 @@ impl From<Keys> for Msg {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mouse {
     Click(Position),
-    // RENAME: WheelUp
-    Up,
-    // RENAME: WheelDown
-    Down,
+    WheelUp,
+    WheelDown,
 }

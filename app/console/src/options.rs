@@ -5,7 +5,7 @@ use wardroom_commands::arguments::Background;
 use wardroom_commands::connection::endpoint::ClusterEndpoint;
 
 use crate::input::KeyOverrides;
-use crate::lesson::Opened;
+use crate::lesson::OpenedLesson;
 use crate::theme::Tone;
 
 #[derive(Clone, Debug, Default)]
@@ -27,8 +27,7 @@ pub struct TuiOptions {
     /// The colour that the settings assign to the selected context.
     pub colour: Option<Tone>,
     /// Whether the cluster's managers run in this process and stop with it.
-    // RENAME: hosts_cluster
-    pub is_own: bool,
+    pub hosts_cluster: bool,
     /// Whether an empty cluster offers the demo and the lessons.
     pub offers_demo: bool,
     /// The cluster to which the console's commands connect. `None` if the cluster runs in this process.
@@ -38,7 +37,7 @@ pub struct TuiOptions {
     /// The operator in the session's certificate. `None` if the session uses a local socket.
     pub myself: Option<OperatorIdentity>,
     /// The lesson to open at startup.
-    pub lesson: Option<Opened>,
+    pub lesson: Option<OpenedLesson>,
     /// Lines of text to show on a page at startup.
     pub notice: Vec<String>,
 }

@@ -19,7 +19,7 @@ use wardroom_spec::did_you_mean;
 use crate::input::{Key, KeyOverrides};
 use crate::keymap;
 use crate::theme::Tone;
-use crate::toml_file::{syntax_error, text};
+use crate::toml_file::{read_text, syntax_error};
 
 const FILE: &str = "config.toml";
 /// The size limit for the file, in bytes. It is far above the size of any file that is written by hand.
@@ -58,7 +58,7 @@ impl ListedSetting {
 
 /// Loads the settings. Without a file, the defaults apply. `env_var` looks up an environment variable.
 pub fn load(env_var: &dyn Fn(&str) -> Option<OsString>) -> Result<Settings, Report> {
-    let Some(directory) = context_store::folder(env_var) else { return parse("", "") };
+    let Some(directory) = context_store::config_dir(env_var) else { return parse("", "") };
     let path = directory.join(FILE);
     let display_path = path.display().to_string();
     let content = match fs::metadata(&path) {
@@ -66,7 +66,7 @@ pub fn load(env_var: &dyn Fn(&str) -> Option<OsString>) -> Result<Settings, Repo
         Ok(metadata) if metadata.len() > FILE_SIZE_MAX => {
             return Err(read_error(&display_path, "the file is too large"));
         }
-        _ => text(&path).map_err(|error| read_error(&display_path, error))?,
+        _ => read_text(&path).map_err(|error| read_error(&display_path, error))?,
     };
     parse(&content, &display_path)
 }
@@ -213,8 +213,8 @@ impl SettingsParser<'_> {
 /// Parses the name of a key, or an array of such names. Returns `None` if any of them is invalid.
 fn parse_keys(item: &Item) -> Option<Vec<Key>> {
     match item.as_array() {
-        Some(array) => array.iter().map(|value| Key::named(value.as_str()?)).collect(),
-        None => Some(vec![Key::named(item.as_str()?)?]),
+        Some(array) => array.iter().map(|value| Key::from_name(value.as_str()?)).collect(),
+        None => Some(vec![Key::from_name(item.as_str()?)?]),
     }
 }
 
@@ -276,9 +276,9 @@ mod tests {
         let wide: Vec<u8> = "\u{feff}mouse = false".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [b"\xef\xbb\xbfmouse = false".to_vec(), wide] {
             fs::write(&path, bytes).unwrap();
-            assert_eq!(text(&path).unwrap(), "mouse = false");
+            assert_eq!(read_text(&path).unwrap(), "mouse = false");
         }
         fs::write(&path, b"\xe4=1").unwrap();
-        assert_eq!(text(&path).unwrap_err().to_string(), "save it as UTF-8");
+        assert_eq!(read_text(&path).unwrap_err().to_string(), "save it as UTF-8");
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::str::Utf8Error;
 
-use wardroom_keys::saved_text;
+use wardroom_keys::normalize_to_utf8;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TextError {
@@ -20,15 +20,14 @@ pub enum TextError {
 }
 
 /// Reads the file in the encodings that editors write: UTF-8 or UTF-16, with or without a byte order mark.
-// RENAME: read_text
-pub fn text(path: &Path) -> Result<String, TextError> {
+pub fn read_text(path: &Path) -> Result<String, TextError> {
     const BYTES_MAX: usize = 1024 * 1024;
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > BYTES_MAX {
         return Err(TextError::TooLarge);
     }
-    let text = saved_text(&bytes).ok_or(TextError::NotText)?;
+    let text = normalize_to_utf8(&bytes).ok_or(TextError::NotText)?;
     let text = std::str::from_utf8(text.expose())?;
     Ok(text.to_owned())
 }

@@ -21,13 +21,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Child;
 use tokio::task::JoinHandle;
 use wardroom_agent::executor::{ProcessGroup, host_command};
-use wardroom_agent::output::{excerpt, read_end};
+use wardroom_agent::output::{excerpt, read_tail};
 use wardroom_keys::SecretBytes;
 use wardroom_manager::{
     AccountStep, AlertError, AlertRequest, Hooks, JobIssuer, OldValue, SourceOperation, SourceReply,
 };
 use wardroom_sources::job_identity::{Issuer, Issuers};
-use wardroom_sources::{Definition, Key, Kind, NewValueRequest, SourceError, Sources, TRIMMED, Webhook, trimmed};
+use wardroom_sources::{
+    Definition, Key, Kind, NewValueRequest, SourceError, Sources, TRIM_SUFFIX, Webhook, trim_value,
+};
 use zeroize::Zeroizing;
 
 use crate::files::backup_file;
@@ -78,7 +80,7 @@ impl DirectoryHooks {
     }
 
     /// Runs a hook with `alert` as one line on its standard input.
-    async fn run_alert_hook(&self, hook: &str, alert: &str) -> io::Result<()> {
+    async fn send_alert_to_hook(&self, hook: &str, alert: &str) -> io::Result<()> {
         let program = self.trusted_program(hook)?;
         let child = host_command(program).stdin(Stdio::piped()).spawn().map_err(|error| spawn_error(&error))?;
 
@@ -103,14 +105,14 @@ impl DirectoryHooks {
         process.add_stderr_to_error(result).await
     }
 
-    /// Performs one operation at a source. If `full_path` ends with [`TRIMMED`], a value that is read gets trimmed.
-    async fn query_source(
+    /// Performs one operation at a source. If `full_path` ends with [`TRIM_SUFFIX`], a value that is read gets trimmed.
+    async fn run_source_operation(
         &self,
         source: &Definition,
         full_path: &str,
         operation: SourceOperation<'_>,
     ) -> io::Result<SourceReply> {
-        let path = full_path.trim_end_matches(TRIMMED);
+        let path = full_path.trim_end_matches(TRIM_SUFFIX);
         let should_trim = path != full_path;
 
         let mut reply = SourceReply::default();
@@ -118,7 +120,7 @@ impl DirectoryHooks {
             SourceOperation::Read => {
                 reply = self.read_from_source(source, path).await?;
                 if should_trim {
-                    reply.value = trimmed(&reply.value);
+                    reply.value = trim_value(&reply.value);
                 }
             }
             SourceOperation::Renew => {
@@ -126,12 +128,12 @@ impl DirectoryHooks {
                 reply.credentials_expire_at_ms = self.sources.credentials_expire_at_ms(source).unwrap_or(0);
             }
             SourceOperation::List => reply.paths = self.sources.list(source, path).await?,
-            SourceOperation::Make { current, fresh, max_age_ms } => {
+            SourceOperation::Generate { current, entropy: fresh, max_age_ms } => {
                 let max_age = Duration::from_millis(max_age_ms);
-                let request = NewValueRequest { current: current.as_ref(), fresh, max_age };
-                let new_value = self.with_source_timeout(self.sources.make(source, path, &request)).await?;
+                let request = NewValueRequest { current: current.as_ref(), random_bytes: fresh, max_age };
+                let new_value = self.with_source_timeout(self.sources.create_value(source, path, &request)).await?;
                 reply.value = new_value.value;
-                reply.value_ends_at_ms = new_value.expires_at_ms;
+                reply.value_expires_at_ms = new_value.expires_at_ms;
             }
             SourceOperation::Withdraw(AccountStep::Disable, account) => {
                 self.with_source_timeout(self.sources.disable_account(source, path, account)).await?;
@@ -142,7 +144,7 @@ impl DirectoryHooks {
             }
             SourceOperation::TestLogin(value) => {
                 let can_log_in = self.with_source_timeout(self.sources.can_log_in(source, path, &value)).await?;
-                reply.is_refused = !can_log_in;
+                reply.is_login_refused = !can_log_in;
             }
         }
         Ok(reply)
@@ -152,10 +154,10 @@ impl DirectoryHooks {
     async fn read_from_source(&self, source: &Definition, path: &str) -> io::Result<SourceReply> {
         if source.kind != Kind::Exec {
             let response = self.with_source_timeout(self.sources.read(source, path)).await?;
-            return Ok(SourceReply { value: response.value, remark: response.remark, ..SourceReply::default() });
+            return Ok(SourceReply { value: response.value, remark: response.warnings, ..SourceReply::default() });
         }
 
-        let hook = source.need(Key::Program).map_err(io::Error::other)?;
+        let hook = source.require(Key::Program).map_err(io::Error::other)?;
         if path.is_empty() {
             // An empty path only tests the source, so the program is checked but not run.
             self.trusted_program(hook)?;
@@ -212,7 +214,7 @@ impl DirectoryHooks {
 }
 
 impl Hooks for DirectoryHooks {
-    fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
+    fn generate_with_hook<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
         self.run_value_hook(hook, secret).boxed()
     }
 
@@ -220,18 +222,18 @@ impl Hooks for DirectoryHooks {
         self.run_retire_hook(hook, value).boxed()
     }
 
-    fn makes(&self, source: &SecretBytes) -> bool {
-        Definition::from_bytes(source).is_ok_and(|source| source.kind.makes())
+    fn generates_values(&self, source: &SecretBytes) -> bool {
+        Definition::from_bytes(source).is_ok_and(|source| source.kind.creates_values())
     }
 
     fn accounts(&self, source: &SecretBytes, path: &str) -> Option<[String; 2]> {
         let source = Definition::from_bytes(source).ok()?;
-        wardroom_sources::accounts(&source, path.trim_end_matches(TRIMMED)).ok()
+        wardroom_sources::account_names(&source, path.trim_end_matches(TRIM_SUFFIX)).ok()
     }
 
     fn account_in(&self, source: &SecretBytes, path: &str, value: &SecretBytes) -> Option<String> {
         let source = Definition::from_bytes(source).ok()?;
-        wardroom_sources::account_in(&source, path.trim_end_matches(TRIMMED), value)
+        wardroom_sources::account_in(&source, path.trim_end_matches(TRIM_SUFFIX), value)
     }
 
     fn sql_for(&self, source: &SecretBytes, step: AccountStep, account: &str) -> String {
@@ -253,15 +255,15 @@ impl Hooks for DirectoryHooks {
         token: &'a SecretBytes,
         now_ms: i64,
     ) -> BoxFuture<'a, io::Result<BTreeMap<String, Vec<String>>>> {
-        async move { Ok(self.issuers.claims(to_sources_issuer(issuer), audience, token, now_ms).await?) }.boxed()
+        async move { Ok(self.issuers.verify_token(to_sources_issuer(issuer), audience, token, now_ms).await?) }.boxed()
     }
 
-    fn post<'a>(&'a self, alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
+    fn post_alert<'a>(&'a self, alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
         post_webhook(alert).boxed()
     }
 
-    fn tell<'a>(&'a self, hook: &'a str, body: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        self.run_alert_hook(hook, body).boxed()
+    fn run_alert_hook<'a>(&'a self, hook: &'a str, body: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        self.send_alert_to_hook(hook, body).boxed()
     }
 
     fn write_backup(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -278,7 +280,7 @@ impl Hooks for DirectoryHooks {
         is_file_missing && path.parent().is_some_and(Path::is_dir)
     }
 
-    fn ask<'a>(
+    fn query_source<'a>(
         &'a self,
         source: SecretBytes,
         path: &'a str,
@@ -286,7 +288,7 @@ impl Hooks for DirectoryHooks {
     ) -> BoxFuture<'a, io::Result<SourceReply>> {
         Box::pin(async move {
             let definition = Definition::from_bytes(&source).map_err(io::Error::other)?;
-            self.query_source(&definition, path, operation).await
+            self.run_source_operation(&definition, path, operation).await
         })
     }
 }
@@ -352,8 +354,8 @@ impl Drop for HookProcess {
 
 impl HookProcess {
     fn new(mut child: Child) -> Self {
-        let stderr_reader = tokio::spawn(read_end(child.stderr.take()));
-        Self { group: ProcessGroup::of(&child), child, value: Zeroizing::default(), stderr_reader }
+        let stderr_reader = tokio::spawn(read_tail(child.stderr.take()));
+        Self { group: ProcessGroup::led_by(&child), child, value: Zeroizing::default(), stderr_reader }
     }
 
     /// If `result` is an error, kills the hook and appends the end of its standard error to the message.

@@ -37,7 +37,7 @@ impl HooksDir {
     }
 
     async fn run(&self, hook: &str) -> Result<String, String> {
-        let result = self.hooks().run(hook, "db").await;
+        let result = self.hooks().generate_with_hook(hook, "db").await;
         result.map(|value| String::from_utf8_lossy(value.expose()).into_owned()).map_err(|error| error.to_string())
     }
 }
@@ -99,7 +99,7 @@ async fn a_hook_that_hangs_is_killed_with_its_child_processes() {
     // On a busy machine the hook may be killed before its first line.
     let mut pid = String::new();
     while pid.is_empty() {
-        let text = hooks.run("make", "db").await.map(|_| ()).unwrap_err().to_string();
+        let text = hooks.generate_with_hook("make", "db").await.map(|_| ()).unwrap_err().to_string();
         assert_eq!(text, "it did not finish within 1 seconds and was killed");
         pid = fs::read_to_string(dir.0.path().join("pid")).unwrap_or_default();
     }
@@ -131,7 +131,8 @@ async fn a_request_to_a_database_that_stops_responding_times_out() {
         let _ = stream.read_to_end(&mut Vec::new()).await;
     });
     let hooks = DirectoryHooks { timeout: Duration::from_secs(1), ..HooksDir::new().hooks() };
-    let answer = hooks.ask(source.to_bytes(), "app", SourceOperation::Withdraw(AccountStep::Disable, "app_1")).await;
+    let answer =
+        hooks.query_source(source.to_bytes(), "app", SourceOperation::Withdraw(AccountStep::Disable, "app_1")).await;
     assert_eq!(answer.err().unwrap().to_string(), "it did not finish within 1 seconds");
     server.await.unwrap();
 }

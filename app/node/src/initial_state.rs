@@ -37,7 +37,7 @@ pub fn new_cluster(
         root_certificate: root.certificate_pem().to_owned(),
         root_fingerprint: root.fingerprint().to_owned(),
         root_key_id: root.key_id().to_owned(),
-        root_not_after_ms: root.facts().not_after_ms,
+        root_not_after_ms: root.certificate_info().not_after_ms,
         encrypted_root_key: master_key.encrypt_root_key(random, root.cluster_id(), root.key_der()),
         retiring: Vec::new(),
         certificate_lifetime_ms: CERTIFICATE_LIFETIME_MS,
@@ -126,14 +126,14 @@ mod tests {
         let root = Root::create("c1", &SystemClock, &random).unwrap();
         let master_key = MasterKey::generate(&random);
         let (cluster, worker_token) = new_cluster(&root, &master_key, "name", 7, &random);
-        assert!(cluster.worker_token.is(&worker_token.digest()));
-        assert!(!cluster.manager_token.is(&worker_token.digest()), "another role, another token");
-        assert!(worker_token.pin().is_of(root.certificate_der()));
+        assert!(cluster.worker_token.has_digest(&worker_token.digest()));
+        assert!(!cluster.manager_token.has_digest(&worker_token.digest()), "another role, another token");
+        assert!(worker_token.pin().matches_root(root.certificate_der()));
         for role in [Role::Worker, Role::Manager] {
             let token = cluster.token(role);
             let secret = master_key.decrypt_join_secret("c1", role.as_str(), &token.encrypted_secret).unwrap();
             let decrypted = JoinToken::from_parts(root.certificate_der(), secret).unwrap();
-            assert!(token.is(&decrypted.digest()), "{role}");
+            assert!(token.has_digest(&decrypted.digest()), "{role}");
         }
     }
 }

@@ -3,12 +3,12 @@
 
 use wardroom_api::{CallError, CallKind, Cause};
 
-use crate::sanitize::clean_lines;
+use crate::sanitize::sanitize_lines;
 use crate::{Exit, Report};
 
 impl From<CallError> for Report {
     fn from(error: CallError) -> Self {
-        let report = Report::new(exit_code(&error), clean_lines(&error.to_string()));
+        let report = Report::new(exit_code(&error), sanitize_lines(&error.to_string()));
         match error.kind() {
             // Even commands that only read need a leader, unless `--stale` allows outdated answers.
             CallKind::NoQuorum => report.hint(

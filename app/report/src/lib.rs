@@ -74,15 +74,13 @@ impl Report {
 
     /// Prefixes the message with what the command was doing, as in `CONTEXT: MESSAGE`.
     #[must_use]
-    // RENAME: with_context
-    pub fn after(mut self, context: impl fmt::Display) -> Self {
+    pub fn with_context(mut self, context: impl fmt::Display) -> Self {
         self.message = format!("{context}: {}", self.message);
         self
     }
 
     /// Combines several reports into one that has all their messages, one per line, and the first hint.
-    // RENAME: combine
-    pub fn joined(mut reports: Vec<Report>) -> Report {
+    pub fn combine(mut reports: Vec<Report>) -> Report {
         if reports.len() == 1 {
             return reports.remove(0);
         }
@@ -135,15 +133,15 @@ mod tests {
 
     #[test]
     fn several_reports_keep_a_common_exit_code() {
-        let joined = Report::joined(vec![
+        let joined = Report::combine(vec![
             Report::new(Exit::NotFound, "secret a not found"),
             Report::new(Exit::NotFound, "secret b not found").hint("wardroom secret ls"),
         ]);
         assert_eq!(joined.exit, Exit::NotFound);
         assert_eq!(joined.to_string(), "Error: secret a not found\nsecret b not found\nNext: wardroom secret ls");
-        let mixed = Report::joined(vec![Report::new(Exit::NotFound, "a"), Report::new(Exit::Conflict, "b")]);
+        let mixed = Report::combine(vec![Report::new(Exit::NotFound, "a"), Report::new(Exit::Conflict, "b")]);
         assert_eq!(mixed.exit, Exit::Failure);
-        let unknown = Report::joined(vec![Report::new(Exit::NoQuorum, "a"), Report::new(Exit::Timeout, "b")]);
+        let unknown = Report::combine(vec![Report::new(Exit::NoQuorum, "a"), Report::new(Exit::Timeout, "b")]);
         assert_eq!(unknown.exit, Exit::Timeout);
     }
 

@@ -2,8 +2,7 @@
 //! message does not help with them, because the line looks correct.
 
 /// If the character is a lookalike, returns a phrase for an error message that says what it is and how to fix it.
-// RENAME: describe
-pub fn name(character: char) -> Option<&'static str> {
+pub fn describe(character: char) -> Option<&'static str> {
     match character {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => Some("a no-break space; replace it with a plain space"),
         '\u{2000}'..='\u{200a}' | '\u{3000}' => Some("a typographic space; replace it with a plain space"),
@@ -22,7 +21,7 @@ pub fn explain(error: &str, text: &str, offset: usize) -> String {
         None => 0,
     };
     let line = text[line_start..].lines().next().unwrap_or_default();
-    match line.chars().find_map(name) {
+    match line.chars().find_map(describe) {
         Some(lookalike) => format!("{error}; the line has {lookalike}"),
         None => error.to_owned(),
     }

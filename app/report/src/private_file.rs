@@ -36,8 +36,7 @@ pub const LOST_AND_FOUND: &str = "lost+found";
 
 /// Sets the mode of a directory to 700 if it is empty and belongs to the current user. A directory that contains files
 /// is left alone: other users may already have read or replaced them, and only the owner can judge that risk.
-// RENAME: make_private_if_empty
-pub fn close_if_empty(directory: &Path) -> io::Result<()> {
+pub fn make_private_if_empty(directory: &Path) -> io::Result<()> {
     let metadata = fs::metadata(directory)?;
     let belongs_to_current_user = metadata.uid() == rustix::process::geteuid().as_raw();
     let is_already_private = metadata.mode() & GROUP_AND_OTHERS_ACCESS == 0;
@@ -53,8 +52,7 @@ pub fn close_if_empty(directory: &Path) -> io::Result<()> {
 }
 
 /// Fails if other users could replace files in the directory.
-// RENAME: check_directory
-pub fn check_folder(directory: &Path) -> Result<(), Report> {
+pub fn check_directory(directory: &Path) -> Result<(), Report> {
     let metadata = fs::metadata(directory).map_err(|error| cannot_write(directory, &error))?;
     check_owner_and_mode(directory, &metadata, "700")
 }

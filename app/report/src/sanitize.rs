@@ -13,8 +13,7 @@ pub fn sanitize(text: &str) -> Cow<'_, str> {
 }
 
 /// Like [`sanitize`], but keeps the line breaks between lines.
-// RENAME: sanitize_lines
-pub fn clean_lines(text: &str) -> String {
+pub fn sanitize_lines(text: &str) -> String {
     text.lines().map(sanitize).collect::<Vec<_>>().join("\n")
 }
 
@@ -59,6 +58,6 @@ mod tests {
         assert_eq!(sanitize("a\u{1b}[2Jb"), "a\u{fffd}[2Jb");
         assert_eq!(sanitize("x\u{202e}y\u{9b}z"), "x\u{fffd}y\u{fffd}z");
         assert_eq!(sanitize("grün ✓"), "grün ✓");
-        assert_eq!(clean_lines("a\nb\r\nc\u{7}"), "a\nb\nc\u{fffd}");
+        assert_eq!(sanitize_lines("a\nb\r\nc\u{7}"), "a\nb\nc\u{fffd}");
     }
 }

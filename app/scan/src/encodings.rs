@@ -14,8 +14,7 @@ const MARGIN: usize = 256;
 
 /// Calls `visit` with the text itself, and then with each part of it that can be decoded once or twice. The first
 /// argument of `visit` lists the encodings that were removed, innermost first.
-// RENAME: for_each_decoding
-pub fn each_encoding(text: &[u8], visit: &mut dyn FnMut(&[&'static str], &[u8])) {
+pub fn for_each_decoding(text: &[u8], visit: &mut dyn FnMut(&[&'static str], &[u8])) {
     visit(&[], text);
     decode_once(text, &mut |outer_encoding, decoded| {
         visit(&[outer_encoding], decoded);
@@ -74,7 +73,7 @@ mod tests {
     /// Returns the shortest chains of encodings under which the text contains the value.
     fn forms_of(value: &str, text: &[u8]) -> Vec<String> {
         let mut matches = BTreeSet::new();
-        each_encoding(text, &mut |form, text| {
+        for_each_decoding(text, &mut |form, text| {
             if memchr::memmem::find(text, value.as_bytes()).is_some() {
                 matches.insert((form.len(), form.join(", ")));
             }
@@ -155,7 +154,7 @@ mod tests {
         let noise = noise(300_000);
         for (text, times) in [(STANDARD.encode(&noise).into_bytes(), 5), (noise, 2)] {
             let mut searched = 0;
-            each_encoding(&text, &mut |_, text| searched += text.len());
+            for_each_decoding(&text, &mut |_, text| searched += text.len());
             assert!(searched < times * text.len(), "{searched} of {}", text.len());
         }
     }

@@ -70,8 +70,7 @@ fn is_partial_clone(repository: &Path) -> bool {
 
 /// Converts the location of a git blob, `REPOSITORY blob ID`, into one that a person can look up, such as
 /// `REPOSITORY commit 1a2b3c4, app.env`. Returns `None` for any other location, or if git cannot be run.
-// RENAME: describe_blob_location
-pub fn in_history(location: &str) -> Option<String> {
+pub fn describe_blob_location(location: &str) -> Option<String> {
     let (repository, after_type) = location.split_once(" blob ")?;
     // If the blob is an archive, its id is followed by the name of an entry in it.
     let id_length = after_type.find(|c: char| !c.is_ascii_hexdigit()).unwrap_or(after_type.len());

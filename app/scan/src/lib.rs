@@ -15,22 +15,19 @@ use std::io;
 
 use aho_corasick::AhoCorasick;
 
-pub use encodings::each_encoding;
-pub use git::{GitStatus, git_status, in_history};
-pub use passages::{Marks, PassagePlaces, Place, find_passages};
+pub use encodings::for_each_decoding;
+pub use git::{GitStatus, describe_blob_location, git_status};
+pub use passages::{Location, Marks, PassageSearch, find_passages};
 pub use staged::{StagedFile, staged_files};
 pub use walk::Search;
 
 /// The result of [`find_in_image`].
 pub struct ImageSearch {
     /// The index of the first value that was found in the image. The search stops at that point.
-    // RENAME: leaked_index
-    pub leaked: Option<usize>,
-    // RENAME: bytes_searched
-    pub bytes: u64,
+    pub leaked_index: Option<usize>,
+    pub bytes_searched: u64,
     /// One line for each location that could not be searched completely, with the reason.
-    // RENAME: failures
-    pub missed: Vec<String>,
+    pub failures: Vec<String>,
 }
 
 /// Searches a container image for any of the `values`. `engine` is the command line of the engine's client, such as
@@ -39,7 +36,7 @@ pub fn find_in_image(engine: &[String], image: &str, values: &[&[u8]]) -> io::Re
     let matcher = AhoCorasick::new(values).map_err(io::Error::other)?;
     let mut leaked_index = None;
     let mut stop_at_first_match = |_: &str, chunk: &[u8]| {
-        each_encoding(chunk, &mut |_, decoded| {
+        for_each_decoding(chunk, &mut |_, decoded| {
             if leaked_index.is_none() {
                 leaked_index = matcher.find(decoded).map(|hit| hit.pattern().as_usize());
             }
@@ -53,10 +50,10 @@ pub fn find_in_image(engine: &[String], image: &str, values: &[&[u8]]) -> io::Re
     let mut search = Search::new(&mut stop_at_first_match);
     let result = search.search_image(engine, image);
     let bytes_searched = search.bytes_searched;
-    let failures = search.missed;
+    let failures = search.failures;
     // After a match, the error only means that the search was stopped on purpose.
     if leaked_index.is_none() {
         result?;
     }
-    Ok(ImageSearch { leaked: leaked_index, bytes: bytes_searched, missed: failures })
+    Ok(ImageSearch { leaked_index, bytes_searched, failures })
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use wardroom_api::scan::{CONTEXT_BYTES, PASSAGES_MAX, WINDOW, mark};
 use wardroom_api::v1::ScanResponse;
 
-use crate::encodings::each_encoding;
+use crate::encodings::for_each_decoding;
 use crate::staged::StagedFile;
 use crate::walk::Search;
 
@@ -58,8 +58,7 @@ impl Marks {
 
 /// Where a passage was found.
 #[derive(Debug, PartialEq, Eq)]
-// RENAME: Location
-pub struct Place {
+pub struct Location {
     pub name: String,
     /// The encodings of the passage, innermost first.
     pub encodings: Vec<&'static str>,
@@ -74,7 +73,7 @@ struct PassageCollector<'a> {
     /// Maps the hash of each collected passage to its index in `locations`.
     index_by_hash: HashMap<u64, usize>,
     /// The locations of each passage, in the order in which the passages were first seen.
-    locations: Vec<Vec<Place>>,
+    locations: Vec<Vec<Location>>,
     unsent: Vec<Vec<u8>>,
     send: &'a mut SendPassages<'a>,
 }
@@ -82,7 +81,7 @@ struct PassageCollector<'a> {
 impl PassageCollector<'_> {
     /// Collects the matching passages of a chunk and of its decodings. Sends them once there are enough for a batch.
     fn scan_chunk(&mut self, location: &str, chunk: &[u8]) -> io::Result<()> {
-        each_encoding(chunk, &mut |encodings, text| {
+        for_each_decoding(chunk, &mut |encodings, text| {
             for (index, window) in text.windows(WINDOW).enumerate() {
                 if window.try_into().is_ok_and(|window| self.marks.matches(window)) {
                     let start = index.saturating_sub(CONTEXT_BYTES);
@@ -108,7 +107,7 @@ impl PassageCollector<'_> {
                 last.encodings = encodings.to_vec();
             }
         } else if locations.len() < LOCATIONS_MAX {
-            locations.push(Place { name: location.to_owned(), encodings: encodings.to_vec() });
+            locations.push(Location { name: location.to_owned(), encodings: encodings.to_vec() });
         }
     }
 
@@ -139,25 +138,18 @@ impl PassageCollector<'_> {
 }
 
 /// The result of [`find_passages`].
-// RENAME: PassageSearch
-pub struct PassagePlaces {
+pub struct PassageSearch {
     /// The locations of each passage, in the order in which the passages were sent.
-    // RENAME: locations
-    pub places: Vec<Vec<Place>>,
-    // RENAME: bytes_searched
-    pub bytes: u64,
+    pub locations: Vec<Vec<Location>>,
+    pub bytes_searched: u64,
     /// One line for each location that could not be searched completely, with the reason.
-    // RENAME: failures
-    pub missed: Vec<String>,
+    pub failures: Vec<String>,
     /// Whether one of the paths or images that the user has specified does not exist.
-    // RENAME: has_missing_target
-    pub has_unknown_name: bool,
+    pub has_missing_target: bool,
     /// One note for each symbolic link that was not followed, and for each git history that is not fully fetched.
-    // RENAME: omissions
-    pub left_out: Vec<String>,
+    pub omissions: Vec<String>,
     /// What was searched, such as `image app`. The type is included because a directory may have an image's name.
-    // RENAME: target_labels
-    pub named: Vec<String>,
+    pub target_labels: Vec<String>,
 }
 
 /// Searches the staged files and the `targets`, and sends the passages that match a mark in batches. A target is a
@@ -169,7 +161,7 @@ pub fn find_passages<'a>(
     stdin: &mut dyn io::Read,
     progress: &AtomicU64,
     send: &'a mut SendPassages<'a>,
-) -> io::Result<PassagePlaces> {
+) -> io::Result<PassageSearch> {
     let mut collector =
         PassageCollector { marks, index_by_hash: HashMap::new(), locations: Vec::new(), unsent: Vec::new(), send };
     let mut visit_chunk = |location: &str, chunk: &[u8]| {
@@ -196,15 +188,15 @@ pub fn find_passages<'a>(
 
     let omissions = search.omissions(targets);
     let bytes_searched = search.bytes_searched;
-    let failures = search.missed;
+    let failures = search.failures;
     collector.flush()?;
-    Ok(PassagePlaces {
-        places: collector.locations,
-        bytes: bytes_searched,
-        missed: failures,
-        has_unknown_name: has_missing_target,
-        left_out: omissions,
-        named: target_labels,
+    Ok(PassageSearch {
+        locations: collector.locations,
+        bytes_searched,
+        failures,
+        has_missing_target,
+        omissions,
+        target_labels,
     })
 }
 
@@ -212,7 +204,7 @@ pub fn find_passages<'a>(
 /// has, and the result of the search.
 fn search_target(search: &mut Search<'_>, target: &str, stdin: &mut dyn io::Read) -> (&'static str, io::Result<()>) {
     if target == "-" {
-        return ("", search.input("standard input", stdin));
+        return ("", search.search_input("standard input", stdin));
     }
     let path = Path::new(target);
     // A path that cannot be accessed is treated as existing, so that the search reports the real error.

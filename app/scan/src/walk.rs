@@ -54,8 +54,7 @@ pub struct Search<'a> {
     visit_chunk: &'a mut VisitChunk<'a>,
     pub(crate) bytes_searched: u64,
     /// One line for each location that could not be searched completely, with the reason.
-    // RENAME: failures
-    pub missed: Vec<String>,
+    pub failures: Vec<String>,
     /// Used to search each repository only once, although several submodules and worktrees may point to it.
     searched_repositories: BTreeSet<PathBuf>,
     /// The symbolic links in the searched directories. They are not followed, because a link to the secret file of a
@@ -68,7 +67,7 @@ impl<'a> Search<'a> {
         Self {
             visit_chunk,
             bytes_searched: 0,
-            missed: Vec::new(),
+            failures: Vec::new(),
             searched_repositories: BTreeSet::new(),
             skipped_links: Vec::new(),
         }
@@ -104,7 +103,7 @@ impl<'a> Search<'a> {
         if path.is_dir() {
             return self.search_directory(path);
         }
-        self.input(&path.display().to_string(), &mut File::open(path)?)?;
+        self.search_input(&path.display().to_string(), &mut File::open(path)?)?;
         if let Some(repository) = git::linked_repository(path)? {
             self.search_directory(&repository)?;
         }
@@ -193,7 +192,7 @@ impl<'a> Search<'a> {
         let mut contents = git_output.by_ref().take(size);
         if kind != "tree" {
             let location = format_location(kind, id);
-            let result = self.input(&location, &mut contents);
+            let result = self.search_input(&location, &mut contents);
             self.record_failure(&location, result)?;
         }
 
@@ -208,7 +207,7 @@ impl<'a> Search<'a> {
         let (program, options) = engine.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut client = spawn_piped(Command::new(program).args(options).args(["save", image]), Stdio::null())?;
         let mut archive = client.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let result = self.input(image, &mut archive);
+        let result = self.search_input(image, &mut archive);
         // Close the pipe. Otherwise the client would block forever on output that the search has not read.
         drop(archive);
         result?;
@@ -217,8 +216,7 @@ impl<'a> Search<'a> {
     }
 
     /// Searches everything that `reader` provides, and unpacks gzip and tar data. Fails for other archive formats.
-    // RENAME: search_input
-    pub fn input(&mut self, location: &str, reader: &mut dyn Read) -> io::Result<()> {
+    pub fn search_input(&mut self, location: &str, reader: &mut dyn Read) -> io::Result<()> {
         let budget = ExpansionBudget::new();
         self.search_stream(location, &mut budget.wrap_input(reader), 0, &budget)
     }
@@ -322,9 +320,9 @@ impl<'a> Search<'a> {
         if error.kind() == io::ErrorKind::Interrupted {
             return Err(error);
         }
-        match self.missed.len() {
-            ..FAILURES_MAX => self.missed.push(format!("{location}: {error}")),
-            FAILURES_MAX => self.missed.push("more locations, too many to list".to_owned()),
+        match self.failures.len() {
+            ..FAILURES_MAX => self.failures.push(format!("{location}: {error}")),
+            FAILURES_MAX => self.failures.push("more locations, too many to list".to_owned()),
             _ => {}
         }
         Ok(())
@@ -366,7 +364,7 @@ mod tests {
         };
         let mut search = Search::new(&mut visit_chunk);
         search.search_path(directory).unwrap();
-        let failures = search.missed;
+        let failures = search.failures;
         (is_found, failures)
     }
 
@@ -468,7 +466,7 @@ mod tests {
         gnu.sparse[0].set_length(0);
         header.set_cksum();
         let mut visit_chunk = |_: &str, _: &[u8]| Ok(());
-        let error = Search::new(&mut visit_chunk).input("sparse", &mut &header.as_bytes()[..]).unwrap_err();
+        let error = Search::new(&mut visit_chunk).search_input("sparse", &mut &header.as_bytes()[..]).unwrap_err();
         assert_eq!(error.to_string(), "it expands to more than 1,000 times its size");
     }
 

@@ -1,3 +1,4 @@
-//! A config is stored as a secret whose name starts with [`CONFIG`]. [`shown`] removes that prefix for display.
+//! A config is stored as a secret whose name starts with [`CONFIG_PREFIX`]. [`display_name`] removes that prefix for
+//! display.
 
-pub use wardroom_docker::{CONFIG, shown};
+pub use wardroom_docker::{CONFIG_PREFIX, display_name};

@@ -10,8 +10,7 @@ pub enum CsvError {
 }
 
 /// Splits one CSV record into fields, with Go's rules: a field may be quoted, and `""` inside quotes is one quote.
-// RENAME: split_fields
-pub fn fields(record: &str) -> Result<Vec<String>, CsvError> {
+pub fn split_fields(record: &str) -> Result<Vec<String>, CsvError> {
     let mut fields = Vec::new();
     let mut remaining = record;
     loop {
@@ -61,8 +60,7 @@ fn read_quoted_field(text: &str) -> Option<(String, &str)> {
 }
 
 /// Splits `key=value`, and converts the key to lower case. A field without `=` has an empty value.
-// RENAME: split_key_value
-pub fn pair(field: &str) -> (String, &str) {
+pub fn split_key_value(field: &str) -> (String, &str) {
     let (key, value) = field.split_once('=').unwrap_or((field, ""));
     (key.trim().to_lowercase(), value)
 }
@@ -74,9 +72,9 @@ mod tests {
     #[test]
     fn records_are_split_as_in_go() {
         let owned = |texts: &[&str]| Ok(texts.iter().map(|&text| text.to_owned()).collect::<Vec<_>>());
-        assert_eq!(fields("a=1,b"), owned(&["a=1", "b"]));
-        assert_eq!(fields("\"a,1\",\"say \"\"x\"\"\""), owned(&["a,1", "say \"x\""]));
-        assert!(fields("a\"b").is_err_and(|error| error.to_string().contains("column 2")));
-        assert_eq!(pair("RO"), ("ro".to_owned(), ""));
+        assert_eq!(split_fields("a=1,b"), owned(&["a=1", "b"]));
+        assert_eq!(split_fields("\"a,1\",\"say \"\"x\"\"\""), owned(&["a,1", "say \"x\""]));
+        assert!(split_fields("a\"b").is_err_and(|error| error.to_string().contains("column 2")));
+        assert_eq!(split_key_value("RO"), ("ro".to_owned(), ""));
     }
 }

@@ -32,12 +32,11 @@ pub fn suggest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<
 
 /// Returns the commands or options that the user most likely meant. It allows for typos, for words in a different
 /// order, and for missing or extra words. Options must be passed without their leading dashes.
-// RENAME: suggest_commands
-pub fn commands<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+pub fn suggest_commands<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let typed = typed.to_lowercase();
     let mut candidates: Vec<(usize, &str)> = Vec::new();
     for name in names {
-        if is_asked_for(name, &typed)
+        if is_safe_to_suggest(name, &typed)
             && let Some(rank) = similarity_rank(&typed, name)
         {
             candidates.push((rank, name));
@@ -52,17 +51,15 @@ pub fn commands<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Ve
 }
 
 /// Returns the first name that differs from `typed` by at most one typo and is safe to suggest. Use this instead of
-/// [`commands`] if the list is so long that almost any input resembles one of its names.
-// RENAME: correct_typo
-pub fn typo<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+/// [`suggest_commands`] if the list is so long that almost any input resembles one of its names.
+pub fn correct_typo<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let typed = typed.to_lowercase();
-    names.into_iter().find(|name| is_within_one_typo(&typed, name) && is_asked_for(name, &typed))
+    names.into_iter().find(|name| is_within_one_typo(&typed, name) && is_safe_to_suggest(name, &typed))
 }
 
 /// Whether `name` may be suggested for `typed`. If the name contains a destructive word such as `revoke`, the user must
 /// have typed that word too. For a removal, any of its synonyms is enough.
-// RENAME: is_safe_to_suggest
-pub fn is_asked_for(name: &str, typed: &str) -> bool {
+pub fn is_safe_to_suggest(name: &str, typed: &str) -> bool {
     split_words(name).all(|word| {
         if REMOVALS.contains(&word) {
             REMOVALS.iter().any(|synonym| requests_action(typed, synonym))
@@ -156,10 +153,10 @@ mod tests {
             ("rot", "rotate"),
             ("memory", "limit-memory"),
         ] {
-            assert_eq!(commands(typed, names), [expected], "{typed}");
+            assert_eq!(suggest_commands(typed, names), [expected], "{typed}");
         }
         for harmless in ["rn", "r", "rev", "invoke", "look", "no-prune", "old", "keep-old"] {
-            assert_eq!(commands(harmless, names), [""; 0], "{harmless}");
+            assert_eq!(suggest_commands(harmless, names), [""; 0], "{harmless}");
         }
     }
 }

@@ -102,8 +102,7 @@ pub fn millis(duration: Duration) -> u64 {
 }
 
 /// Formats a duration as Docker does, for example `2160h0m0s`.
-// RENAME: format
-pub fn text(total_milliseconds: u64) -> String {
+pub fn format(total_milliseconds: u64) -> String {
     let total_seconds = total_milliseconds / 1000;
     let hours = total_seconds / 3600;
     let minutes = total_seconds / 60 % 60;
@@ -125,10 +124,9 @@ pub fn text(total_milliseconds: u64) -> String {
     }
 }
 
-/// Formats a duration like [`text`], but omits trailing units that are zero: `24h` instead of `24h0m0s`.
-// RENAME: format_short
-pub fn short(milliseconds: u64) -> String {
-    let formatted = text(milliseconds);
+/// Formats a duration like [`format()`], but omits trailing units that are zero: `24h` instead of `24h0m0s`.
+pub fn format_short(milliseconds: u64) -> String {
+    let formatted = format(milliseconds);
     if let Some(hours) = formatted.strip_suffix("h0m0s") {
         format!("{hours}h")
     } else if let Some(hours_and_minutes) = formatted.strip_suffix("m0s") {
@@ -184,7 +182,7 @@ mod tests {
             (3_600_000, "1h0m0s"),
             (7_776_000_000, "2160h0m0s"),
         ] {
-            assert_eq!(text(milliseconds), expected);
+            assert_eq!(format(milliseconds), expected);
         }
     }
 

@@ -19,8 +19,7 @@ pub const PROGRAM_KEYS: [&str; 9] = [
 const UNIVERSAL_KEYS: [&str; 3] = ["deploy", "secrets", "configs"];
 
 /// Whether the setting applies only to services that run containers.
-// RENAME: requires_container
-pub fn is_of_containers(setting: &Setting) -> bool {
+pub fn requires_container(setting: &Setting) -> bool {
     let top_level_key = setting.key.split('.').next().unwrap_or_default();
     !UNIVERSAL_KEYS.contains(&top_level_key) && !PROGRAM_KEYS.contains(&top_level_key)
 }

@@ -3,7 +3,7 @@
 //! A plain name is both the source and the target. Keys are case-insensitive. Without a target, the file is named after
 //! the source. The managers validate names and targets, so this module refuses only values that are ambiguous.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, OnChange};
 use wardroom_engine::settings::signal_name;
 use wardroom_report::Report;
@@ -25,13 +25,12 @@ pub(crate) fn default_grant() -> v1::Grant {
 
 /// Parses one `--secret` value into a grant that refers to its secret by name.
 pub fn parse(text: &str) -> Result<v1::Grant, Report> {
-    parse_with(text, default_grant())
+    parse_with_defaults(text, default_grant())
 }
 
 /// Like [`parse`], but the settings that the text does not mention keep the values that they have in `grant`.
-// RENAME: parse_with_defaults
-pub fn parse_with(text: &str, mut grant: v1::Grant) -> Result<v1::Grant, Report> {
-    let fields = csv_option::fields(text).map_err(|error| syntax_error(error.to_string()))?;
+pub fn parse_with_defaults(text: &str, mut grant: v1::Grant) -> Result<v1::Grant, Report> {
+    let fields = csv_option::split_fields(text).map_err(|error| syntax_error(error.to_string()))?;
 
     // The short form is only the name of the secret.
     if let [name] = fields.as_slice()
@@ -91,8 +90,7 @@ pub fn config_target(target: &str, is_container: bool) -> String {
 }
 
 /// Checks that `new_grant` can be added to `grants`: there must not be too many, and each needs a target of its own.
-// RENAME: check_can_add
-pub fn check_target(grants: &[v1::Grant], new_grant: &v1::Grant) -> Result<(), Report> {
+pub fn check_can_add(grants: &[v1::Grant], new_grant: &v1::Grant) -> Result<(), Report> {
     if grants.len() >= GRANTS_MAX {
         return Err(Report::usage("a service or a run can have at most 1,000 secrets and configs")
             .hint("put several values into one secret"));
@@ -208,7 +206,7 @@ fn parse_mode(value: &str) -> Result<u32, Report> {
 /// Sets how the task reacts to a new value: `auto`, `swap`, `restart` or `signal:NAME`. The default signal is SIGHUP.
 fn set_on_change(grant: &mut v1::Grant, value: &str) -> Result<(), Report> {
     let (action, signal) = value.split_once(':').unwrap_or((value, ""));
-    match OnChange::of_word(action) {
+    match OnChange::from_label(action) {
         Some(OnChange::Signal) => {
             grant.set_on_change(OnChange::Signal);
             grant.signal = signal_name(if signal.is_empty() { "HUP" } else { signal });
@@ -301,7 +299,7 @@ mod tests {
     #[test]
     fn two_grants_cannot_have_the_same_target() {
         let check =
-            |other: &str| check_target(&[parse("a").unwrap()], &parse(&format!("source=b,target={other}")).unwrap());
+            |other: &str| check_can_add(&[parse("a").unwrap()], &parse(&format!("source=b,target={other}")).unwrap());
         let report = check("a").unwrap_err();
         assert_eq!(report.message, "secret references 'a' and 'b' have a conflicting target: 'a'");
         for same in ["./a", "/run/secrets/a", "/run//secrets/./a"] {

@@ -10,8 +10,7 @@ const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "sl
 pub struct MountSyntax;
 
 /// Parses `SOURCE:TARGET[:OPTIONS]`, or `TARGET` alone. Returns the mount and the options that were not recognized.
-// RENAME: parse_short_mount
-pub fn short_mount(text: &str) -> Result<(v1::Mount, Vec<&str>), MountSyntax> {
+pub fn parse_short_mount(text: &str) -> Result<(v1::Mount, Vec<&str>), MountSyntax> {
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, options) = match parts[..] {
         [target] => ("", target, ""),

@@ -3,8 +3,7 @@
 use wardroom_api::v1;
 
 /// Adds the service to a network, or replaces its settings on that network.
-// RENAME: join_network
-pub fn join(run: &mut v1::RunSpec, network: v1::NetworkUse) {
+pub fn join_network(run: &mut v1::RunSpec, network: v1::NetworkUse) {
     if !run.networks.contains(&network.name) {
         run.networks.push(network.name.clone());
     }

@@ -1,13 +1,12 @@
 //! Parses ports and their ranges, on command lines and in stack files.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Protocol};
 use wardroom_engine::ports::PortBinding;
 use wardroom_report::Report;
 
 /// The hint for an invalid `--publish` option.
-// RENAME: SYNTAX_HINT
-pub const EXAMPLE: &str = "--publish 8080:80, or --publish published=8080,target=80,protocol=tcp";
+pub const SYNTAX_HINT: &str = "--publish 8080:80, or --publish published=8080,target=80,protocol=tcp";
 
 /// The maximum number of ports in a range. Without a limit, a typo could create thousands of entries.
 const RANGE_LENGTH_MAX: u32 = 1_000;
@@ -73,7 +72,7 @@ impl<'a> ShortForm<'a> {
             address: address.trim_start_matches('[').trim_end_matches(']'),
             published,
             target: PortRange::parse(target).ok_or(PortError::Syntax)?,
-            protocol: protocol(protocol_name).map_err(|_| PortError::Syntax)?,
+            protocol: parse_protocol(protocol_name).map_err(|_| PortError::Syntax)?,
         })
     }
 
@@ -88,16 +87,14 @@ impl<'a> ShortForm<'a> {
 }
 
 /// Parses the short form of a service's ports, such as `8080:80/tcp`. A range results in one entry for each port.
-// RENAME: parse_short_ports
-pub fn short_ports(text: &str) -> Result<Vec<v1::Port>, PortError> {
+pub fn parse_short_ports(text: &str) -> Result<Vec<v1::Port>, PortError> {
     let form = ShortForm::parse(text)?;
     expand_ports(form.published_range()?, form.target, form.protocol, form.address)
 }
 
 /// Parses the short form of ports as `docker run` does. Unlike a service's ports, it can let the engine choose the port
 /// on the host: any free port with `0:80`, or one from a range with `8000-8010:80`.
-// RENAME: parse_short_bindings
-pub fn short_bindings(text: &str) -> Result<Vec<PortBinding>, PortError> {
+pub fn parse_short_bindings(text: &str) -> Result<Vec<PortBinding>, PortError> {
     let form = ShortForm::parse(text)?;
     let mut published = if form.published == "0" { None } else { form.published_range()? };
 
@@ -112,7 +109,7 @@ pub fn short_bindings(text: &str) -> Result<Vec<PortBinding>, PortError> {
     }
 
     let ports = expand_ports(published, form.target, form.protocol, form.address)?;
-    Ok(ports.into_iter().map(|port| PortBinding { port, last_choice }).collect())
+    Ok(ports.into_iter().map(|port| PortBinding { port, published_range_end: last_choice }).collect())
 }
 
 /// Pairs each target port with the corresponding published port. Both ranges must have the same length. If `published`
@@ -143,8 +140,7 @@ pub fn expand_ports(
 }
 
 /// Parses `tcp`, `udp` or `sctp`, ignoring case.
-// RENAME: parse_protocol
-pub fn protocol(text: &str) -> Result<Protocol, Report> {
-    Protocol::of_word(&text.to_lowercase())
-        .ok_or_else(|| Report::usage(format!("invalid protocol '{text}': expected tcp, udp or sctp")).hint(EXAMPLE))
+pub fn parse_protocol(text: &str) -> Result<Protocol, Report> {
+    Protocol::from_label(&text.to_lowercase())
+        .ok_or_else(|| Report::usage(format!("invalid protocol '{text}': expected tcp, udp or sctp")).hint(SYNTAX_HINT))
 }

@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use wardroom_api::v1::{Device, HealthCheck, ServiceSpec, Ulimit};
-use wardroom_api::{MODES, Words, value_of, word_of};
-use wardroom_engine::settings::{Form, constraint, signal_name};
+use wardroom_api::{LabelTable, MODES, label_of_number, number_of_label};
+use wardroom_engine::settings::{Form, normalize_constraint, signal_name};
 
 use crate::{duration, size};
 
@@ -44,24 +44,23 @@ pub enum SettingError {
 
 /// Parses `text` as the value of a setting, and stores it in `object`. `form` gives the type of the setting and access
 /// to its field. If the setting is a list, the value is added to it, and replaces any entry with the same name.
-// RENAME: set_value
-pub fn put<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), SettingError> {
+pub fn set_value<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), SettingError> {
     match form {
         Form::Text(field) => text.clone_into(field(object)),
-        Form::Signal(field) => *field(object) = signal(text),
+        Form::Signal(field) => *field(object) = normalize_signal(text),
         Form::Switch(field) => *field(object) = parse_bool(text)?,
         Form::Number(field, limits) => *field(object) = parse_integer_within(text, limits)?,
         Form::Count(field) => *field(object) = parse_integer(text, 0)?,
         Form::Attempts(field) => *field(object) = parse_integer(text, 0)?,
         Form::Bytes(field) => *field(object) = size::parse_bytes(text)?,
         Form::Cpus(field) => *field(object) = size::parse_cpus(text)?,
-        Form::Span(field) => *field(object) = duration::millis(duration::parse(text)?),
-        Form::OptionalSpan(field) => *field(object) = Some(duration::millis(duration::parse(text)?)),
+        Form::Duration(field) => *field(object) = duration::millis(duration::parse(text)?),
+        Form::OptionalDuration(field) => *field(object) = Some(duration::millis(duration::parse(text)?)),
         Form::Ratio(field) => *field(object) = size::parse_ratio(text)?,
         Form::Permissions(field) => *field(object) = parse_permissions(text)?,
         Form::Choice(field, names) => *field(object) = parse_choice(text, names)?,
         Form::Texts(field) => add_or_replace(field(object), text.to_owned(), Clone::clone),
-        Form::Either(field, opposite_field) => {
+        Form::ListWithOpposite(field, opposite_field) => {
             opposite_field(object).retain(|name| !name.eq_ignore_ascii_case(text));
             add_or_replace(field(object), text.to_owned(), |name| name.to_uppercase());
         }
@@ -70,13 +69,13 @@ pub fn put<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), SettingE
             add_or_replace(field(object), host, Clone::clone);
         }
         Form::Constraints(field) => {
-            let constraint = constraint(text).ok_or(SettingError::Constraint)?;
+            let constraint = normalize_constraint(text).ok_or(SettingError::Constraint)?;
             add_or_replace(field(object), constraint, Clone::clone);
         }
         Form::Command(field) => *field(object) = shlex::split(text).ok_or(SettingError::UnclosedQuote)?,
         // As in Docker, an empty command selects the health check that the image defines.
-        Form::Test(field) if text.is_empty() => field(object).clear(),
-        Form::Test(field) => *field(object) = vec!["CMD-SHELL".to_owned(), text.to_owned()],
+        Form::HealthCommand(field) if text.is_empty() => field(object).clear(),
+        Form::HealthCommand(field) => *field(object) = vec!["CMD-SHELL".to_owned(), text.to_owned()],
         Form::Pairs(field) => {
             let (name, value) = parse_pair(text)?;
             field(object).insert(name.to_owned(), value.to_owned());
@@ -103,11 +102,12 @@ pub fn put<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), SettingE
 }
 
 /// Removes the entries that `text` identifies from a list setting. Returns whether any entry was removed.
-// RENAME: remove_value
-pub fn remove<O>(form: &Form<O>, text: &str, object: &mut O) -> bool {
+pub fn remove_value<O>(form: &Form<O>, text: &str, object: &mut O) -> bool {
     match form {
-        Form::Texts(field) | Form::Either(field, _) => remove_matching(field(object), |entry| entry == text),
-        Form::Constraints(field) => remove_matching(field(object), |entry| constraint(text).as_ref() == Some(entry)),
+        Form::Texts(field) | Form::ListWithOpposite(field, _) => remove_matching(field(object), |entry| entry == text),
+        Form::Constraints(field) => {
+            remove_matching(field(object), |entry| normalize_constraint(text).as_ref() == Some(entry))
+        }
         // A host is identified by `NAME:ADDRESS`, or by its name alone.
         Form::Hosts(field) => {
             remove_matching(field(object), |host| host == text || host.split(':').next() == Some(text))
@@ -119,18 +119,16 @@ pub fn remove<O>(form: &Form<O>, text: &str, object: &mut O) -> bool {
     }
 }
 
-/// Formats a setting like [`all_texts`], but returns an empty list if the setting has its default value.
-// RENAME: format_unless_default
-pub fn texts<O: Default>(form: &Form<O>, object: &mut O) -> Vec<String> {
-    let values = all_texts(form, object);
-    let default_values = all_texts(form, &mut O::default());
+/// Formats a setting like [`format_values`], but returns an empty list if the setting has its default value.
+pub fn format_unless_default<O: Default>(form: &Form<O>, object: &mut O) -> Vec<String> {
+    let values = format_values(form, object);
+    let default_values = format_values(form, &mut O::default());
     if values == default_values { Vec::new() } else { values }
 }
 
 /// Formats the value that a setting has in `object`. A list setting results in one text for each entry. The object must
 /// be mutable only because the accessors in [`Form`] require that.
-// RENAME: format_values
-pub fn all_texts<O>(form: &Form<O>, object: &mut O) -> Vec<String> {
+pub fn format_values<O>(form: &Form<O>, object: &mut O) -> Vec<String> {
     match form {
         Form::Text(field) | Form::Signal(field) => list_unless_empty(field(object).clone()),
         Form::Switch(field) => list_unless_empty(field(object).to_string()),
@@ -138,20 +136,20 @@ pub fn all_texts<O>(form: &Form<O>, object: &mut O) -> Vec<String> {
         Form::Count(field) => list_unless_empty(field(object).to_string()),
         Form::Attempts(field) => list_unless_empty(field(object).to_string()),
         Form::Cpus(field) => list_unless_empty(size::format_decimal(*field(object), 1_000_000_000)),
-        Form::Span(field) => list_unless_empty(duration::text(*field(object))),
-        Form::OptionalSpan(field) => match *field(object) {
-            Some(milliseconds) => vec![duration::text(milliseconds)],
+        Form::Duration(field) => list_unless_empty(duration::format(*field(object))),
+        Form::OptionalDuration(field) => match *field(object) {
+            Some(milliseconds) => vec![duration::format(milliseconds)],
             None => Vec::new(),
         },
         Form::Ratio(field) => list_unless_empty(size::format_decimal(i64::from(*field(object)), 1_000_000)),
         Form::Permissions(field) => list_unless_empty(format!("{:04o}", field(object))),
-        Form::Choice(field, names) => list_unless_empty(word_of(names, *field(object)).to_owned()),
+        Form::Choice(field, names) => list_unless_empty(label_of_number(names, *field(object)).to_owned()),
         Form::Texts(field)
-        | Form::Either(field, _)
+        | Form::ListWithOpposite(field, _)
         | Form::Hosts(field)
         | Form::Constraints(field)
         | Form::Command(field)
-        | Form::Test(field)
+        | Form::HealthCommand(field)
         | Form::Environment(field) => field(object).clone(),
         Form::Pairs(field) | Form::Labels(field) | Form::LogOptions(field) => {
             field(object).iter().map(|(name, value)| format!("{name}={value}")).collect()
@@ -170,12 +168,11 @@ fn list_unless_empty(text: String) -> Vec<String> {
 }
 
 /// Returns the names of an enum's values to offer to the user, without aliases or repeated names.
-// RENAME: choice_names
-pub fn choices(names: Words) -> Vec<&'static str> {
+pub fn choice_names(names: LabelTable) -> Vec<&'static str> {
     let mut choices = Vec::new();
     for &(name, value) in names {
-        let is_main_name_of_value = word_of(names, value) == name;
-        let is_main_value_of_name = value_of(names, name) == Some(value);
+        let is_main_name_of_value = label_of_number(names, value) == name;
+        let is_main_value_of_name = number_of_label(names, name) == Some(value);
         if is_main_name_of_value && is_main_value_of_name {
             choices.push(name);
         }
@@ -222,8 +219,9 @@ fn parse_integer_within(text: &str, limits: &RangeInclusive<i64>) -> Result<i64,
 }
 
 /// Returns the enum value that has this name, ignoring case.
-fn parse_choice(text: &str, names: Words) -> Result<i32, SettingError> {
-    value_of(names, &text.to_lowercase()).ok_or_else(|| SettingError::UnknownChoice { choices: choices(names) })
+fn parse_choice(text: &str, names: LabelTable) -> Result<i32, SettingError> {
+    number_of_label(names, &text.to_lowercase())
+        .ok_or_else(|| SettingError::UnknownChoice { choices: choice_names(names) })
 }
 
 /// Parses octal permissions, which may include the setuid, setgid and sticky bits.
@@ -236,8 +234,7 @@ fn parse_permissions(text: &str) -> Result<u32, SettingError> {
 }
 
 /// Returns the standard name of a signal: `HUP`, `sighup` and `1` all become `SIGHUP`.
-// RENAME: normalize_signal
-pub fn signal(text: &str) -> String {
+pub fn normalize_signal(text: &str) -> String {
     if let Ok(number) = text.parse::<i32>()
         && let Ok(signal) = nix::sys::signal::Signal::try_from(number)
     {
@@ -328,7 +325,7 @@ fn parse_service_mode(text: &str) -> Result<ServiceMode, SettingError> {
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
-    use wardroom_api::Word;
+    use wardroom_api::Labeled;
     use wardroom_api::v1::FailureAction;
     use wardroom_engine::settings::SETTINGS;
 
@@ -343,13 +340,17 @@ mod tests {
                 Form::Switch(_) => &["true"],
                 Form::Number(..) | Form::Count(_) | Form::Attempts(_) | Form::Bytes(_) => &["100"],
                 Form::Cpus(_) | Form::Ratio(_) => &["0.25"],
-                Form::Span(_) | Form::OptionalSpan(_) => &["1m30s"],
+                Form::Duration(_) | Form::OptionalDuration(_) => &["1m30s"],
                 Form::Permissions(_) => &["0755"],
                 Form::Choice(_, words) => &[words[1].0],
-                Form::Texts(_) | Form::Either(..) => &["A", "B"],
+                Form::Texts(_) | Form::ListWithOpposite(..) => &["A", "B"],
                 Form::Hosts(_) => &["a:1.2.3.4", "b:::1"],
                 Form::Constraints(_) => &["node.id==a", "node.role!=b"],
-                Form::Command(_) | Form::Test(_) | Form::NoHealthCheck(_) | Form::Environment(_) | Form::Part(_) => {
+                Form::Command(_)
+                | Form::HealthCommand(_)
+                | Form::NoHealthCheck(_)
+                | Form::Environment(_)
+                | Form::Part(_) => {
                     continue;
                 }
                 Form::Pairs(_) | Form::Labels(_) | Form::LogOptions(_) => &["a=1", "b=x=y"],
@@ -359,18 +360,18 @@ mod tests {
             };
             let mut spec = ServiceSpec::default();
             for text in values {
-                put(&setting.form, text, &mut spec).unwrap();
-                put(&setting.form, text, &mut spec).unwrap();
+                set_value(&setting.form, text, &mut spec).unwrap();
+                set_value(&setting.form, text, &mut spec).unwrap();
             }
-            assert_eq!(texts(&setting.form, &mut spec), *values, "{}", setting.key);
+            assert_eq!(format_unless_default(&setting.form, &mut spec), *values, "{}", setting.key);
             if setting.form.is_list() {
                 for text in values {
                     let is_whole = matches!(setting.form, Form::Constraints(_));
                     let name = if is_whole { text } else { text.split(['=', ':']).next().unwrap() };
-                    assert!(remove(&setting.form, name, &mut spec), "{}", setting.key);
-                    assert!(!remove(&setting.form, name, &mut spec));
+                    assert!(remove_value(&setting.form, name, &mut spec), "{}", setting.key);
+                    assert!(!remove_value(&setting.form, name, &mut spec));
                 }
-                assert_eq!(texts(&setting.form, &mut spec), [""; 0], "{}", setting.key);
+                assert_eq!(format_unless_default(&setting.form, &mut spec), [""; 0], "{}", setting.key);
             }
         }
     }
@@ -379,20 +380,20 @@ mod tests {
     fn a_capability_is_added_or_dropped() {
         let mut spec = ServiceSpec::default();
         let form = |key| &SETTINGS.iter().find(|setting| setting.key == key).unwrap().form;
-        put(form("cap_add"), "NET_ADMIN", &mut spec).unwrap();
-        put(form("cap_drop"), "net_admin", &mut spec).unwrap();
+        set_value(form("cap_add"), "NET_ADMIN", &mut spec).unwrap();
+        set_value(form("cap_drop"), "net_admin", &mut spec).unwrap();
         let options = spec.run.unwrap().options.unwrap();
         assert_eq!((options.cap_add.len(), options.cap_drop.len()), (0, 1));
     }
 
     #[test]
     fn words_signals_and_modes_have_several_spellings() {
-        assert_eq!(choices(FailureAction::WORDS), ["pause", "continue", "rollback"]);
-        assert_eq!(["hup", "SIGHUP", "9", "40"].map(signal), ["SIGHUP", "SIGHUP", "SIGKILL", "40"]);
+        assert_eq!(choice_names(FailureAction::LABELS), ["pause", "continue", "rollback"]);
+        assert_eq!(["hup", "SIGHUP", "9", "40"].map(normalize_signal), ["SIGHUP", "SIGHUP", "SIGKILL", "40"]);
         assert_eq!(["1777", "0o755", "0440"].map(|text| parse_permissions(text).unwrap()), [0o1777, 0o755, 0o440]);
         assert!(parse_permissions("rwx").is_err() && parse_permissions("99").is_err());
         let score = SETTINGS.iter().find(|setting| setting.key == "oom_score_adj").unwrap();
-        let set = |text| put(&score.form, text, &mut ServiceSpec::default()).is_ok();
+        let set = |text| set_value(&score.form, text, &mut ServiceSpec::default()).is_ok();
         assert_eq!(["-1000", "1000", "-1001", "1001"].map(set), [true, true, false, false]);
     }
 }

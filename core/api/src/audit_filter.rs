@@ -91,8 +91,7 @@ impl AuditFilter {
     /// Returns whether the record meets all conditions of the filter.
     ///
     /// Records contain only the id of a node, so `find_hostname` must return the hostname for a node id.
-    // RENAME: matches
-    pub fn takes<'a>(&self, record: &AuditRecord, find_hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
+    pub fn matches<'a>(&self, record: &AuditRecord, find_hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
         record.at_ms >= self.since_ms
             && (self.before_ms == 0 || record.at_ms < self.before_ms)
             && (!self.refused || record.is_refusal())
@@ -152,7 +151,7 @@ mod tests {
             (AuditFilter { since_ms: 11, ..who("ada") }, &ada, false),
             (AuditFilter { before_ms: 10, ..who("ada") }, &ada, false),
         ] {
-            assert_eq!(filter.takes(record, |id| (id == "n1").then_some("ember")), expected, "{filter:?}");
+            assert_eq!(filter.matches(record, |id| (id == "n1").then_some("ember")), expected, "{filter:?}");
         }
     }
 }

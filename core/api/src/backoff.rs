@@ -17,14 +17,12 @@ impl Backoff {
     }
 
     /// Returns the pause that will follow the next failure, without counting a failure.
-    // RENAME: next_pause
-    pub fn pause(&self) -> Duration {
+    pub fn next_pause(&self) -> Duration {
         self.next
     }
 
     /// Counts a failure, and returns the pause before the next attempt.
-    // RENAME: record_failure
-    pub fn fail(&mut self) -> Duration {
+    pub fn record_failure(&mut self) -> Duration {
         let pause = self.next;
         self.next = pause.saturating_mul(2).min(self.longest);
         pause
@@ -51,9 +49,9 @@ mod tests {
     #[test]
     fn the_pause_doubles_up_to_the_limit_until_a_success() {
         let mut backoff = BACKOFF;
-        assert_eq!([(); 5].map(|()| backoff.fail().as_secs()), [1, 2, 4, 5, 5]);
+        assert_eq!([(); 5].map(|()| backoff.record_failure().as_secs()), [1, 2, 4, 5, 5]);
         backoff.reset();
-        assert_eq!(backoff.pause().as_secs(), 1);
+        assert_eq!(backoff.next_pause().as_secs(), 1);
     }
 
     #[test]

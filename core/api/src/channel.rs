@@ -49,8 +49,7 @@ where
 }
 
 /// Like [`lazy`], but connects before it returns.
-// RENAME: connect
-pub async fn connected<C, F, S, E>(connector: C) -> Result<Channel, Error>
+pub async fn connect<C, F, S, E>(connector: C) -> Result<Channel, Error>
 where
     C: Fn() -> F + Send + 'static,
     F: Future<Output = Result<S, E>> + Send + 'static,
@@ -108,8 +107,7 @@ pub fn request<T>(message: T, deadline: Duration) -> Request<T> {
 }
 
 /// Waits for the answer to a call, but no longer than `deadline`. For a stream, the limit applies only to opening it.
-// RENAME: with_timeout
-pub async fn within<T>(
+pub async fn with_timeout<T>(
     deadline: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, CallError> {
@@ -177,7 +175,7 @@ mod tests {
             async move { stream.ok_or_else(|| std::io::Error::other("one connection only")) }
         });
         let deadline = Duration::from_millis(20);
-        let call = within(deadline, control(channel).status(request(StatusRequest {}, deadline))).await;
+        let call = with_timeout(deadline, control(channel).status(request(StatusRequest {}, deadline))).await;
         assert_eq!(call.unwrap_err().kind(), CallKind::Timeout);
     }
 

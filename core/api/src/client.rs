@@ -44,15 +44,14 @@ impl Client {
     pub fn unix(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
         let address = format!("unix://{}", path.display());
-        Self::over(address, move || {
+        Self::with_connector(address, move || {
             let path = path.clone();
             async move { UnixStream::connect(&path).await.map_err(|error| socket_failure(&path, &error)) }
         })
     }
 
     /// Returns a client that connects with `connector`. `address` is only used to identify the manager in messages.
-    // RENAME: with_connector
-    pub fn over<C, F, S, E>(address: impl Into<Arc<str>>, connector: C) -> Self
+    pub fn with_connector<C, F, S, E>(address: impl Into<Arc<str>>, connector: C) -> Self
     where
         C: Fn() -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Result<S, E>> + Send + 'static,
@@ -73,8 +72,7 @@ impl Client {
     /// it for a call that contains a value or a passphrase, because closing the connection frees the buffers on both
     /// ends.
     #[must_use]
-    // RENAME: with_own_connection
-    pub fn once(&self) -> Self {
+    pub fn with_own_connection(&self) -> Self {
         Self { channel: (self.new_channel)(), ..self.clone() }
     }
 
@@ -86,7 +84,7 @@ impl Client {
             let address = address.clone();
             move || connect_in_memory(sender.clone(), address.clone())
         };
-        (Self::over(address, connector), incoming)
+        (Self::with_connector(address, connector), incoming)
     }
 
     /// The address of the manager, as shown to users.
@@ -102,9 +100,9 @@ impl Client {
     /// Makes a call with this time limit. If the call requests a change, and fails in a way that leaves open whether
     /// the change was made, the error is [`CallError::OutcomeUnknown`].
     pub fn call_within<M: Method>(&self, deadline: Duration, mut message: M) -> CallFuture<M::Answer> {
-        let adapt_error = if message.is_change() { CallError::of_change } else { CallError::for_read };
+        let adapt_error = if message.is_change() { CallError::for_change } else { CallError::for_read };
         let call = channel::call(self.channel.clone(), channel::request(message, deadline));
-        Box::pin(async move { channel::within(deadline, call).await.map_err(adapt_error) })
+        Box::pin(async move { channel::with_timeout(deadline, call).await.map_err(adapt_error) })
     }
 
     /// Returns a client of the Control service. Use it for methods that return a stream, and [`Self::call`] otherwise.
@@ -201,7 +199,7 @@ mod tests {
         let (client, mut incoming) = Client::in_memory("embedded");
         let shared = tokio::spawn(client.call(StatusRequest {}));
         let _shared = incoming.recv().await.unwrap();
-        let once = tokio::spawn(client.once().call(StatusRequest {}));
+        let once = tokio::spawn(client.with_own_connection().call(StatusRequest {}));
         let mut separate = incoming.recv().await.unwrap();
         once.abort();
         // The connection closes as soon as no call uses it. The shared one stays open.

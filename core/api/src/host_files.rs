@@ -26,8 +26,7 @@ const PROBLEM_FACTS: [(Ability, &str); 5] = [
     (Ability::Reads, "problem.reads"),
 ];
 /// The command of a hook that restarts a systemd unit. The name of the unit follows as the last argument.
-// RENAME: RESTART_UNIT_COMMAND
-pub const RESTART: [&str; 3] = ["systemctl", "restart", "--"];
+pub const RESTART_UNIT_COMMAND: [&str; 3] = ["systemctl", "restart", "--"];
 
 impl Ability {
     /// Describes the ability as a phrase that can follow "cannot", such as "run processes".
@@ -46,8 +45,7 @@ impl Ability {
 impl Trial {
     /// Returns the name and the value of the node fact that reports the failure of this self-test. Returns `None` if
     /// the test has succeeded, or if there is no fact for its ability.
-    // RENAME: problem_fact
-    pub fn fact(&self) -> Option<(String, String)> {
+    pub fn problem_fact(&self) -> Option<(String, String)> {
         let &(_, name) = PROBLEM_FACTS.iter().find(|(ability, _)| *ability == self.ability())?;
         let mut problem = self.problem.as_str();
         // Shorten a long text by dropping words from its beginning, because its end says what to change.
@@ -64,14 +62,14 @@ impl Node {
     /// the fix.
     pub fn problems(&self) -> impl Iterator<Item = (Ability, &str)> {
         PROBLEM_FACTS.iter().filter_map(|&(ability, name)| {
-            let problem = self.facts.get(name)?;
+            let problem = self.attributes.get(name)?;
             Some((ability, problem.as_str()))
         })
     }
 
     /// Returns the stable path for the files of a service of the files executor, if this node provides such paths.
     pub fn service_path(&self, service: &str) -> Option<PathBuf> {
-        self.facts.get(SERVICE_PATHS_FACT).map(|directory| Path::new(directory).join(service))
+        self.attributes.get(SERVICE_PATHS_FACT).map(|directory| Path::new(directory).join(service))
     }
 }
 
@@ -86,7 +84,7 @@ impl reload::How {
         if unit.is_empty() || !has_valid_characters {
             return None;
         }
-        let args = RESTART.into_iter().chain([unit]).map(str::to_owned).collect();
+        let args = RESTART_UNIT_COMMAND.into_iter().chain([unit]).map(str::to_owned).collect();
         Some(Self::Command(ReloadCommand { words: args }))
     }
 }
@@ -96,12 +94,11 @@ impl Reload {
     pub fn restarted_unit(&self) -> Option<&str> {
         let Some(reload::How::Command(ReloadCommand { words: args })) = &self.how else { return None };
         let (unit, command) = args.split_last()?;
-        if command == RESTART { Some(unit) } else { None }
+        if command == RESTART_UNIT_COMMAND { Some(unit) } else { None }
     }
 
     /// Returns how long a worker may spend on this hook. A restart gets the time both to stop and to start the unit.
-    // RENAME: timeout_ms
-    pub fn longest_ms(&self) -> u64 {
+    pub fn timeout_ms(&self) -> u64 {
         if self.restarted_unit().is_some() { 2 * UNIT_TIMEOUT_MS } else { RELOAD_TIMEOUT_MS }
     }
 }
@@ -125,9 +122,9 @@ mod tests {
     #[test]
     fn a_long_problem_keeps_its_advice_and_a_success_is_no_fact() {
         let trial = |problem: String| Trial { ability: Ability::User.into(), problem };
-        assert_eq!(trial(String::new()).fact(), None);
-        let facts = trial("cause ".repeat(100) + "change this line").fact().into_iter().collect();
-        let node = Node { facts, ..Node::default() };
+        assert_eq!(trial(String::new()).problem_fact(), None);
+        let facts = trial("cause ".repeat(100) + "change this line").problem_fact().into_iter().collect();
+        let node = Node { attributes: facts, ..Node::default() };
         let problems: Vec<_> = node.problems().collect();
         assert!(matches!(problems[..], [(Ability::User, text)] if text.len() < 250 && text.ends_with("this line")));
     }

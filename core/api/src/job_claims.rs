@@ -49,8 +49,7 @@ impl JobIdentity {
     }
 
     /// Returns whether the issuer is exactly the address that GitHub or gitlab.com writes into its tokens.
-    // RENAME: has_public_issuer
-    pub fn is_public(&self) -> bool {
+    pub fn has_public_issuer(&self) -> bool {
         PUBLIC_ISSUERS.contains(&self.issuer.as_str())
     }
 
@@ -66,8 +65,7 @@ impl JobIdentity {
 
     /// Returns whether a tag could pass as the required branch. That is possible if `ref` is a short name such as
     /// `main`, as in GitLab, and no other claim says whether it is a branch or a tag.
-    // RENAME: accepts_tag_as_branch
-    pub fn takes_tag_for_branch(&self) -> bool {
+    pub fn accepts_tag_as_branch(&self) -> bool {
         let Some(ref_pattern) = self.claims.get("ref") else { return false };
         let is_short_name = !ref_pattern.starts_with("refs/") && !ref_pattern.starts_with('*');
         let checks_ref_type = self.claims.contains_key("ref_type") || self.claims.contains_key("ref_path");
@@ -167,7 +165,7 @@ mod tests {
         for (claims, expected) in
             [("ref=main", true), ("ref=main ref_type=branch", false), ("ref=refs/heads/main", false), ("a=b", false)]
         {
-            assert_eq!(identity("https://gitlab.com", claims).takes_tag_for_branch(), expected, "{claims}");
+            assert_eq!(identity("https://gitlab.com", claims).accepts_tag_as_branch(), expected, "{claims}");
         }
     }
 }

@@ -12,6 +12,7 @@ pub mod feeds;
 mod host;
 pub mod host_files;
 pub mod job_claims;
+mod labels;
 mod method;
 pub mod net;
 mod objects;
@@ -23,7 +24,6 @@ pub mod scan;
 pub mod spec;
 pub mod teams;
 mod view;
-mod words;
 
 #[path = "generated/wardroom.v1.rs"]
 #[rustfmt::skip]
@@ -44,7 +44,8 @@ pub use encoded::list::EncodedList;
 pub use feeds::log::LogFeed;
 pub use feeds::watch::{FeedEvent, WatchFeed};
 pub use host::{EngineHost, Host, HostError, PORT, SOCKET, SPARE_PORTS, manager_address};
-pub use method::{Method, Outcome, Plaintext, RpcRequest, Written};
+pub use labels::{LabelTable, Labeled, MODES, label_of_number, number_of_label};
+pub use method::{ChangeAnswer, Method, Outcome, Plaintext, RpcRequest};
 pub use methods::{RequestRef, Rpc};
 pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};
 pub use objects::{ClusterObject, Insertion};
@@ -57,7 +58,6 @@ pub use wardroom_records::rotation::RotationMessage;
 pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
 pub use wardroom_records::task::TaskActivity;
 pub use wardroom_text::{patterns, plural};
-pub use words::{MODES, Word, Words, value_of, word_of};
 
 /// The name prefix of a secret that stores the credentials for a source.
 pub const SOURCE: &str = "source/";

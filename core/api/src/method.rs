@@ -42,8 +42,7 @@ pub trait Method: RpcRequest + Plaintext + Clone + 'static {
 
 impl RehearsedCall {
     /// Encodes a request, so that a manager can check it without making the change.
-    // RENAME: from_request
-    pub fn of<R: RpcRequest>(request: &R) -> Self {
+    pub fn from_request<R: RpcRequest>(request: &R) -> Self {
         Self { method: R::RPC.path().to_owned(), request: Some(Confidential::new(request.encode_to_vec())) }
     }
 
@@ -71,8 +70,7 @@ pub trait Plaintext {
 }
 
 /// The answer to a call that changes something.
-// RENAME: ChangeAnswer
-pub trait Written: Message {
+pub trait ChangeAnswer: Message {
     /// The Raft index of the change, or 0 if nothing changed.
     fn index(&self) -> u64;
 
@@ -187,10 +185,10 @@ macro_rules! plaintext {
 }
 pub(crate) use plaintext;
 
-/// Implements [`Written`]. Each row lists an answer, and the fields of [`Outcome`] that it has besides `index`.
+/// Implements [`ChangeAnswer`]. Each row lists an answer, and the fields of [`Outcome`] that it has besides `index`.
 macro_rules! written {
     ($($answer:ident: $($field:ident)*;)+) => {$(
-        impl crate::Written for crate::v1::$answer {
+        impl crate::ChangeAnswer for crate::v1::$answer {
             fn index(&self) -> u64 {
                 self.index
             }

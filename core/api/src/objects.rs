@@ -33,7 +33,7 @@ pub trait ClusterObject: Sized {
     const KIND: Kind;
 
     /// Unwraps a generic object. Returns `None` if it is of another kind.
-    fn of(object: Object) -> Option<Self>;
+    fn from_object(object: Object) -> Option<Self>;
 }
 
 /// Implements the conversions to and from [`Object`]. Each row is `Message => Kind`, with `[*]` if it is boxed.
@@ -48,7 +48,7 @@ macro_rules! objects {
         impl ClusterObject for crate::v1::$message {
             const KIND: Kind = Kind::$kind;
 
-            fn of(object: Object) -> Option<Self> {
+            fn from_object(object: Object) -> Option<Self> {
                 match object.kind {
                     Some(object::Kind::$kind(message)) => Some($($unbox)? message),
                     _ => None,

@@ -23,8 +23,7 @@ pub enum Callers {
     Operators(TeamRule),
     Admins,
     /// Admins who are connected to the machine's local socket, because the method affects that machine's daemon.
-    // RENAME: LocalAdmins
-    Machine,
+    LocalAdmins,
     /// Workers and managers.
     Nodes,
     Managers,
@@ -52,7 +51,7 @@ impl Rpc {
     /// Returns the access rules of this method.
     #[allow(clippy::match_same_arms, reason = "each method has a row of its own")]
     pub const fn rights(self) -> Rights {
-        use Callers::{Admins, Joiners, Machine, Managers, Nodes, Operators, Viewers};
+        use Callers::{Admins, Joiners, LocalAdmins, Managers, Nodes, Operators, Viewers};
         use TeamRule::{AnyRequest, OwnNames, OwnOrShared, OwnSecrets, OwnServices};
 
         match self {
@@ -109,16 +108,16 @@ impl Rpc {
             Self::Watch => reads(Viewers(AnyRequest), "watch the cluster"),
             Self::WriteOffCopies => changes(Admins, "write off copies of a secret"),
 
-            Self::Info => reads(Machine, "ask for the state of a daemon"),
-            Self::Init => changes(Machine, "create a cluster"),
-            Self::Join => changes(Machine, "let a machine join a cluster"),
-            Self::Leave => changes(Machine, "let a machine leave its cluster"),
-            Self::Restore => changes(Machine, "restore a backup"),
-            Self::SelfTest => changes(Machine, "have a daemon test itself"),
-            Self::CauseFault => changes(Machine, "cause faults"),
-            Self::Close => changes(Machine, "lock a manager"),
-            Self::GetLock => reads(Machine, "see the lock of a manager"),
-            Self::Unlock => changes(Machine, "unlock a manager"),
+            Self::Info => reads(LocalAdmins, "ask for the state of a daemon"),
+            Self::Init => changes(LocalAdmins, "create a cluster"),
+            Self::Join => changes(LocalAdmins, "let a machine join a cluster"),
+            Self::Leave => changes(LocalAdmins, "let a machine leave its cluster"),
+            Self::Restore => changes(LocalAdmins, "restore a backup"),
+            Self::SelfTest => changes(LocalAdmins, "have a daemon test itself"),
+            Self::CauseFault => changes(LocalAdmins, "cause faults"),
+            Self::Close => changes(LocalAdmins, "lock a manager"),
+            Self::GetLock => reads(LocalAdmins, "see the lock of a manager"),
+            Self::Unlock => changes(LocalAdmins, "unlock a manager"),
 
             Self::Depart => internal(Nodes),
             Self::Renew => internal(Nodes),

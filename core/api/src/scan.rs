@@ -16,8 +16,7 @@ pub const WINDOW: usize = 8;
 /// The number of bytes that a passage includes on each side of its window.
 pub const CONTEXT_BYTES: usize = 56;
 /// The maximum length of a passage. With longer passages, a client could test many guessed values at once.
-// RENAME: PASSAGE_BYTES_MAX
-pub const PASSAGE: usize = 2 * CONTEXT_BYTES + WINDOW;
+pub const PASSAGE_BYTES_MAX: usize = 2 * CONTEXT_BYTES + WINDOW;
 /// The maximum number of passages in one request.
 pub const PASSAGES_MAX: usize = 4_000;
 
@@ -86,8 +85,7 @@ pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
 /// Returns each password, key and long line of a secret's value separately, because a leak often contains only one of
 /// them. Hosts, users and certificates are skipped, because they are not secret. They are recognized by the names
 /// inside the value, since the name of the secret says nothing reliable about its value.
-// RENAME: extract_pieces
-pub fn pieces(value: &[u8]) -> Vec<Piece> {
+pub fn extract_pieces(value: &[u8]) -> Vec<Piece> {
     let mut pieces = Vec::new();
     match (serde_json::from_slice(value), std::str::from_utf8(value)) {
         (Ok(json @ (Value::Object(_) | Value::Array(_))), _) => collect_from_json("", json, &mut pieces),
@@ -374,7 +372,7 @@ mod tests {
     use super::*;
 
     fn texts(value: &str) -> Vec<String> {
-        let pieces = pieces(value.as_bytes());
+        let pieces = extract_pieces(value.as_bytes());
         pieces.iter().map(|piece| String::from_utf8(piece.text.to_vec()).unwrap()).collect()
     }
 
@@ -449,7 +447,7 @@ mod tests {
     #[test]
     fn a_passage_contains_the_whole_piece() {
         let long = "x".repeat(500) + "Zq8vT2mB" + &"y".repeat(500);
-        let piece = &pieces(long.as_bytes())[0];
+        let piece = &extract_pieces(long.as_bytes())[0];
         let window = std::str::from_utf8(&piece.window).unwrap();
         assert_eq!(window, "q8vT2mBy", "the part that looks least like a word");
         let at = long.find(window).unwrap();

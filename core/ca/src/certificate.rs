@@ -76,8 +76,7 @@ impl RootInfo {
 
 /// Returns the key id of the first root in the PEM text, in hex. The certificates that this root has issued have it as
 /// their [`CertificateInfo::issuer`].
-// RENAME: root_key_id
-pub fn key_id_of(root_pem: &str) -> Result<String, IdentityError> {
+pub fn root_key_id(root_pem: &str) -> Result<String, IdentityError> {
     let der = CertificateDer::from_pem_slice(root_pem.as_bytes()).map_err(|_| IdentityError::Malformed)?;
     Ok(RootInfo::from_der(&der)?.key_id)
 }
@@ -191,8 +190,8 @@ mod tests {
     #[test]
     fn the_issuer_of_a_root_is_its_own_key() {
         let root = root("c1");
-        assert_eq!(key_id_of(root.certificate_pem()).unwrap(), root.key_id());
-        assert_eq!(root.facts().issuer, root.key_id());
+        assert_eq!(root_key_id(root.certificate_pem()).unwrap(), root.key_id());
+        assert_eq!(root.certificate_info().issuer, root.key_id());
         assert_eq!(root.key_id().len(), 40);
     }
 
@@ -221,16 +220,16 @@ mod tests {
         let leaf = issue(&root("c1"), "n1", Role::Manager, 0);
         let crossed = root("c1").cross_sign(&next_root("c1", 1)).unwrap();
         for no_root in [leaf.certificate_pem, crossed] {
-            assert_eq!(key_id_of(&no_root), Err(IdentityError::NoRoot));
+            assert_eq!(root_key_id(&no_root), Err(IdentityError::NoRoot));
         }
-        assert_eq!(key_id_of("no certificate"), Err(IdentityError::Malformed));
+        assert_eq!(root_key_id("no certificate"), Err(IdentityError::Malformed));
     }
 
     proptest! {
         #[test]
         fn any_text_is_parsed_or_refused(text in ".{0,200}") {
             let _ = parse_pem_certificates(&text);
-            let _ = key_id_of(&text);
+            let _ = root_key_id(&text);
         }
     }
 }

@@ -62,8 +62,7 @@ impl KeyRequest {
 }
 
 /// Checks a request's signature, and returns the fingerprint of its public key, as in [`KeyRequest`].
-// RENAME: request_key_fingerprint
-pub fn key_fingerprint_of(csr_pem: &str) -> Result<String, RequestError> {
+pub fn request_key_fingerprint(csr_pem: &str) -> Result<String, RequestError> {
     Ok(key_fingerprint(&requested_key(csr_pem)?))
 }
 

@@ -41,10 +41,10 @@ fn a_signed_request_gets_a_certificate_for_its_key() {
     let (identity, info) = Identity::from_der(&certificate).unwrap();
     assert_eq!((identity.node_id.as_str(), identity.role), ("n1", Role::Worker));
     assert_eq!(identity.cluster_id, "c1");
-    assert_eq!(info, signed.facts);
+    assert_eq!(info, signed.info);
     assert_eq!(info.issuer, root.key_id());
     assert_eq!(signed.key_fingerprint, request.key_fingerprint);
-    assert_eq!(key_fingerprint_of(&request.csr_pem).unwrap(), request.key_fingerprint);
+    assert_eq!(request_key_fingerprint(&request.csr_pem).unwrap(), request.key_fingerprint);
     assert!(crate::credentials::key_matches_certificate(&signed.certificate_pem, &request.key));
 }
 
@@ -67,7 +67,7 @@ fn certificates_of_one_key_have_different_serial_numbers() {
     let request = request();
     let serial = |wanted: &IssueRequest<'_>| {
         let signed = root.sign(&request.csr_pem, wanted, "", 7).unwrap();
-        assert_eq!(signed.facts.state_index, 7);
+        assert_eq!(signed.info.state_index, 7);
         let certificate = parse_pem_certificates(&signed.certificate_pem).unwrap().remove(0);
         crate::certificate::parse(&certificate).unwrap().tbs_certificate.raw_serial().to_vec()
     };
@@ -84,7 +84,7 @@ fn only_the_key_of_a_request_is_used() {
     let pair = key_pair(&key).unwrap();
     let mut greedy = CertificateParams::default();
     greedy.distinguished_name.push(DnType::CommonName, "m1");
-    greedy.distinguished_name.push(DnType::OrganizationalUnitName, Role::Manager.unit());
+    greedy.distinguished_name.push(DnType::OrganizationalUnitName, Role::Manager.organizational_unit());
     greedy.distinguished_name.push(DnType::OrganizationName, "c9");
     greedy.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     greedy.subject_alt_names = vec![SanType::DnsName("m1".try_into().unwrap())];
@@ -174,7 +174,7 @@ fn attributes_and_unknown_extensions_are_ignored() {
     let with_attribute = CertificateParams::default()
         .serialize_request_with_attributes(&*key_pair(&key).unwrap(), vec![challenge])
         .unwrap();
-    let fingerprint = key_fingerprint_of(&with_attribute.pem().unwrap()).unwrap();
+    let fingerprint = request_key_fingerprint(&with_attribute.pem().unwrap()).unwrap();
     assert_eq!(fingerprint, request().key_fingerprint);
 }
 
@@ -195,7 +195,7 @@ proptest! {
         let position = at.index(bytes.len());
         bytes[position] ^= by;
         // Parsers ignore some bits outside the signed part. Any other damage must be refused.
-        if let Ok(read) = key_fingerprint_of(&text(&bytes)) {
+        if let Ok(read) = request_key_fingerprint(&text(&bytes)) {
             prop_assert_eq!(read, request().key_fingerprint, "byte {}", position);
         }
         bytes[position] ^= by;

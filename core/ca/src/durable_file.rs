@@ -31,7 +31,7 @@ fn write_atomically(
     // The temporary name remains after a hard link or an error. After a rename it is gone, so ignore a failure here.
     let _ = fs::remove_file(&temporary);
     result?;
-    sync_folder_of(path)
+    sync_parent_dir(path)
 }
 
 /// Returns the path of the temporary file that is written first, and then replaces the file at `path`. A crash may
@@ -71,8 +71,7 @@ pub fn overwrite(mut file: &File) -> io::Result<()> {
 }
 
 /// Syncs the directory that contains `path`, which makes the creation, renaming or removal of that file durable.
-// RENAME: sync_parent_dir
-pub fn sync_folder_of(path: &Path) -> io::Result<()> {
+pub fn sync_parent_dir(path: &Path) -> io::Result<()> {
     let dir = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use rcgen::{KeyPair, PublicKeyData};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-use wardroom_keys::saved_text;
+use wardroom_keys::normalize_to_utf8;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use zeroize::Zeroize;
@@ -61,8 +61,7 @@ impl fmt::Display for CertificateProblem {
 impl ForeignCertificate {
     /// Summarizes the certificates in a value, or returns `None` if it has none. They may be in any order, and may be
     /// PEM (also indented or inside JSON), DER, or part of an unencrypted container.
-    // RENAME: from_value
-    pub fn of(value: &[u8]) -> Option<Self> {
+    pub fn from_value(value: &[u8]) -> Option<Self> {
         Certificates::from_value(value).summary()
     }
 
@@ -150,7 +149,7 @@ struct Certificates {
 impl Certificates {
     /// Collects the certificates in the value's PEM blocks. If there are none, searches the raw bytes for DER.
     fn from_value(value: &[u8]) -> Self {
-        let utf8 = saved_text(value);
+        let utf8 = normalize_to_utf8(value);
         let text = match &utf8 {
             Some(utf8) => utf8.expose(),
             None => value,
@@ -390,7 +389,7 @@ mod tests {
             let expiring_issuer = issuer.map(str::to_owned);
             let expected =
                 ForeignCertificate { names: vec![name.into()], not_after_ms: ms(year), expiring_issuer, is_bundle };
-            assert_eq!(ForeignCertificate::of(&file(&parts)), Some(expected));
+            assert_eq!(ForeignCertificate::from_value(&file(&parts)), Some(expected));
         }
     }
 
@@ -409,13 +408,13 @@ mod tests {
         let contained = [b"\x30\x82\x09\x00\x06\x09", der.as_slice(), b"\x31\x00"].concat();
         for value in texts.map(String::into_bytes).into_iter().chain([utf16, der, contained]) {
             assert_eq!(
-                ForeignCertificate::of(&value).map(|summary| summary.not_after_ms),
+                ForeignCertificate::from_value(&value).map(|summary| summary.not_after_ms),
                 Some(ms(2030)),
                 "{}",
                 value.escape_ascii()
             );
         }
-        assert_eq!(ForeignCertificate::of(b"hunter2"), None);
+        assert_eq!(ForeignCertificate::from_value(b"hunter2"), None);
     }
 
     #[test]

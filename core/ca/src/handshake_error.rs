@@ -91,8 +91,7 @@ pub enum HandshakeError {
         "the other node does not accept this node's certificate: this node was removed, has the wrong role, or belongs \
          to another cluster"
     )]
-    // RENAME: RefusedByPeer
-    ToldRefused,
+    RefusedByPeer,
     #[error(
         "the other node did not finish the handshake in time: check that a wardroom manager is listening on that \
          address"
@@ -135,7 +134,7 @@ impl From<rustls::Error> for HandshakeError {
                 | AlertDescription::CertificateUnknown
                 | AlertDescription::CertificateRequired
                 | AlertDescription::AccessDenied,
-            ) => Self::ToldRefused,
+            ) => Self::RefusedByPeer,
             _ => Self::Protocol(error),
         }
     }

@@ -17,8 +17,7 @@ pub enum Role {
 
 impl Role {
     /// Returns the organizational unit (OU) that stands for this role in a certificate's subject.
-    // RENAME: organizational_unit
-    pub fn unit(self) -> &'static str {
+    pub fn organizational_unit(self) -> &'static str {
         match self {
             Self::Manager => "wardroom-manager",
             Self::Worker => "wardroom-worker",
@@ -29,8 +28,7 @@ impl Role {
     }
 
     /// Returns the role's name as users see it, for example `viewer`.
-    // RENAME: label
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Manager => "manager",
             Self::Worker => "worker",
@@ -48,7 +46,7 @@ impl Role {
     fn from_unit(unit: &str) -> Option<Self> {
         [Self::Manager, Self::Worker, Self::Viewer, Self::Operator, Self::Admin]
             .into_iter()
-            .find(|role| role.unit() == unit)
+            .find(|role| role.organizational_unit() == unit)
     }
 }
 
@@ -63,7 +61,7 @@ pub struct Identity {
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.role.unit(), self.node_id)
+        write!(f, "{} {}", self.role.organizational_unit(), self.node_id)
     }
 }
 

@@ -52,8 +52,7 @@ impl Issued {
 pub struct Signed {
     /// The certificate, then the intermediates that lead from its root to older ones.
     pub certificate_pem: String,
-    // RENAME: info
-    pub facts: CertificateInfo,
+    pub info: CertificateInfo,
     /// The SHA-256 of the key's `SubjectPublicKeyInfo`, in hex.
     pub key_fingerprint: String,
 }
@@ -85,7 +84,7 @@ impl Root {
         let certificate = self.sign_leaf(request, &key, state_index)?;
         Ok(Signed {
             certificate_pem: certificate.pem() + intermediates_pem,
-            facts: CertificateInfo::new(&parse(certificate.der())?, certificate.der()),
+            info: CertificateInfo::new(&parse(certificate.der())?, certificate.der()),
             key_fingerprint: key_fingerprint(&key),
         })
     }
@@ -108,8 +107,8 @@ impl Root {
     /// Builds the fields of a node's or operator's certificate. Only a node's certificate may be used by a server.
     fn leaf_params(&self, request: &IssueRequest<'_>) -> Result<CertificateParams, IssueError> {
         let mut params = base_params(self.cluster_id(), request.node_id, request.now_ms, request.lifetime)?;
-        params.not_after = params.not_after.min(date_from_ms(self.facts().not_after_ms)?);
-        params.distinguished_name.push(DnType::OrganizationalUnitName, request.role.unit());
+        params.not_after = params.not_after.min(date_from_ms(self.certificate_info().not_after_ms)?);
+        params.distinguished_name.push(DnType::OrganizationalUnitName, request.role.organizational_unit());
 
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -120,7 +119,7 @@ impl Root {
         params.use_authority_key_identifier_extension = true;
 
         // There are no host names, because nodes identify each other by node id.
-        params.subject_alt_names = vec![dns_name(request.node_id), dns_name(request.role.unit())];
+        params.subject_alt_names = vec![dns_name(request.node_id), dns_name(request.role.organizational_unit())];
         Ok(params)
     }
 }

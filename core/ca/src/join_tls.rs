@@ -65,7 +65,7 @@ impl JoinTls {
 impl RootPin {
     /// Returns the certificate in `chain` that has this digest.
     fn find_in<'a, 'b>(self, chain: &'a [CertificateDer<'b>]) -> Option<&'a CertificateDer<'b>> {
-        chain.iter().find(|certificate| self.is_of(certificate))
+        chain.iter().find(|certificate| self.matches_root(certificate))
     }
 }
 

@@ -65,7 +65,7 @@ async fn a_manager_proves_the_root_to_a_client_without_a_certificate() {
     let root = root("c1");
     let (joined, answered) = join(&joiner(&root, 0), &member("c1", Role::Manager)).await;
     let (stream, root_pem) = joined.unwrap();
-    assert_eq!(crate::key_id_of(&root_pem).unwrap(), root.key_id());
+    assert_eq!(crate::root_key_id(&root_pem).unwrap(), root.key_id());
     let parsed = crate::certificate::parse_pem_certificates(&root_pem).unwrap();
     assert_eq!(parsed[0].as_ref(), root.certificate_der());
     let group = stream.get_ref().1.negotiated_key_exchange_group().unwrap();
@@ -184,12 +184,12 @@ async fn the_error_distinguishes_a_root_rotation_from_another_cluster() {
 
     for server in [manager(&[&new, &old], &renewed), manager(&[&new], &renewed)] {
         let (_, root_pem) = join(&by_new, &server).await.0.unwrap();
-        assert_eq!(crate::key_id_of(&root_pem).unwrap(), new.key_id());
+        assert_eq!(crate::root_key_id(&root_pem).unwrap(), new.key_id());
     }
     // The managers still trust the old root, so the handshake succeeds and the cluster checks the old token itself.
     for server in [manager(&[&new, &old], &renewed), manager(&[&new, &old], &waiting)] {
         let (_, root_pem) = join(&by_old, &server).await.0.unwrap();
-        assert_eq!(crate::key_id_of(&root_pem).unwrap(), old.key_id());
+        assert_eq!(crate::root_key_id(&root_pem).unwrap(), old.key_id());
     }
     let not_yet = refusal(&by_new, &manager(&[&new, &old], &waiting)).await;
     assert_eq!(not_yet, PeerRefusal::NotUnderPin(pin_of(&new)));

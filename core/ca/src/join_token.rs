@@ -30,8 +30,7 @@ impl RootPin {
         Self(Sha256::digest(root_der).into())
     }
 
-    // RENAME: matches_root
-    pub fn is_of(&self, root_der: &[u8]) -> bool {
+    pub fn matches_root(&self, root_der: &[u8]) -> bool {
         *self == Self::from_root(root_der)
     }
 }

@@ -77,7 +77,7 @@ fn the_digest_depends_only_on_the_secret() {
 #[test]
 fn the_pin_is_the_digest_of_the_root() {
     let pin = token().pin();
-    assert!(pin.is_of(b"a root") && !pin.is_of(b"another root"));
+    assert!(pin.matches_root(b"a root") && !pin.matches_root(b"another root"));
     assert_eq!(pin.to_string(), crate::fingerprint(b"a root"));
 }
 

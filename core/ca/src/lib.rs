@@ -31,10 +31,10 @@ mod serial;
 mod tls;
 mod trust;
 
-pub use certificate::{CertificateInfo, fingerprint, key_id_of};
+pub use certificate::{CertificateInfo, fingerprint, root_key_id};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use credentials::CredentialError;
-pub use csr::{KeyRequest, RequestError, key_fingerprint_of};
+pub use csr::{KeyRequest, RequestError, request_key_fingerprint};
 pub use files::bundle::{Bundle, BundleError, BundleFault};
 pub use files::node_files::{FilesError, NodeFiles};
 pub use files::node_key::{KeyEncryption, KeyStorage};

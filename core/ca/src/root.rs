@@ -99,8 +99,7 @@ impl Root {
         &self.info.key_id
     }
 
-    // RENAME: certificate_info
-    pub fn facts(&self) -> &CertificateInfo {
+    pub fn certificate_info(&self) -> &CertificateInfo {
         &self.info.certificate
     }
 

@@ -63,7 +63,7 @@ impl Root {
 #[test]
 fn a_root_is_valid_for_twenty_years_from_an_hour_ago() {
     let root = root("c1");
-    let info = root.facts();
+    let info = root.certificate_info();
     assert_eq!(info.not_before_ms, NOW_MS - 3_600_000);
     assert_eq!(info.not_after_ms, NOW_MS + 630_720_000_000);
     assert_eq!((root.cluster_id(), root.fingerprint()), ("c1", fingerprint(root.certificate_der()).as_str()));
@@ -81,7 +81,7 @@ fn a_certificate_has_the_requested_lifetime_but_not_beyond_the_root() {
     issue_request.lifetime = Duration::from_secs(3600);
     assert_eq!(end(&issue_request), NOW_MS + 3_600_000);
     issue_request.lifetime = ROOT_LIFETIME * 2;
-    assert_eq!(end(&issue_request), root.facts().not_after_ms);
+    assert_eq!(end(&issue_request), root.certificate_info().not_after_ms);
 }
 
 #[test]
@@ -167,8 +167,8 @@ fn a_cross_signed_root_is_valid_only_while_both_roots_are() {
     for crossed in [old.cross_sign(&new).unwrap(), new.cross_sign(&old).unwrap()] {
         let der = CertificateDer::from_pem_slice(crossed.as_bytes()).unwrap();
         let crossed = CertificateInfo::new(&parse(&der).unwrap(), &der);
-        assert_eq!(crossed.not_before_ms, new.facts().not_before_ms);
-        assert_eq!(crossed.not_after_ms, old.facts().not_after_ms);
+        assert_eq!(crossed.not_before_ms, new.certificate_info().not_before_ms);
+        assert_eq!(crossed.not_after_ms, old.certificate_info().not_after_ms);
     }
 }
 

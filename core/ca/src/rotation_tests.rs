@@ -46,7 +46,7 @@ async fn met(near: &NodeTls, far: &NodeTls) -> bool {
     match meet(near, far, ExpectPeer::AnyManager).await {
         (Ok(_), Ok(_)) => true,
         (Err(HandshakeError::Refused(PeerRefusal::OtherRoot)), Err(_))
-        | (Err(HandshakeError::ToldRefused), Err(HandshakeError::Refused(PeerRefusal::OtherRoot))) => false,
+        | (Err(HandshakeError::RefusedByPeer), Err(HandshakeError::Refused(PeerRefusal::OtherRoot))) => false,
         (dialled, answered) => panic!("neither connected nor refused: {:?} {:?}", dialled.err(), answered.err()),
     }
 }
@@ -137,7 +137,7 @@ fn a_node_refuses_its_own_certificate_if_it_does_not_trust_the_root() {
     assert_eq!(tls.reload(&bare.certificate_pem, &bare.key), Err(CredentialError::OtherRoot));
     let whole = issued_by_last(&roots, "m1", 1);
     assert_eq!(tls.reload(&whole.certificate_pem, &whole.key), Ok(()));
-    assert_eq!(tls.facts().issuer, new.key_id());
+    assert_eq!(tls.certificate_info().issuer, new.key_id());
 }
 
 /// Leaders' clocks may differ by more than certificates are backdated, so a new root may be younger than a certificate
@@ -173,10 +173,10 @@ async fn new_roots_apply_from_the_next_handshake_on() {
     let mut near = near.unwrap();
     let mut served = served.unwrap().0;
 
-    clone.trust(&bundle(&[new, old])).unwrap();
+    clone.set_trusted_roots(&bundle(&[new, old])).unwrap();
     assert!(met(&live, &early).await && met(&early, &live).await);
     assert!(met(&live, &rotated).await && met(&rotated, &live).await);
-    live.trust(&bundle(&[new])).unwrap();
+    live.set_trusted_roots(&bundle(&[new])).unwrap();
     assert!(!met(&live, &early).await && !met(&early, &live).await);
     assert_eq!(live.root_key_id(), new.key_id());
 
@@ -201,17 +201,17 @@ fn invalid_roots_are_refused_without_a_change() {
     let before = (tls.roots_pem(), tls.root_key_id());
     assert_eq!(before, (bundle(&[new, old]), new.key_id().to_owned()));
     let of_other = CredentialError::RootsOfOther { expected: "c1".into(), found: "c2".into() };
-    assert_eq!(tls.trust(root("c2").certificate_pem()), Err(of_other));
+    assert_eq!(tls.set_trusted_roots(root("c2").certificate_pem()), Err(of_other));
     let root_error = |error| Err(CredentialError::Root(error));
-    assert_eq!(tls.trust(&bundle(&[new, &root("c2")])), root_error(IdentityError::Mixed));
+    assert_eq!(tls.set_trusted_roots(&bundle(&[new, &root("c2")])), root_error(IdentityError::Mixed));
     for bad in ["", "no roots", &issue(new, "m1", Role::Manager, 0).certificate_pem[..40]] {
-        assert_eq!(tls.trust(bad), root_error(IdentityError::Malformed));
+        assert_eq!(tls.set_trusted_roots(bad), root_error(IdentityError::Malformed));
     }
     // A node's certificate and a cross-signed one are not roots.
     let leaf = issue(new, "m1", Role::Manager, 0).certificate_pem;
     for no_root in [leaf, old.cross_sign(new).unwrap()] {
-        assert_eq!(tls.trust(&no_root), root_error(IdentityError::NoRoot));
-        assert_eq!(tls.trust(&(bundle(&[new]) + &no_root)), root_error(IdentityError::NoRoot));
+        assert_eq!(tls.set_trusted_roots(&no_root), root_error(IdentityError::NoRoot));
+        assert_eq!(tls.set_trusted_roots(&(bundle(&[new]) + &no_root)), root_error(IdentityError::NoRoot));
     }
     assert_eq!((tls.roots_pem(), tls.root_key_id()), before);
 }
@@ -237,8 +237,8 @@ async fn a_server_sends_its_chain_and_then_its_roots_newest_last() {
     assert_eq!(by_server[3].as_ref(), new.certificate_der());
     // After a renewal with only one trusted root, the server sends a shorter chain.
     let renewed = issue(new, "m1", Role::Manager, DAY_MS / 48);
-    server.trust(&bundle(&[new])).unwrap();
-    client.trust(&bundle(&[new])).unwrap();
+    server.set_trusted_roots(&bundle(&[new])).unwrap();
+    client.set_trusted_roots(&bundle(&[new])).unwrap();
     server.reload(&renewed.certificate_pem, &renewed.key).unwrap();
     let (by_server, _) = shown().await;
     assert_eq!(by_server.len(), 2);

@@ -19,7 +19,7 @@ pub(crate) fn new(request: &IssueRequest<'_>, key: &impl PublicKeyData, state_in
     digest.update(key.subject_public_key_info());
     digest.update(request.now_ms.to_be_bytes());
     digest.update(request.lifetime.as_millis().to_be_bytes());
-    digest.update(request.role.unit());
+    digest.update(request.role.organizational_unit());
     digest.update(request.node_id);
 
     let mut serial = vec![MARK];

@@ -84,8 +84,7 @@ impl NodeTls {
     }
 
     /// Returns the fingerprint, dates and issuer of this node's certificate.
-    // RENAME: certificate_info
-    pub fn facts(&self) -> CertificateInfo {
+    pub fn certificate_info(&self) -> CertificateInfo {
         self.0.credentials.current().info.clone()
     }
 
@@ -106,8 +105,7 @@ impl NodeTls {
 
     /// Replaces the trusted roots, which must be listed newest first. The change applies from the next handshake on,
     /// and open connections stay open. Fails without a change if a root belongs to another cluster.
-    // RENAME: set_trusted_roots
-    pub fn trust(&self, roots_pem: &str) -> Result<(), CredentialError> {
+    pub fn set_trusted_roots(&self, roots_pem: &str) -> Result<(), CredentialError> {
         self.0.trust.replace(roots_pem)
     }
 
@@ -180,7 +178,7 @@ impl fmt::Debug for NodeTls {
 /// Returns a placeholder for the server name that rustls requires. It is not sent, and no certificate is checked
 /// against it.
 pub(crate) fn manager_name() -> ServerName<'static> {
-    ServerName::try_from(Role::Manager.unit()).expect("the role's name is a DNS name")
+    ServerName::try_from(Role::Manager.organizational_unit()).expect("the role's name is a DNS name")
 }
 
 /// Returns the peer of a finished handshake, or `None` if it has sent no certificate.

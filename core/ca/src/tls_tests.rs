@@ -72,7 +72,7 @@ async fn refused_by_client(near: &NodeTls, far: &NodeTls, expected: ExpectPeer) 
 async fn refused_by_server(near: &NodeTls, far: &NodeTls) -> PeerRefusal {
     match meet(near, far, ExpectPeer::AnyManager).await {
         (
-            Err(HandshakeError::ToldRefused | HandshakeError::RefusedAsExpired),
+            Err(HandshakeError::RefusedByPeer | HandshakeError::RefusedAsExpired),
             Err(HandshakeError::Refused(refusal)),
         ) => refusal,
         (dialled, answered) => panic!("not refused by the server: {:?} {:?}", dialled.err(), answered.err()),
@@ -85,7 +85,7 @@ async fn nodes_of_one_cluster_connect_with_the_hybrid_key_exchange() {
     let manager = node("c1", "m1", Role::Manager);
     let (dialled, answered) = meet(&worker, &manager, ExpectPeer::Node("m1".into())).await;
     let (stream, peer) = answered.unwrap();
-    assert_eq!(peer, Some((worker.identity(), worker.facts())));
+    assert_eq!(peer, Some((worker.identity(), worker.certificate_info())));
     let dialled = dialled.unwrap();
     for state in [&**stream.get_ref().1 as &CommonState, &**dialled.get_ref().1] {
         assert_eq!(state.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519MLKEM768);
@@ -201,7 +201,7 @@ async fn an_operator_can_connect_with_its_role_but_cannot_be_a_server() {
     for role in [Role::Viewer, Role::Operator, Role::Admin] {
         let client = node("c1", "op1", role);
         let (_, peer) = meet(&client, &manager, ExpectPeer::AnyManager).await.1.unwrap();
-        assert_eq!(peer, Some((client.identity(), client.facts())));
+        assert_eq!(peer, Some((client.identity(), client.certificate_info())));
         assert_eq!((client.identity().node_id.as_str(), client.identity().role), ("op1", role));
         assert!(!role.is_node());
         assert_eq!(refused_by_client(&manager, &client, ExpectPeer::Node("op1".into())).await, PeerRefusal::NoServer);
@@ -254,7 +254,7 @@ async fn a_new_certificate_is_used_while_old_connections_stay_open() {
     let (identity, new) = new.unwrap();
     let (_, old) = old.unwrap();
     assert_ne!(new.fingerprint, old.fingerprint);
-    assert_eq!((identity.role, new), (Role::Worker, near.facts()));
+    assert_eq!((identity.role, new), (Role::Worker, near.certificate_info()));
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn a_node_has_the_key_fingerprint_of_its_request() {
 #[test]
 fn a_certificate_of_another_node_or_cluster_is_refused() {
     let tls = node("c1", "m1", Role::Manager);
-    let before = tls.facts();
+    let before = tls.certificate_info();
     let reload = |issued: &Issued| tls.reload(&issued.certificate_pem, &issued.key).unwrap_err();
     let other = CredentialError::OtherNode { expected: "m1".into(), found: "m2".into() };
     assert_eq!(reload(&issue(&root("c1"), "m2", Role::Manager, 0)), other);
@@ -280,5 +280,5 @@ fn a_certificate_of_another_node_or_cluster_is_refused() {
     let two = issue(&root("c1"), "m1", Role::Manager, 1);
     assert_eq!(tls.reload(&one.certificate_pem, &two.key), Err(CredentialError::KeyMismatch));
     assert_eq!(tls.reload(&one.certificate_pem, &SecretBytes::new(vec![0; 48])), Err(CredentialError::Key));
-    assert_eq!(tls.facts(), before);
+    assert_eq!(tls.certificate_info(), before);
 }

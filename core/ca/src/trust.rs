@@ -181,7 +181,7 @@ impl PeerVerifier {
         if let Some(role) = self.role
             && role != identity.role
         {
-            return Err(PeerRefusal::OtherRole { expected: role.unit(), node_id: identity.node_id });
+            return Err(PeerRefusal::OtherRole { expected: role.organizational_unit(), node_id: identity.node_id });
         }
         if let Some(expected) = &self.node_id
             && *expected != identity.node_id

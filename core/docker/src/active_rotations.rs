@@ -10,7 +10,7 @@ use tokio::sync::watch;
 #[derive(Default)]
 struct State {
     rotation_ids: BTreeSet<String>,
-    /// The error messages of rotations that have ended. They are kept until [`idle`] returns them.
+    /// The error messages of rotations that have ended. They are kept until [`wait_until_idle`] returns them.
     failures: Vec<String>,
 }
 
@@ -55,8 +55,7 @@ pub fn is_busy() -> bool {
 }
 
 /// Waits until this process is running no rotation. Returns the error messages of those that have failed.
-// RENAME: wait_until_idle
-pub fn idle() -> BoxFuture<'static, Vec<String>> {
+pub fn wait_until_idle() -> BoxFuture<'static, Vec<String>> {
     Box::pin(async move {
         // Waiting cannot fail, because the static sender is never dropped.
         let _ = STATE.subscribe().wait_for(|state| state.rotation_ids.is_empty()).await;

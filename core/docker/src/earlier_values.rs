@@ -7,8 +7,7 @@ use wardroom_api::ValueCheck;
 use wardroom_api::v1::{Plan, Secret, VersionState};
 
 /// The label that records which version last got its value from the stack's file. A rotation keeps this label.
-// RENAME: DEPLOYED_LABEL
-pub const DEPLOYED: &str = "com.wardroom.stack.version";
+pub const DEPLOYED_LABEL: &str = "com.wardroom.stack.version";
 
 /// Why the value in a stack's file must not become the secret's current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,11 +20,10 @@ pub enum Replaced {
 
 /// Checks whether deploying a stack's file could undo a rotation. `plan` is the plan of a rotation to the file's value,
 /// which differs from the current value.
-// RENAME: check_replaced
-pub fn replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
+pub fn check_replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
     // A value from before the last deployment is accepted, because somebody has changed the file back on purpose.
     if let Some(version) = version_with_same_value(secret, plan)
-        && version >= last_deployed(secret)
+        && version >= last_deployed_version(secret)
     {
         return Some(Replaced::Since(version));
     }
@@ -42,16 +40,15 @@ pub fn replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
 fn unlisted_deployed_version(secret: &Secret) -> Option<u32> {
     // The secrets of a Docker Swarm have no index. For them, the plan reports a deleted version.
     let is_in_wardroom_cluster = secret.version_index > 0;
-    let number = last_deployed(secret).max(1);
+    let number = last_deployed_version(secret).max(1);
     if is_in_wardroom_cluster && secret.version(number).is_none() { Some(number) } else { None }
 }
 
 /// If the stack's file was changed back to the value of a version from before the last deployment, returns that
 /// version.
-// RENAME: restored_version
-pub fn restored(secret: &Secret, plan: &Plan) -> Option<u32> {
+pub fn restored_version(secret: &Secret, plan: &Plan) -> Option<u32> {
     if let Some(version) = version_with_same_value(secret, plan)
-        && version < last_deployed(secret)
+        && version < last_deployed_version(secret)
     {
         return Some(version);
     }
@@ -79,9 +76,8 @@ fn value_checks(plan: &Plan) -> impl Iterator<Item = ValueCheck<'_>> {
 }
 
 /// Returns the version that last got its value from the stack's file, or 0 if the secret has no label that says so.
-// RENAME: last_deployed_version
-pub fn last_deployed(secret: &Secret) -> u32 {
-    let Some(label) = secret.labels.get(DEPLOYED) else { return 0 };
+pub fn last_deployed_version(secret: &Secret) -> u32 {
+    let Some(label) = secret.labels.get(DEPLOYED_LABEL) else { return 0 };
     label.parse().unwrap_or(0)
 }
 
@@ -101,12 +97,12 @@ mod tests {
                 version(3, VersionState::Current),
                 version(4, VersionState::Failed),
             ],
-            labels: [(DEPLOYED.to_owned(), deployed.to_owned())].into(),
+            labels: [(DEPLOYED_LABEL.to_owned(), deployed.to_owned())].into(),
             ..Secret::default()
         };
         let of = |deployed: &str, text: &str| {
             let check = PlanCheck { level: CheckLevel::Warn.into(), text: text.to_owned() };
-            replaced(&secret(deployed), &Plan { checks: vec![check], ..Plan::default() })
+            check_replaced(&secret(deployed), &Plan { checks: vec![check], ..Plan::default() })
         };
         assert_eq!(of("1", "the value was used before, in version 1"), Some(Replaced::Since(1)));
         assert_eq!(of("", "the value was used before, in version 2"), Some(Replaced::Since(2)));
@@ -119,12 +115,12 @@ mod tests {
         let checks =
             vec![PlanCheck { level: CheckLevel::Warn.into(), text: ValueCheck::UsedBefore { version: 1 }.to_string() }];
         let plan = Plan { checks, ..Plan::default() };
-        assert_eq!(restored(&secret("2"), &plan), Some(1));
-        assert_eq!(restored(&secret("1"), &plan), None, "the file has not changed");
+        assert_eq!(restored_version(&secret("2"), &plan), Some(1));
+        assert_eq!(restored_version(&secret("1"), &plan), None, "the file has not changed");
 
         let mut shortened = Secret { version_index: 9, ..secret("") };
-        assert_eq!(replaced(&shortened, &Plan::default()), None);
+        assert_eq!(check_replaced(&shortened, &Plan::default()), None);
         shortened.versions.remove(0);
-        assert_eq!(replaced(&shortened, &Plan::default()), Some(Replaced::Unknown(1)));
+        assert_eq!(check_replaced(&shortened, &Plan::default()), Some(Replaced::Unknown(1)));
     }
 }

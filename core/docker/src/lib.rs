@@ -40,7 +40,7 @@ pub mod sync;
 mod tests;
 
 pub use audit_log::record;
-pub use names::{CONFIG, is_own_label, labels_of, shown};
-pub use service_spec::reference;
+pub use names::{CONFIG_PREFIX, display_name, is_internal_label, version_labels};
+pub use service_spec::reference_json;
 pub use stack_networks::{RemoveNetworksError, remove as remove_stack_networks};
 pub use swarm::{CALL_TIMEOUT, serve};

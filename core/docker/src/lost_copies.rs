@@ -54,7 +54,7 @@ impl LostCopy {
             target,
             since_ms,
             never_confirmed: true,
-            copy: Some(UnconfirmedCopy { hostname, place, ..UnconfirmedCopy::default() }),
+            copy: Some(UnconfirmedCopy { hostname, location: place, ..UnconfirmedCopy::default() }),
             ..FileRecord::default()
         }
     }

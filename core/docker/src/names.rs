@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// wardroom stores a config as a secret whose name has this prefix. The content of a config is not confidential.
-// RENAME: CONFIG_PREFIX
-pub const CONFIG: &str = "config/";
+pub const CONFIG_PREFIX: &str = "config/";
 /// The label that `docker stack deploy` sets on its objects.
 pub(crate) const STACK_LABEL: &str = wardroom_api::teams::STACK_LABEL;
 
@@ -32,19 +31,17 @@ impl From<VersionName> for [String; 2] {
 }
 
 /// Returns the name of a secret or config as users and Docker see it, which is without the prefix for configs.
-// RENAME: display_name
-pub fn shown(name: &str) -> &str {
-    name.strip_prefix(CONFIG).unwrap_or(name)
+pub fn display_name(name: &str) -> &str {
+    name.strip_prefix(CONFIG_PREFIX).unwrap_or(name)
 }
 
 /// Returns the collection in Docker's API that contains the versions of the secret or config with this name.
 pub(crate) fn collection(name: &str) -> &'static str {
-    if name.starts_with(CONFIG) { "configs" } else { "secrets" }
+    if name.starts_with(CONFIG_PREFIX) { "configs" } else { "secrets" }
 }
 
 /// Whether the label is only for wardroom's own use, and is therefore hidden from users.
-// RENAME: is_internal_label
-pub fn is_own_label(label: &str) -> bool {
+pub fn is_internal_label(label: &str) -> bool {
     label.starts_with("com.wardroom.")
 }
 
@@ -54,8 +51,7 @@ pub(crate) const SECRET_LABEL: &str = "com.wardroom.secret";
 pub(crate) const VERSION_LABEL: &str = "com.wardroom.version";
 
 /// Returns the labels that make a Docker secret or config the version `number` of the secret `secret_name`.
-// RENAME: version_labels
-pub fn labels_of(secret_name: &str, number: u32) -> BTreeMap<String, String> {
+pub fn version_labels(secret_name: &str, number: u32) -> BTreeMap<String, String> {
     BTreeMap::from([(SECRET_LABEL.to_owned(), secret_name.to_owned()), (VERSION_LABEL.to_owned(), number.to_string())])
 }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use wardroom_engine::objects::Labels;
 
-use crate::names::shown;
+use crate::names::display_name;
 
 pub(crate) const OWNER_LABEL: &str = "com.wardroom.sync";
 
@@ -50,7 +50,7 @@ impl Owner {
         format!(
             "{} is synced by service {service} of the wardroom cluster {cluster}; change it there, or stop syncing it \
              and release it with `wardroom --context SWARM secret update --label-rm {OWNER_LABEL} {name}`",
-            shown(name)
+            display_name(name)
         )
     }
 }

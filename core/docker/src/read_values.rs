@@ -11,7 +11,7 @@ use hyper::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use wardroom_engine::{Engine, EngineError, ProgramOutput, filters, json};
+use wardroom_engine::{Engine, EngineError, ProgramOutput, filters_query, json};
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex};
 
 use crate::objects::{Created, Service, Task};
@@ -141,7 +141,7 @@ async fn read_from_service(
 /// Waits until the service's only task is running, and returns the id of its container.
 async fn wait_for_container(engine: &Engine, service_id: &str) -> Result<String, ReadValuesError> {
     let deadline = Instant::now() + START_TIMEOUT;
-    let path = format!("/tasks?{}", filters(&[("service", &[service_id])]));
+    let path = format!("/tasks?{}", filters_query(&[("service", &[service_id])]));
     loop {
         let tasks: Vec<Task> = engine.read(&path).await?;
         let status = tasks.into_iter().next().unwrap_or_default().status;
@@ -162,7 +162,7 @@ async fn read_file(engine: &Engine, container_id: &str, path: &str) -> Result<Se
     let exec_id = json::read::<wardroom_engine::objects::Created>(&created).id;
 
     let start = json!({ "Detach": false, "Tty": false }).to_string().into_bytes();
-    let response = engine.pass(Method::POST, &format!("/exec/{exec_id}/start"), Vec::new(), start).await?;
+    let response = engine.send_raw(Method::POST, &format!("/exec/{exec_id}/start"), Vec::new(), start).await?;
     let frames = SecretBytes::new(response.into_body().collect().await.map_err(EngineError::from)?.to_bytes().into());
     let exec_state: ExecState = engine.read(&format!("/exec/{exec_id}/json")).await?;
 

@@ -2,7 +2,7 @@
 //! settings in the engine crate. Empty fields are omitted, as Docker omits them.
 
 use serde_json::{Value, json};
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{
     Executor, Grant, Mount, MountKind, Port, Protocol, RestartCondition, RestartPolicy, RollSettings, RunSpec,
     SecretFile, ServiceSpec,
@@ -10,7 +10,7 @@ use wardroom_api::v1::{
 use wardroom_engine::json::WithRaw;
 use wardroom_engine::settings::{self, MOUNT, NETWORK_USE, POLICIES, SETTINGS};
 
-use crate::names::{CONFIG, id_from_name, shown};
+use crate::names::{CONFIG_PREFIX, display_name, id_from_name};
 use crate::objects::{self, PortConfig, Reference, UpdateConfig};
 
 /// The label that stores the parts of a client's spec for which wardroom has no field. See `api::as_sent`.
@@ -80,7 +80,7 @@ fn read_port(port: &PortConfig) -> Port {
     Port {
         published: port.published_port,
         target: port.target_port,
-        protocol: Protocol::of_word(&port.protocol).unwrap_or(Protocol::Tcp).into(),
+        protocol: Protocol::from_label(&port.protocol).unwrap_or(Protocol::Tcp).into(),
         address: String::new(),
         on_host: port.publish_mode == "host",
     }
@@ -88,7 +88,7 @@ fn read_port(port: &PortConfig) -> Port {
 
 /// Converts a reference to a secret or config into a task's file. The file has Docker's id and name of the version.
 pub(crate) fn file_from_reference(reference: &Reference) -> SecretFile {
-    let prefix = if reference.is_config() { CONFIG } else { "" };
+    let prefix = if reference.is_config() { CONFIG_PREFIX } else { "" };
     let version = reference.version();
     let file = &reference.file;
     SecretFile {
@@ -119,8 +119,7 @@ pub(crate) fn grant_from_file(file: SecretFile) -> Grant {
 
 /// Returns the JSON with which Docker's spec refers to a version. `noun` is `Secret` or `Config`, `id` and `name`
 /// identify the version, and `grant` describes the file.
-// RENAME: reference_json
-pub fn reference(noun: &str, id: &str, name: &str, grant: &Grant) -> Value {
+pub fn reference_json(noun: &str, id: &str, name: &str, grant: &Grant) -> Value {
     json!({
         format!("{noun}ID"): id,
         format!("{noun}Name"): name,
@@ -177,16 +176,19 @@ pub(crate) fn to_docker(spec: &ServiceSpec, omitted_policies: &[&str]) -> Value 
     settings::write(included_settings, &mut visible_spec, &mut docker);
 
     let (configs, secrets): (Vec<&Grant>, _) =
-        spec.grants.iter().partition(|grant| grant.secret_name.starts_with(CONFIG));
+        spec.grants.iter().partition(|grant| grant.secret_name.starts_with(CONFIG_PREFIX));
     for (path, list) in [
         ("/EndpointSpec/Ports", run.ports.iter().map(port_json).collect::<Vec<_>>()),
         ("/TaskTemplate/Networks", run.networks.iter().map(|name| network_json(&run, name)).collect()),
-        ("/TaskTemplate/ContainerSpec/Mounts", run.mounts.iter().map(|mount| settings::object(MOUNT, mount)).collect()),
+        (
+            "/TaskTemplate/ContainerSpec/Mounts",
+            run.mounts.iter().map(|mount| settings::to_json_object(MOUNT, mount)).collect(),
+        ),
         ("/TaskTemplate/ContainerSpec/Secrets", references_json("Secret", &secrets)),
         ("/TaskTemplate/ContainerSpec/Configs", references_json("Config", &configs)),
     ] {
         if !list.is_empty() {
-            *settings::field(&mut docker, path) = list.into();
+            *settings::field_mut(&mut docker, path) = list.into();
         }
     }
     docker
@@ -205,7 +207,7 @@ fn mode_json(spec: &ServiceSpec) -> Value {
 
 fn port_json(port: &Port) -> Value {
     json!({
-        "Protocol": port.protocol().word(),
+        "Protocol": port.protocol().label(),
         "TargetPort": port.target,
         "PublishedPort": port.published,
         "PublishMode": if port.on_host { "host" } else { "ingress" },
@@ -218,7 +220,7 @@ fn network_json(run: &RunSpec, name: &str) -> Value {
     if let Some(options) = &run.options
         && let Some(network_use) = options.networks.iter().find(|network_use| network_use.name == name)
     {
-        attachment = settings::object(NETWORK_USE, network_use);
+        attachment = settings::to_json_object(NETWORK_USE, network_use);
     }
     attachment["Target"] = id_from_name(name).into();
     attachment
@@ -226,7 +228,7 @@ fn network_json(run: &RunSpec, name: &str) -> Value {
 
 /// Converts grants into Docker's references. `noun` is `Secret` or `Config`.
 fn references_json(noun: &str, grants: &[&Grant]) -> Vec<Value> {
-    grants.iter().map(|grant| reference(noun, &grant.secret_id, shown(&grant.secret_name), grant)).collect()
+    grants.iter().map(|grant| reference_json(noun, &grant.secret_id, display_name(&grant.secret_name), grant)).collect()
 }
 
 /// Returns Docker's `ContainerSpec` for a task with this run spec and these grants.

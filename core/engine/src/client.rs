@@ -46,8 +46,7 @@ const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The path of the request for the unlock key of a Docker Swarm.
-// RENAME: UNLOCK_KEY_PATH
-pub const UNLOCK_KEY: &str = "/swarm/unlockkey";
+pub const UNLOCK_KEY_PATH: &str = "/swarm/unlockkey";
 
 /// The fields of a request that can contain a secret value.
 const FIELDS_WITH_VALUES: [&str; 2] = ["Data", "Env"];
@@ -57,18 +56,16 @@ type Connection = SendRequest<Full<Bytes>>;
 pub type Headers = Vec<(&'static str, String)>;
 
 /// Escapes a text for the path or the query of a request.
-// RENAME: percent_encode
-pub fn escaped(text: &str) -> String {
+pub fn percent_encode(text: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'/').remove(b':').remove(b'@');
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// Builds the query parameter `filters`, which selects the objects of a list. Each pair is the name of a filter, such
 /// as `label`, and its values.
-// RENAME: filters_query
-pub fn filters(values: &[(&str, &[&str])]) -> String {
+pub fn filters_query(values: &[(&str, &[&str])]) -> String {
     let values: BTreeMap<_, _> = values.iter().copied().collect();
-    format!("filters={}", escaped(&json!(values).to_string()))
+    format!("filters={}", percent_encode(&json!(values).to_string()))
 }
 
 /// A client of one engine. Clones share their connections.
@@ -142,8 +139,7 @@ impl Engine {
     /// Creates an independent client for the same engine. It asks for the API version again, which an upgrade of the
     /// engine may have raised.
     #[must_use]
-    // RENAME: new_client
-    pub fn fresh(&self) -> Self {
+    pub fn new_client(&self) -> Self {
         Self::new(self.address.clone())
     }
 
@@ -219,8 +215,7 @@ impl Engine {
 
     /// Sends a request without a time limit, and returns the response before its body is read. The connection is not
     /// reused after a successful request.
-    // RENAME: send_raw
-    pub async fn pass(
+    pub async fn send_raw(
         &self,
         method: Method,
         path: &str,
@@ -233,15 +228,14 @@ impl Engine {
     }
 
     /// Sends a request that needs its own headers or a body that is not JSON, and returns the JSON of the response.
-    // RENAME: request_with_headers
-    pub async fn call(
+    pub async fn request_with_headers(
         &self,
         method: Method,
         path: &str,
         headers: Headers,
         body: Vec<u8>,
     ) -> Result<Value, EngineError> {
-        let request = async { read_body(self.pass(method, path, headers, body).await?).await };
+        let request = async { read_body(self.send_raw(method, path, headers, body).await?).await };
         let response_body = self.with_timeout(request).await?;
         Ok(parse_json(&response_body))
     }
@@ -249,7 +243,7 @@ impl Engine {
     /// Attaches to a program in a container. Returns a stream that carries the program's input and output.
     pub async fn attach(&self, path: &str) -> Result<BoxStream, EngineError> {
         let request = async {
-            let response = self.pass(Method::POST, path, upgrade(), Vec::new()).await?;
+            let response = self.send_raw(Method::POST, path, upgrade_headers(), Vec::new()).await?;
             Ok(hyper::upgrade::on(response).await?)
         };
         let upgraded_connection = self.with_timeout(request).await?;
@@ -258,8 +252,7 @@ impl Engine {
 
     /// Returns the objects of a response that has one JSON object on each line, such as events, as they arrive. The
     /// request is sent only when the stream is first polled.
-    // RENAME: stream_json_lines
-    pub fn objects(
+    pub fn stream_json_lines(
         &self,
         method: Method,
         path: String,
@@ -267,7 +260,7 @@ impl Engine {
     ) -> stream::BoxStream<'static, Result<Value, EngineError>> {
         let engine = self.clone();
         let request = async move {
-            let response = engine.with_timeout(engine.pass(method, &path, headers, Vec::new())).await?;
+            let response = engine.with_timeout(engine.send_raw(method, &path, headers, Vec::new())).await?;
             let lines = JsonLines { body: response.into_body(), buffer: Vec::new() };
             let objects = stream::unfold(lines, |mut lines| async move {
                 let object = lines.next_object().await?;
@@ -406,7 +399,7 @@ impl Engine {
     async fn request_json(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, EngineError> {
         let request = async {
             // A connection that has carried a value or the unlock key is not reused, so that its buffers are freed.
-            let carries_secret = body.is_some_and(may_contain_value) || path == UNLOCK_KEY;
+            let carries_secret = body.is_some_and(may_contain_value) || path == UNLOCK_KEY_PATH;
             let path = self.versioned_path(path).await?;
             let request_body = match body {
                 None | Some(Value::Null) => Vec::new(),
@@ -444,9 +437,8 @@ impl Engine {
     }
 
     /// Sends a GET request whose response keeps arriving, such as events or logs, and returns its body unread.
-    // RENAME: open_stream
-    pub async fn open(&self, path: &str) -> Result<Incoming, EngineError> {
-        let response = self.with_timeout(self.pass(Method::GET, path, Vec::new(), Vec::new())).await?;
+    pub async fn open_stream(&self, path: &str) -> Result<Incoming, EngineError> {
+        let response = self.with_timeout(self.send_raw(Method::GET, path, Vec::new(), Vec::new())).await?;
         Ok(response.into_body())
     }
 
@@ -571,8 +563,7 @@ fn header_text<'r>(response: &'r Response<Incoming>, name: &str) -> Option<&'r s
 }
 
 /// The headers that ask the engine to turn the connection into a raw stream of a program's input and output.
-// RENAME: upgrade_headers
-pub fn upgrade() -> Headers {
+pub fn upgrade_headers() -> Headers {
     vec![("connection", "Upgrade".to_owned()), ("upgrade", "tcp".to_owned())]
 }
 

@@ -15,8 +15,7 @@ use serde_json::{Error, Value};
 use wardroom_keys::SecretBytes;
 
 /// The number of nanoseconds in a millisecond.
-// RENAME: NANOS_PER_MS
-pub const NS: u64 = 1_000_000;
+pub const NANOS_PER_MS: u64 = 1_000_000;
 
 /// Reads the fields that `T` declares. A number that is too large for a `u32` field becomes `u32::MAX`.
 pub fn read<T: DeserializeOwned + Default>(value: &Value) -> T {
@@ -113,7 +112,7 @@ pub struct Nanoseconds(i64);
 impl Nanoseconds {
     /// Converts the duration to milliseconds. A negative duration becomes 0.
     pub fn as_ms(self) -> u64 {
-        u64::try_from(self.0).unwrap_or(0) / NS
+        u64::try_from(self.0).unwrap_or(0) / NANOS_PER_MS
     }
 }
 

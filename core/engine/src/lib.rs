@@ -29,7 +29,7 @@ pub mod settings;
 
 pub use address::AddressError;
 pub use bridges::is_bridge_of_engine;
-pub use client::{Editable, Engine, Headers, UNLOCK_KEY, escaped, filters, upgrade};
+pub use client::{Editable, Engine, Headers, UNLOCK_KEY_PATH, filters_query, percent_encode, upgrade_headers};
 pub use error::{EngineError, OUTDATED};
 pub use hyper::Method;
 pub use local::{LocalEngine, LocalEngineError};

@@ -22,16 +22,14 @@ pub struct Info {
 
 impl Info {
     /// Whether the engine uses a security feature, such as `selinux` or `userns`.
-    // RENAME: has_security_option
-    pub fn has(&self, name: &str) -> bool {
+    pub fn has_security_option(&self, name: &str) -> bool {
         let mut settings = self.security_options.iter().flat_map(|option| option.split(','));
         settings.any(|setting| setting.strip_prefix("name=") == Some(name))
     }
 
     /// Whether containers can read a mounted directory only if the engine labels it for `SELinux`.
-    // RENAME: needs_selinux_labels
-    pub fn needs_labels(&self) -> bool {
-        self.has("selinux")
+    pub fn needs_selinux_labels(&self) -> bool {
+        self.has_security_option("selinux")
     }
 }
 

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 
-use crate::client::{Engine, escaped, parse_json, read_body};
+use crate::client::{Engine, parse_json, percent_encode, read_body};
 use crate::error::EngineError;
 use crate::json;
 use crate::objects::PathStat;
@@ -13,8 +13,8 @@ impl Engine {
     /// Describes a path in a container, or returns `None` if nothing is there.
     pub async fn stat(&self, container: &str, path: &str) -> Result<Option<PathStat>, EngineError> {
         let request = async {
-            let url = format!("/containers/{container}/archive?path={}", escaped(path));
-            let response = self.pass(Method::HEAD, &url, Vec::new(), Vec::new()).await?;
+            let url = format!("/containers/{container}/archive?path={}", percent_encode(path));
+            let response = self.send_raw(Method::HEAD, &url, Vec::new(), Vec::new()).await?;
             // The engine sends the description in a header, as JSON in base64.
             let stat_json = match response.headers().get("x-docker-container-path-stat") {
                 Some(header) => STANDARD.decode(header).unwrap_or_default(),

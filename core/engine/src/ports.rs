@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use wardroom_api::{Word, v1};
+use wardroom_api::{Labeled, v1};
 
 /// A port that a container publishes on its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,28 +11,26 @@ pub struct PortBinding {
     pub port: v1::Port,
     /// If this is set, the engine chooses any free host port from `port.published` up to this one. Only a one-off
     /// container can have such a range, and not a service.
-    // RENAME: published_range_end
-    pub last_choice: Option<u32>,
+    pub published_range_end: Option<u32>,
 }
 
 impl From<v1::Port> for PortBinding {
     fn from(port: v1::Port) -> Self {
-        Self { port, last_choice: None }
+        Self { port, published_range_end: None }
     }
 }
 
 /// Sets the exposed ports and their bindings in a request that creates a container.
-// RENAME: set_port_bindings
-pub fn publish(request: &mut Value, bindings: impl IntoIterator<Item = PortBinding>) {
+pub fn set_port_bindings(request: &mut Value, bindings: impl IntoIterator<Item = PortBinding>) {
     let mut bindings_by_port: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    for PortBinding { port, last_choice } in bindings {
+    for PortBinding { port, published_range_end: last_choice } in bindings {
         let host_port = match (port.published, last_choice) {
             // An empty port lets the engine choose any free one.
             (0, _) => String::new(),
             (published, None) => published.to_string(),
             (first, Some(last)) => format!("{first}-{last}"),
         };
-        let container_port = format!("{}/{}", port.target, port.protocol().word());
+        let container_port = format!("{}/{}", port.target, port.protocol().label());
         let binding = json!({ "HostIp": port.address, "HostPort": host_port });
         bindings_by_port.entry(container_port).or_default().push(binding);
     }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Duration;
 
-use crate::client::{Engine, Headers, escaped};
+use crate::client::{Engine, Headers, percent_encode};
 use crate::error::EngineError;
 use crate::json::{self, AnyObject};
 use crate::local::LocalEngine;
@@ -57,8 +57,7 @@ struct Descriptor {
 
 /// Returns the header that passes the credentials for a registry to the engine. Returns `None` if the credentials are
 /// not a JSON object, as Docker's format requires.
-// RENAME: credentials_header
-pub fn login_header(credentials: &[u8]) -> Option<Headers> {
+pub fn credentials_header(credentials: &[u8]) -> Option<Headers> {
     let document: Value = serde_json::from_slice(credentials).ok()?;
     if !document.is_object() {
         return None;
@@ -70,8 +69,7 @@ pub fn login_header(credentials: &[u8]) -> Option<Headers> {
 ///
 /// Returns `None` if the image should be used as it is: if it has a digest already, if it was built on this engine and
 /// is not in the registry, or if this machine has no engine that could ask the registry.
-// RENAME: pin_digest
-pub async fn resolve(
+pub async fn pin_digest(
     local: &LocalEngine,
     image: &str,
     credentials: Option<&[u8]>,
@@ -89,8 +87,8 @@ pub async fn resolve(
         Some(Origin::Registry) | None => None,
     };
 
-    let headers = credentials.and_then(login_header).unwrap_or_default();
-    let image = tagged(image);
+    let headers = credentials.and_then(credentials_header).unwrap_or_default();
+    let image = with_default_tag(image);
     let registry_digest = match query_registry(&engine, &image, headers.clone()).await {
         Ok(digest) => digest,
         // The engine has an image that the registry does not have, so it was built here.
@@ -146,15 +144,15 @@ impl Origin {
 /// Finds out where the engine's copy of an image came from. Returns `None` if the engine cannot describe the image,
 /// usually because it does not have it.
 async fn find_origin(engine: &Engine, image: &str) -> Option<Origin> {
-    let path = format!("/images/{}/json", escaped(image));
+    let path = format!("/images/{}/json", percent_encode(image));
     let inspection = engine.with_newest_api().read(&path).await.ok()?;
     Some(Origin::from_inspection(&inspection, image))
 }
 
 /// Has the engine ask the registry for the digest of an image.
 async fn query_registry(engine: &Engine, image: &str, headers: Headers) -> Result<Option<String>, RegistryError> {
-    let path = format!("/distribution/{}/json", escaped(image));
-    let request = engine.call(Method::GET, &path, headers, Vec::new());
+    let path = format!("/distribution/{}/json", percent_encode(image));
+    let request = engine.request_with_headers(Method::GET, &path, headers, Vec::new());
     let response =
         tokio::time::timeout(REGISTRY_TIMEOUT, request).await.map_err(|_elapsed| RegistryError::Timeout)??;
     let distribution: Distribution = json::read(&response);
@@ -184,8 +182,7 @@ fn repository(image: &str) -> &str {
 }
 
 /// Adds `:latest` to an image that has neither a tag nor a digest, because the engine would otherwise pull all tags.
-// RENAME: with_default_tag
-pub fn tagged(image: &str) -> String {
+pub fn with_default_tag(image: &str) -> String {
     let last_segment = image.rsplit('/').next().unwrap_or(image);
     if last_segment.contains([':', '@']) { image.to_owned() } else { format!("{image}:latest") }
 }
@@ -204,7 +201,7 @@ mod tests {
             ("redis:7", "redis:7"),
             ("redis@sha256:0", "redis@sha256:0"),
         ] {
-            assert_eq!(tagged(image), pulled);
+            assert_eq!(with_default_tag(image), pulled);
         }
     }
 

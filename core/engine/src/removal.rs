@@ -24,7 +24,7 @@ impl Engine {
     /// later removal can be missed.
     pub async fn watch_removal(&self, container: &str) -> Result<Removal, EngineError> {
         let path = format!("/containers/{container}/wait?condition=removed");
-        let response = self.with_timeout(self.pass(Method::POST, &path, Vec::new(), Vec::new())).await?;
+        let response = self.with_timeout(self.send_raw(Method::POST, &path, Vec::new(), Vec::new())).await?;
         Ok(Removal(response))
     }
 }

@@ -66,8 +66,7 @@ impl SegmentCipher {
     }
 
     /// Decrypts one record, and checks that neither it nor `aad` was changed.
-    // RENAME: decrypt
-    pub fn open(&self, nonce: &Nonce, aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
+    pub fn decrypt(&self, nonce: &Nonce, aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
         decrypt(self.record.bytes(), nonce, aad, encrypted)
     }
 
@@ -145,7 +144,7 @@ mod tests {
     #[test]
     fn every_part_of_a_segments_identity_changes_its_keys() {
         let encrypted = dek(1).segment_cipher("c", "n", 1, [1; 16]).encrypt(&[0; 24], b"aad", b"text");
-        let open = |cipher: SegmentCipher| cipher.open(&[0; 24], b"aad", &encrypted);
+        let open = |cipher: SegmentCipher| cipher.decrypt(&[0; 24], b"aad", &encrypted);
         assert_eq!(open(dek(1).segment_cipher("c", "n", 1, [1; 16])).as_deref(), Ok(b"text".as_slice()));
         for other in [
             dek(2).segment_cipher("c", "n", 1, [1; 16]),

@@ -41,8 +41,7 @@ pub struct Encrypted {
 }
 
 /// A decrypted value with its receipt key. It is kept only for one delivery to a worker.
-// RENAME: Decrypted
-pub struct Opened {
+pub struct Decrypted {
     pub value: SecretBytes,
     /// The receipt key. The worker computes [`receipt_digest`] with it, to show that it has the value.
     pub digest_key: SecretBytes,
@@ -128,13 +127,12 @@ impl MasterKey {
     }
 
     /// Decrypts a value, and derives its receipt key. Keep both only during one delivery.
-    // RENAME: decrypt
-    pub fn open(
+    pub fn decrypt(
         &self,
         context: &ValueContext<'_>,
         wrapped_key: &[u8],
         ciphertext: &[u8],
-    ) -> Result<Opened, DecryptError> {
+    ) -> Result<Decrypted, DecryptError> {
         let key_aad = context.bind("wardroom/data-key/v1");
         let data_key = decrypt_with_stored_nonce(&self.wrap_key(context.cluster), &key_aad, wrapped_key)
             .map(Zeroizing::new)
@@ -145,7 +143,7 @@ impl MasterKey {
         let value = decrypt_with_stored_nonce(&derive_value_key(data_key, context), &value_aad, ciphertext)
             .map(SecretBytes::new)
             .map_err(DecryptError::Value)?;
-        Ok(Opened { value, digest_key: derive_receipt_key(data_key, context) })
+        Ok(Decrypted { value, digest_key: derive_receipt_key(data_key, context) })
     }
 
     /// Computes a fingerprint that shows whether two versions of one secret have the same value, and nothing else.

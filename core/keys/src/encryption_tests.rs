@@ -17,7 +17,7 @@ fn value(text: &str) -> SecretBytes {
 fn opening_gives_the_value_and_its_receipt_key() {
     let encrypted = master_key().encrypt(&SeededRandom::new(2), &CONTEXT, &value("hunter2"));
     assert_eq!((encrypted.wrapped_key.len(), encrypted.ciphertext.len()), (72, 24 + 7 + 16));
-    let decrypted = master_key().open(&CONTEXT, &encrypted.wrapped_key, &encrypted.ciphertext).expect("opens");
+    let decrypted = master_key().decrypt(&CONTEXT, &encrypted.wrapped_key, &encrypted.ciphertext).expect("opens");
     assert!(decrypted.value.equals(b"hunter2"));
     assert_eq!(receipt_digest(decrypted.digest_key.expose(), b"hunter2"), encrypted.receipt_digest);
     assert_ne!(receipt_digest(decrypted.digest_key.expose(), b"hunter3"), encrypted.receipt_digest);
@@ -27,7 +27,7 @@ fn opening_gives_the_value_and_its_receipt_key() {
 fn a_value_cannot_be_decrypted_with_another_context_or_root_or_changed_bytes() {
     let encrypted = master_key().encrypt(&SeededRandom::new(2), &CONTEXT, &value("hunter2"));
     let fails = |master_key: &MasterKey, context: &ValueContext<'_>, key: &[u8], text: &[u8]| {
-        master_key.open(context, key, text).is_err()
+        master_key.decrypt(context, key, text).is_err()
     };
     for context in [
         ValueContext { cluster: "c2", ..CONTEXT },

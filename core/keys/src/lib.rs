@@ -33,7 +33,7 @@ mod unlock_key;
 
 pub use cipher::{CipherError, NONCE_LEN, Nonce, TAG_LEN};
 pub use dek::{Dek, SegmentCipher, SnapshotCipher};
-pub use encryption::{DecryptError, Encrypted, MasterKey, Opened, ValueContext, receipt_digest};
+pub use encryption::{DecryptError, Decrypted, Encrypted, MasterKey, ValueContext, receipt_digest};
 pub use hex::hex;
 pub use keyring::file::{KEYRING_FORMAT, KeyringFile};
 pub use keyring::shared::{KeyStore, SharedKeyring};
@@ -46,6 +46,6 @@ pub use random::{OsRandom, Random, SeededRandom};
 pub use secret_bytes::SecretBytes;
 pub use shamir::{Progress, Share, ShareCollection, ShareError, SplitError, split};
 pub use testing::MemKeyStore;
-pub use text_encoding::{Encoding, encoding, saved_text};
+pub use text_encoding::{Encoding, detect_encoding, normalize_to_utf8};
 pub use transit::{TransitDecryptor, TransitEncryptor, TransitError, TransitOffer};
 pub use unlock_key::{UnlockKey, UnlockKeyError};

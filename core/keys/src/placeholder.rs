@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::text_encoding::saved_text;
+use crate::text_encoding::normalize_to_utf8;
 
 /// If a secret has this label with the value `true`, its value is allowed to be a placeholder.
 const LABEL: &str = "wardroom.allow-placeholder";
@@ -88,14 +88,13 @@ impl Placeholder {
     pub const DOTENVX: Self = encrypted("dotenvx", "dotenvx decrypt --stdout");
 
     /// Returns the kind of placeholder that `value` starts with or contains, if any.
-    // RENAME: detect
-    pub fn of(value: &[u8]) -> Option<Self> {
-        let utf8 = saved_text(value);
+    pub fn detect(value: &[u8]) -> Option<Self> {
+        let utf8 = normalize_to_utf8(value);
         let value = match &utf8 {
             Some(utf8) => utf8.expose(),
             None => value,
         };
-        if let Some(placeholder) = Self::at_start(value) {
+        if let Some(placeholder) = Self::detect_at_start(value) {
             return Some(placeholder);
         }
 
@@ -105,8 +104,7 @@ impl Placeholder {
     }
 
     /// Returns the kind of placeholder that `value` starts with, ignoring leading whitespace and quotes.
-    // RENAME: detect_at_start
-    pub fn at_start(value: &[u8]) -> Option<Self> {
+    pub fn detect_at_start(value: &[u8]) -> Option<Self> {
         let start = value.iter().position(|byte| !byte.is_ascii_whitespace() && !b"\"'".contains(byte))?;
         let pattern = PATTERNS.iter().find(|pattern| pattern.matches_start(&value[start..]))?;
         Some(pattern.kind)
@@ -122,9 +120,9 @@ impl Placeholder {
         name: &str,
         labels: &BTreeMap<String, String>,
     ) -> Option<String> {
-        let placeholder = Self::of(new)?;
+        let placeholder = Self::detect(new)?;
         let is_allowed = labels.get(LABEL).is_some_and(|value| value == "true");
-        if is_allowed || current.and_then(Self::of) == Some(placeholder) {
+        if is_allowed || current.and_then(Self::detect) == Some(placeholder) {
             return None;
         }
         Some(format!(
@@ -189,7 +187,7 @@ mod tests {
             (b"\x8c\x0d\x04\x09\x03\x02", "PGP"),
             (b"\0GITCRYPT\0\xfe\x01", "git-crypt"),
         ] {
-            let message = Placeholder::of(value).map(|placeholder| placeholder.to_string()).unwrap_or_default();
+            let message = Placeholder::detect(value).map(|placeholder| placeholder.to_string()).unwrap_or_default();
             assert!(message.contains(word), "{}: {message}", value.escape_ascii());
         }
     }
@@ -208,7 +206,7 @@ mod tests {
             "-----BEGIN ENCRYPTED PRIVATE KEY-----\n",
             "AGE-SECRET-KEY-1QQPQ",
         ] {
-            assert_eq!(Placeholder::of(value.as_bytes()), None, "{value}");
+            assert_eq!(Placeholder::detect(value.as_bytes()), None, "{value}");
         }
     }
 

@@ -13,8 +13,7 @@ pub enum Encoding {
 }
 
 /// Detects the encoding from the byte order mark at the start of `bytes`.
-// RENAME: detect_encoding
-pub fn encoding(bytes: &[u8]) -> Encoding {
+pub fn detect_encoding(bytes: &[u8]) -> Encoding {
     match bytes {
         [0xef, 0xbb, 0xbf, ..] => Encoding::MarkedUtf8,
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Encoding::Utf16,
@@ -24,9 +23,8 @@ pub fn encoding(bytes: &[u8]) -> Encoding {
 
 /// Converts text with a byte order mark to UTF-8 without one. Other bytes are returned unchanged. Returns `None` for
 /// invalid UTF-16.
-// RENAME: normalize_to_utf8
-pub fn saved_text(bytes: &[u8]) -> Option<SecretBytes> {
-    match encoding(bytes) {
+pub fn normalize_to_utf8(bytes: &[u8]) -> Option<SecretBytes> {
+    match detect_encoding(bytes) {
         Encoding::Plain => Some(SecretBytes::new(bytes.to_vec())),
         Encoding::MarkedUtf8 => Some(SecretBytes::new(bytes[3..].to_vec())),
         Encoding::Utf16 => decode_utf16(bytes),
@@ -67,12 +65,12 @@ mod tests {
         };
         let marked = [b"\xef\xbb\xbf", text.as_bytes()].concat();
         for bytes in [text.as_bytes().to_vec(), marked, wide(u16::to_le_bytes), wide(u16::to_be_bytes)] {
-            assert!(saved_text(&bytes).is_some_and(|read| read.equals(text.as_bytes())), "{bytes:x?}");
+            assert!(normalize_to_utf8(&bytes).is_some_and(|read| read.equals(text.as_bytes())), "{bytes:x?}");
         }
-        assert!(saved_text(b"\xff\xfea").is_none(), "half a code unit");
-        assert!(saved_text(b"\xff\xfe\x00\xd8").is_none(), "half a surrogate pair");
+        assert!(normalize_to_utf8(b"\xff\xfea").is_none(), "half a code unit");
+        assert!(normalize_to_utf8(b"\xff\xfe\x00\xd8").is_none(), "half a surrogate pair");
         assert!(
-            saved_text(b"\x01\xff\x00").is_some_and(|read| read.equals(b"\x01\xff\x00")),
+            normalize_to_utf8(b"\x01\xff\x00").is_some_and(|read| read.equals(b"\x01\xff\x00")),
             "bytes without a mark are returned unchanged"
         );
     }

@@ -11,7 +11,7 @@ use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 use zeroize::Zeroizing;
 
 use crate::cipher::{CipherError, NONCE_LEN, bind, decrypt, encrypt};
-use crate::encryption::Opened;
+use crate::encryption::Decrypted;
 use crate::key::Key;
 use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
@@ -95,7 +95,7 @@ pub struct TransitEncryptor {
 
 impl TransitEncryptor {
     /// Encrypts the next value of the stream together with its receipt key. `version` is the id of the value's version.
-    pub fn encrypt(&mut self, version: &str, decrypted: &Opened) -> Vec<u8> {
+    pub fn encrypt(&mut self, version: &str, decrypted: &Decrypted) -> Vec<u8> {
         let mut plain = Zeroizing::new(Vec::with_capacity(RECEIPT_KEY_LEN + decrypted.value.len()));
         plain.extend_from_slice(decrypted.digest_key.expose());
         plain.extend_from_slice(decrypted.value.expose());
@@ -111,14 +111,13 @@ pub struct TransitDecryptor {
 
 impl TransitDecryptor {
     /// Decrypts the next value of the stream and its receipt key. `version` is the id of the value's version.
-    // RENAME: decrypt
-    pub fn open(&mut self, version: &str, encrypted: &[u8]) -> Result<Opened, TransitError> {
+    pub fn decrypt(&mut self, version: &str, encrypted: &[u8]) -> Result<Decrypted, TransitError> {
         let plain = decrypt(self.keys.next_key().bytes(), &[0; NONCE_LEN], &version_aad(version), encrypted)
             .map(Zeroizing::new)
             .map_err(TransitError::Value)?;
         let (digest_key, value) =
             plain.split_first_chunk::<RECEIPT_KEY_LEN>().ok_or(TransitError::Value(CipherError))?;
-        Ok(Opened { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(digest_key.to_vec()) })
+        Ok(Decrypted { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(digest_key.to_vec()) })
     }
 }
 
@@ -141,8 +140,8 @@ mod tests {
         (encryptor, worker.decryptor(&to_worker).expect("a new key"))
     }
 
-    fn decrypted(value: &[u8]) -> Opened {
-        Opened { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(vec![7; RECEIPT_KEY_LEN]) }
+    fn decrypted(value: &[u8]) -> Decrypted {
+        Decrypted { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(vec![7; RECEIPT_KEY_LEN]) }
     }
 
     #[test]
@@ -150,7 +149,7 @@ mod tests {
         let (mut encryptor, mut decryptor) = stream_pair();
         for value in [b"one".as_slice(), b"", &vec![0xff; 512_000]] {
             let encrypted = encryptor.encrypt("v1", &decrypted(value));
-            let back = decryptor.open("v1", &encrypted).expect("the next in order");
+            let back = decryptor.decrypt("v1", &encrypted).expect("the next in order");
             assert!(back.value.equals(value) && back.digest_key.equals(&[7; RECEIPT_KEY_LEN]));
         }
     }
@@ -167,7 +166,7 @@ mod tests {
             let (mut encryptor, mut decryptor) = stream_pair();
             let mut encrypted = encryptor.encrypt("v1", &decrypted(b"hunter2"));
             change(&mut encrypted);
-            decryptor.open(version, &encrypted).is_err()
+            decryptor.decrypt(version, &encrypted).is_err()
         };
         assert!(!fails("v1", &|_| {}));
         assert!(fails("v2", &|_| {}));
@@ -175,13 +174,13 @@ mod tests {
         assert!(fails("v1", &|encrypted| encrypted.truncate(20)));
         let (mut encryptor, mut decryptor) = stream_pair();
         let first = encryptor.encrypt("v1", &decrypted(b"hunter2"));
-        decryptor.open("v1", &first).expect("in order");
-        assert!(decryptor.open("v1", &first).is_err(), "its key was wiped");
+        decryptor.decrypt("v1", &first).expect("in order");
+        assert!(decryptor.decrypt("v1", &first).is_err(), "its key was wiped");
         let (mut other, _) = stream_pair();
         let another = TransitOffer::new(&SeededRandom::new(3));
         let stranger = another.decryptor(&[9; 32]);
         assert!(
-            stranger.is_ok_and(|mut stranger| stranger.open("v1", &other.encrypt("v1", &decrypted(b"x"))).is_err())
+            stranger.is_ok_and(|mut stranger| stranger.decrypt("v1", &other.encrypt("v1", &decrypted(b"x"))).is_err())
         );
     }
 

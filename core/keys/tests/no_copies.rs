@@ -104,7 +104,7 @@ fn live() -> Keyring {
 
     let segment = dek.segment_cipher(CLUSTER, NODE, 1, [1; 16]);
     let encrypted = segment.encrypt(&[0; 24], b"aad", b"record");
-    assert!(segment.open(&[0; 24], b"aad", &encrypted).is_ok());
+    assert!(segment.decrypt(&[0; 24], b"aad", &encrypted).is_ok());
     let chunk = dek.snapshot_cipher(CLUSTER, NODE, [2; 16]).encrypt_chunk(0, true, b"", b"chunk");
     assert_eq!(chunk.len(), 5 + 16);
     let node_key = dek.encrypt_node_key(&random, CLUSTER, NODE, &SecretBytes::new(vec![0x30; 138]));
@@ -112,7 +112,7 @@ fn live() -> Keyring {
 
     let context = ValueContext { cluster: CLUSTER, secret: "s", version: "v" };
     let value = root.encrypt(&random, &context, &SecretBytes::new(b"value".to_vec()));
-    assert!(root.open(&context, &value.wrapped_key, &value.ciphertext).is_ok());
+    assert!(root.decrypt(&context, &value.wrapped_key, &value.ciphertext).is_ok());
     let unlock_key = root.encrypt_unlock_key(&random, CLUSTER, 2, &key);
     assert!(root.decrypt_unlock_key(CLUSTER, 2, &unlock_key).is_ok());
     drop(root.danger_expose());

@@ -28,7 +28,7 @@ impl DiskKeyring {
     /// Returns the keyring's bytes, or `None` if there is no keyring yet. Call it only at startup, because it wipes the
     /// temporary file, which a concurrent save would be using.
     pub fn load(&self) -> io::Result<Option<SecretBytes>> {
-        self.sweep()?;
+        self.wipe_temporary_file()?;
         let bytes = none_if_not_found(read_file(&*self.disk, &self.path, BYTES_MAX))?;
         Ok(bytes.map(SecretBytes::new))
     }
@@ -36,7 +36,7 @@ impl DiskKeyring {
     /// Replaces the keyring. On return the new keyring is durable, and the previous bytes are overwritten with zeros.
     /// After an error or a crash, the file contains one of the two, and the call may be repeated.
     pub fn save(&self, bytes: &SecretBytes) -> io::Result<()> {
-        self.sweep()?;
+        self.wipe_temporary_file()?;
         let file = self.disk.create(&self.temporary)?;
         // Make the directory entry durable first, so that a crash never leaves keys in a file that cannot be found.
         self.sync_directory()?;
@@ -45,7 +45,7 @@ impl DiskKeyring {
 
         match self.disk.exchange(&self.temporary, &self.path) {
             // The temporary file now holds the old keyring, so wipe it.
-            Ok(()) => self.sweep(),
+            Ok(()) => self.wipe_temporary_file(),
             // There is no old keyring to exchange with.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.disk.rename(&self.temporary, &self.path)?;
@@ -71,8 +71,7 @@ impl DiskKeyring {
 
     /// Wipes and removes the temporary file, if there is one. A crash during [`Self::save`] may have left it, with the
     /// previous keyring or with a new one that was never used.
-    // RENAME: wipe_temporary_file
-    pub fn sweep(&self) -> io::Result<()> {
+    pub fn wipe_temporary_file(&self) -> io::Result<()> {
         let Some(file) = none_if_not_found(self.disk.open(&self.temporary))? else {
             return Ok(());
         };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::error::LogError;
 use crate::frame::{self, ChainPosition};
 use crate::record::{Marks, Record};
-use crate::rekey::EpochUse;
+use crate::rekey::EpochUsage;
 use crate::segment::Segment;
 use crate::stats::{LogStats, SyncTimes};
 
@@ -28,7 +28,7 @@ pub(crate) struct EntryIndex {
     /// The id that was given to the most recently staged record.
     last_write_id: u64,
     pub(crate) stats: LogStats,
-    pub(crate) epoch_usage: Vec<EpochUse>,
+    pub(crate) epoch_usage: Vec<EpochUsage>,
     /// Whether the disk was too full to create the next segment ahead of time. The end of the current segment is then
     /// reserved for votes and purges.
     pub(crate) is_low_on_space: bool,

@@ -96,7 +96,7 @@ pub(crate) fn decrypt(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition
     let encrypted = bytes[HEAD_LEN..].get(..len).ok_or(Damage::RecordIncomplete)?;
     let nonce = head[BOUND_LEN..].first_chunk().expect("the head ends with the nonce");
     let aad = aad(segment, head, &chain_end.chain);
-    let plaintext = segment.cipher.open(nonce, &aad, encrypted).map_err(|_| Damage::RecordNotAuthentic)?;
+    let plaintext = segment.cipher.decrypt(nonce, &aad, encrypted).map_err(|_| Damage::RecordNotAuthentic)?;
 
     let tag = &encrypted[len - TAG_LEN..];
     let chain = segment.cipher.chain(&chain_end.chain, head, tag);

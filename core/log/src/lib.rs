@@ -26,18 +26,18 @@ mod stats;
 mod torn_write;
 mod writer;
 
-pub use disk::{Disk, DiskFile, RealDisk, checked, create_zeros, parent_of, read_exact_at, read_file, write_file};
+pub use disk::{Disk, DiskFile, RealDisk, check_path, create_zeros, parent_of, read_exact_at, read_file, write_file};
 pub use disk_keyring::DiskKeyring;
 pub use error::{Damage, LogError, RecoverError, SnapshotError, is_no_space};
 pub use log::{Log, LogOptions};
 pub use reader::{LogEntry, LogReader};
 pub use record::{Purged, Record};
-pub use recover::Cut;
-pub use rekey::{EpochUse, Rolled};
+pub use recover::ErasedBatch;
+pub use rekey::{EpochUsage, Rekeyed};
 pub use segment::LOG_FORMAT;
 pub use snapshot::{SNAPSHOT_FORMAT, SnapshotReader, Snapshots};
 pub use stats::LogStats;
-pub use writer::{Done, Spawn, Writer};
+pub use writer::{Spawn, WriteCallback, Writer};
 
 /// The cluster and the node that a disk belongs to. Both ids are bound into every key and record, and have 1 to 190
 /// bytes.

@@ -14,7 +14,7 @@ use crate::error::{LogError, RecoverError, is_no_space};
 use crate::frame::{self, BATCH_START, ChainPosition};
 use crate::reader::LogReader;
 use crate::record::{Marks, Record};
-use crate::recover::{self, Cut};
+use crate::recover::{self, ErasedBatch};
 use crate::segment::{HEADER_LEN, Segment, is_zero};
 use crate::segment_rollover::{PreparedSegment, reserved_bytes};
 
@@ -97,7 +97,7 @@ impl Log {
         keyring: Arc<SharedKeyring>,
         random: Arc<dyn Random>,
         options: LogOptions,
-    ) -> Result<(Self, Option<Cut>), RecoverError> {
+    ) -> Result<(Self, Option<ErasedBatch>), RecoverError> {
         recover::open(disk, identity, keyring, random, options)
     }
 

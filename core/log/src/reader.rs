@@ -8,7 +8,7 @@ use crate::entry_index::{EntryIndex, RecordPosition};
 use crate::error::LogError;
 use crate::frame;
 use crate::record::{Purged, Record};
-use crate::rekey::EpochUse;
+use crate::rekey::EpochUsage;
 use crate::segment::Segment;
 use crate::stats::LogStats;
 
@@ -89,8 +89,7 @@ impl LogReader {
     }
 
     /// Returns how much data is stored under each DEK, oldest epoch first.
-    // RENAME: epoch_usage
-    pub fn uses(&self) -> Vec<EpochUse> {
+    pub fn epoch_usage(&self) -> Vec<EpochUsage> {
         self.lock().epoch_usage.clone()
     }
 
@@ -101,17 +100,15 @@ impl LogReader {
 
     /// If the disk is too full for another segment, returns how many bytes are still available for entries, including
     /// their overhead. An append that does not fit closes the log. Returns `None` if the disk is not known to be full.
-    // RENAME: space_left_on_full_disk
-    pub fn room(&self) -> Option<u64> {
+    pub fn space_left_on_full_disk(&self) -> Option<u64> {
         let index = self.lock();
         if index.is_low_on_space { Some(index.current_segment_space) } else { None }
     }
 
     /// Returns the size of the largest append, including overhead, that fits into an existing segment. A larger append
-    /// needs a new segment, and [`Writer::look_for_room`](crate::Writer::look_for_room) finds out whether the disk has
-    /// space for one.
-    // RENAME: preallocated_space
-    pub fn left(&self) -> u64 {
+    /// needs a new segment, and [`Writer::probe_disk_space`](crate::Writer::probe_disk_space) finds out whether the
+    /// disk has space for one.
+    pub fn preallocated_space(&self) -> u64 {
         let index = self.lock();
         index.current_segment_space.max(index.next_segment_space)
     }

@@ -27,8 +27,7 @@ const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The location of an unfinished batch that recovery has overwritten with zeros. The batch was never acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: ErasedBatch
-pub struct Cut {
+pub struct ErasedBatch {
     pub segment: u64,
     pub offset: u64,
     pub bytes: u64,
@@ -70,7 +69,7 @@ pub(crate) fn open(
     keyring: Arc<SharedKeyring>,
     random: Arc<dyn Random>,
     options: LogOptions,
-) -> Result<(Log, Option<Cut>), RecoverError> {
+) -> Result<(Log, Option<ErasedBatch>), RecoverError> {
     if !has_valid_id_lengths(&identity) {
         return Err(RecoverError::BadIdentity);
     }
@@ -114,7 +113,7 @@ impl Log {
 
     /// Replays the segments with these numbers, or creates the first segment if there is none. If the last batch is
     /// unfinished, erases it and returns its location.
-    fn recover(&mut self, numbers: &[u64]) -> Result<Option<Cut>, RecoverError> {
+    fn recover(&mut self, numbers: &[u64]) -> Result<Option<ErasedBatch>, RecoverError> {
         let mut torn_batch: Option<TornBatch> = None;
         for (position, number) in numbers.iter().enumerate() {
             let on_disk = self.read_segment(*number)?;
@@ -280,12 +279,12 @@ impl Log {
     }
 
     /// Durably overwrites an unfinished batch with zeros, so that new records can be written in its place.
-    fn erase_torn_batch(&self, torn: &TornBatch) -> Result<Cut, RecoverError> {
+    fn erase_torn_batch(&self, torn: &TornBatch) -> Result<ErasedBatch, RecoverError> {
         let start = self.write_offset;
         let end = torn.end as u64;
         overwrite_with_zeros(&*torn.segment.file, start, end).map_err(io_error("repairing"))?;
         torn.segment.file.sync().map_err(io_error("repairing"))?;
-        Ok(Cut { segment: torn.segment.number, offset: start, bytes: end - start })
+        Ok(ErasedBatch { segment: torn.segment.number, offset: start, bytes: end - start })
     }
 
     /// Creates segment 1 when no file has a header, because the directory is new or the very first start was

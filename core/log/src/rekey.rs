@@ -12,20 +12,17 @@ const REKEY_SEGMENT_BYTES: u64 = 256 << 10;
 
 /// The result of [`Log::start_segment_under_new_key`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: Rekeyed
-pub struct Rolled {
+pub struct Rekeyed {
     /// The epoch of the DEK that encrypts all later records.
     pub epoch: u32,
     /// The highest entry index that is still stored under an older DEK, or `None` if there is none. Once the log is
     /// purged up to this index, only the new DEK is needed.
-    // RENAME: last_index_under_old_key
-    pub upto: Option<u64>,
+    pub last_index_under_old_key: Option<u64>,
 }
 
 /// How much of the log is stored under the DEK of one epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: EpochUsage
-pub struct EpochUse {
+pub struct EpochUsage {
     pub epoch: u32,
     pub segments: u64,
     /// The size of these segments. The current segment counts only as far as it has been written.
@@ -38,7 +35,7 @@ impl Log {
     /// that DEK. Older segments without live entries are removed at once, and the others after a purge.
     ///
     /// This costs one write and one sync each for the header and for the marks. It is safe to repeat after a crash.
-    pub fn start_segment_under_new_key(&mut self) -> Result<Rolled, LogError> {
+    pub fn start_segment_under_new_key(&mut self) -> Result<Rekeyed, LogError> {
         if let Some(error) = &self.poisoned {
             return Err(error.clone());
         }
@@ -57,7 +54,7 @@ impl Log {
         self.remove_unneeded_segments();
 
         let old_segments = self.segments.iter().filter(|stored| stored.segment.epoch != epoch);
-        Ok(Rolled { epoch, upto: old_segments.filter_map(|stored| stored.max_index).max() })
+        Ok(Rekeyed { epoch, last_index_under_old_key: old_segments.filter_map(|stored| stored.max_index).max() })
     }
 
     /// Writes a copy of the marks, followed by a keep record, which allows older segments to be removed. The marks come
@@ -86,8 +83,8 @@ impl Log {
     }
 
     /// Sums up the segments of each DEK epoch, oldest epoch first. The segments of one epoch are always consecutive.
-    pub(crate) fn epoch_usage(&self) -> Vec<EpochUse> {
-        let mut by_epoch: Vec<EpochUse> = Vec::new();
+    pub(crate) fn epoch_usage(&self) -> Vec<EpochUsage> {
+        let mut by_epoch: Vec<EpochUsage> = Vec::new();
         for stored in &self.segments {
             let is_current = stored.segment.number == self.current().segment.number;
             let bytes = if is_current { self.write_offset } else { stored.segment.size };
@@ -98,7 +95,7 @@ impl Log {
                 usage.bytes += bytes;
                 usage.records += stored.records;
             } else {
-                by_epoch.push(EpochUse { epoch: stored.segment.epoch, segments: 1, bytes, records: stored.records });
+                by_epoch.push(EpochUsage { epoch: stored.segment.epoch, segments: 1, bytes, records: stored.records });
             }
         }
         by_epoch

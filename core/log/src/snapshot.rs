@@ -108,8 +108,7 @@ impl Snapshots {
 
     /// Returns whether the disk has space for another snapshot with `bytes` of data. It writes and removes a file of
     /// that size, because a file system may report more free space than can really be used.
-    // RENAME: has_space_for
-    pub fn has_room(&self, bytes: u64) -> bool {
+    pub fn has_space_for(&self, bytes: u64) -> bool {
         let probe_path = format!("{}/room.tmp", FILES.dir);
         let result = self.write_probe_file(&probe_path, bytes + bytes / 64 + HEADER_AND_META_BYTES);
         // If the file cannot be removed here, the next save removes it.

@@ -9,11 +9,10 @@ use crate::error::LogError;
 use crate::log::Log;
 use crate::reader::LogReader;
 use crate::record::Record;
-use crate::rekey::Rolled;
+use crate::rekey::Rekeyed;
 
 /// A callback that is called once the records are durable, or with the error that prevented it.
-// RENAME: WriteCallback
-pub type Done = Box<dyn FnOnce(Result<(), LogError>) + Send>;
+pub type WriteCallback = Box<dyn FnOnce(Result<(), LogError>) + Send>;
 
 /// Where the writer runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub struct Writer {
 }
 
 enum Message {
-    Write(Vec<StagedRecord>, Done),
+    Write(Vec<StagedRecord>, WriteCallback),
     Request(Request),
 }
 
@@ -52,7 +51,7 @@ struct StagedRecord {
 /// the reply, whose receiver may already have stopped waiting.
 enum Request {
     ProbeDiskSpace(oneshot::Sender<()>),
-    SwitchToNewKey(oneshot::Sender<Result<Rolled, LogError>>),
+    SwitchToNewKey(oneshot::Sender<Result<Rekeyed, LogError>>),
     Stop(oneshot::Sender<()>),
 }
 
@@ -60,7 +59,7 @@ enum Request {
 #[derive(Default)]
 struct Batch {
     records: Vec<StagedRecord>,
-    callbacks: Vec<Done>,
+    callbacks: Vec<WriteCallback>,
     /// The request that followed these writes in the queue, if there was one.
     next_request: Option<Request>,
 }
@@ -87,7 +86,7 @@ impl Writer {
     /// are called in the order of submission.
     ///
     /// `done` runs on the writer and must not block. After a failure, all later writes fail too.
-    pub fn submit(&self, records: Vec<Record>, done: Done) {
+    pub fn submit(&self, records: Vec<Record>, done: WriteCallback) {
         let mut index = self.reader.lock();
         if let Err(error) = index.check(&records) {
             drop(index);
@@ -113,16 +112,15 @@ impl Writer {
         &self.reader
     }
 
-    /// Checks whether the disk has space for another segment. Afterwards, [`LogReader::room`] returns the result.
-    // RENAME: probe_disk_space
-    pub async fn look_for_room(&self) {
+    /// Checks whether the disk has space for another segment. Afterwards, [`LogReader::space_left_on_full_disk`]
+    /// returns the result.
+    pub async fn probe_disk_space(&self) {
         self.request(Request::ProbeDiskSpace).await;
     }
 
     /// Switches the log to the keyring's newest DEK; see [`Log::start_segment_under_new_key`]. Records submitted after
     /// this returns are encrypted under that DEK. Records submitted meanwhile wait for at most two more syncs.
-    // RENAME: switch_to_new_key
-    pub async fn roll(&self) -> Result<Rolled, LogError> {
+    pub async fn switch_to_new_key(&self) -> Result<Rekeyed, LogError> {
         self.request(Request::SwitchToNewKey).await.unwrap_or(Err(LogError::Closed))
     }
 

@@ -56,8 +56,7 @@ impl ClusterTime {
 
     /// Returns the timestamp for a new change. Unlike [`Self::now_ms`], it never falls back to this manager's own
     /// clock, because a wrong time that has entered the state is hard to take back.
-    // RENAME: change_timestamp_ms
-    pub(crate) fn change_ms(&self, state: &State) -> i64 {
+    pub(crate) fn change_timestamp_ms(&self, state: &State) -> i64 {
         match self.confirmed_ms(state) {
             Some(confirmed_ms) => confirmed_ms.max(state.at_ms()),
             None => state.at_ms(),
@@ -105,8 +104,7 @@ impl ClusterTime {
 
     /// Starts the cluster's time when this manager becomes the leader. It starts from the managers' clocks, or from the
     /// last change of the state if no other clock has been heard yet.
-    // RENAME: begin_term
-    pub(crate) fn begin(&self, state: &State) {
+    pub(crate) fn begin_term(&self, state: &State) {
         let now = Instant::now();
         let agreed_ms = self.agreed_ms(state, now);
         let mut steady = SteadyTime::new(agreed_ms.unwrap_or(i64::MIN), now);
@@ -116,8 +114,7 @@ impl ClusterTime {
     }
 
     /// Adopts the leader's time. `leader_ms` is 0 if the leader runs an older release that does not send its time.
-    // RENAME: adopt_leader_time
-    pub(crate) fn follow(&self, leader_ms: i64) {
+    pub(crate) fn adopt_leader_time(&self, leader_ms: i64) {
         let leader_time = if leader_ms > 0 { Some(SteadyTime::new(leader_ms, Instant::now())) } else { None };
         self.steady.send_replace(leader_time);
     }
@@ -228,7 +225,7 @@ mod tests {
     async fn a_clock_that_jumps_does_not_move_the_time() {
         let state = TestCluster::with_workers(0).state;
         let (time, clock) = time(100_000);
-        time.begin(&state);
+        time.begin_term(&state);
         for jump_ms in [3_600_000, -7_200_000] {
             clock.advance(jump_ms);
             let before = time.now_ms(&state);
@@ -242,9 +239,9 @@ mod tests {
         let state = TestCluster::with_workers(0).state;
         for wrong_ms in [1, 9_000_000] {
             let (time, _) = time(wrong_ms);
-            time.managers.note_clock("m2", 100_000);
-            time.managers.note_clock("m3", 100_005);
-            time.begin(&state);
+            time.managers.record_clock("m2", 100_000);
+            time.managers.record_clock("m3", 100_005);
+            time.begin_term(&state);
             assert!((100_000..=100_005).contains(&time.now_ms(&state)), "its own clock shows {wrong_ms}");
         }
     }
@@ -253,10 +250,10 @@ mod tests {
     async fn a_wrong_clock_does_not_count_before_another_one_is_heard() {
         let state = TestCluster::with_managers(3).state;
         let (time, _) = time(9_000_000);
-        time.begin(&state);
+        time.begin_term(&state);
         tokio::time::advance(SECOND).await;
         assert_eq!(time.now_ms(&state), state.at_ms() + 1_000, "the time runs on from the last change");
-        time.managers.note_clock("m2", 100_000);
+        time.managers.record_clock("m2", 100_000);
         assert_eq!(time.now_ms(&state), 100_000);
     }
 
@@ -266,24 +263,24 @@ mod tests {
         let (time, _) = time(9_000_000);
         time.wait_for_clocks().await;
         assert_eq!(time.started.elapsed(), CLOCKS_TIMEOUT);
-        assert_eq!((time.now_ms(&state), time.change_ms(&state)), (9_000_000, state.at_ms()));
-        time.begin(&state);
+        assert_eq!((time.now_ms(&state), time.change_timestamp_ms(&state)), (9_000_000, state.at_ms()));
+        time.begin_term(&state);
         assert!(time.is_provisional(&state));
         assert_eq!(time.now_ms(&state), state.at_ms(), "a leader decides by the time that it records");
-        time.managers.note_clock("m2", 9_000_000);
+        time.managers.record_clock("m2", 9_000_000);
         assert!(!time.is_provisional(&state));
-        assert_eq!(time.change_ms(&state), 9_000_000);
+        assert_eq!(time.change_timestamp_ms(&state), 9_000_000);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_manager_that_can_hear_no_other_clock_uses_its_own() {
         let state = TestCluster::with_managers(3).state;
         let (survivor, _) = time(9_000_000);
-        survivor.managers.keep(&["m1"].into());
+        survivor.managers.retain_members(&["m1"].into());
         let (upgraded, _) = time(9_000_000);
         let old = wardroom_api::v1::ManagerStatus { format: 4, ..Default::default() };
-        upgraded.managers.note("m2", StatusEntry::Status(Arc::new(old)));
-        assert_eq!([survivor.change_ms(&state), upgraded.change_ms(&state)], [9_000_000; 2]);
+        upgraded.managers.record_status("m2", StatusEntry::Status(Arc::new(old)));
+        assert_eq!([survivor.change_timestamp_ms(&state), upgraded.change_timestamp_ms(&state)], [9_000_000; 2]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -291,15 +288,15 @@ mod tests {
         let state = TestCluster::with_managers(3).state;
         for (jump_ms, hears_one) in [(3_600_000, false), (3_600_000, true), (-3_600_000, false), (-3_600_000, true)] {
             let (time, clock) = time(9_000_000);
-            time.managers.note_clock("m2", 9_000_000);
+            time.managers.record_clock("m2", 9_000_000);
             assert_eq!(time.clocks_ms(&state, Instant::now()), 9_000_000);
             if !hears_one {
-                time.managers.note("m2", StatusEntry::Lost("cut off".into()));
+                time.managers.record_status("m2", StatusEntry::Unreachable("cut off".into()));
             }
             clock.advance(jump_ms);
             tokio::time::advance(SECOND * 60).await;
-            time.begin(&state);
-            assert_eq!([time.change_ms(&state), time.clocks_ms(&state, Instant::now())], [9_060_000; 2]);
+            time.begin_term(&state);
+            assert_eq!([time.change_timestamp_ms(&state), time.clocks_ms(&state, Instant::now())], [9_060_000; 2]);
         }
     }
 
@@ -318,7 +315,7 @@ mod tests {
         cluster.now_ms = 9_000_000;
         cluster.secret("db");
         let (time, _) = time(100_000);
-        time.begin(&cluster.state);
+        time.begin_term(&cluster.state);
         assert_eq!(time.now_ms(&cluster.state), 9_000_000, "what is recorded is never in the future");
         cluster.now_ms = 100_000;
         cluster.apply(Command::SetTimeBack);

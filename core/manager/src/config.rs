@@ -24,8 +24,7 @@ pub struct ManagerConfig {
     pub timing: Timing,
     /// The maximum number of entries that stay in the log although a snapshot already covers them. They let a follower
     /// catch up after a short absence without receiving a snapshot.
-    // RENAME: retained_log_entries
-    pub kept_entries: u64,
+    pub retained_log_entries: u64,
     /// Whether the manager belongs to a demo or a local cluster. Such a cluster gets no advice on good practice.
     pub is_embedded: bool,
 }

@@ -5,8 +5,7 @@
 pub(crate) const PROPOSAL_BYTES_MAX: usize = 1 << 20;
 /// The number of bytes on a nearly full disk that only small entries may use. Those include the entries that Raft needs
 /// to establish a leader, and most removals, which free up space.
-// RENAME: RESERVED_FOR_SMALL_ENTRIES
-pub(crate) const KEPT_FOR_SMALL_ENTRIES: usize = 256 << 10;
+pub(crate) const RESERVED_FOR_SMALL_ENTRIES: usize = 256 << 10;
 /// The maximum payload size of an entry that counts as small.
 const SMALL_ENTRY_BYTES_MAX: usize = 4 << 10;
 /// The maximum number of bytes that an entry takes in the log in addition to its payload.
@@ -15,7 +14,7 @@ pub(crate) const ENTRY_OVERHEAD: usize = 128;
 /// Returns how many free bytes a follower with a nearly full disk needs to accept entries with these payload sizes.
 pub(crate) fn needed_space(payload_sizes: impl Iterator<Item = usize> + Clone) -> usize {
     let are_all_small = payload_sizes.clone().all(|size| size <= SMALL_ENTRY_BYTES_MAX);
-    let reserved_bytes = if are_all_small { 0 } else { KEPT_FOR_SMALL_ENTRIES };
+    let reserved_bytes = if are_all_small { 0 } else { RESERVED_FOR_SMALL_ENTRIES };
     let entry_bytes: usize = payload_sizes.map(|size| size + ENTRY_OVERHEAD).sum();
     entry_bytes + reserved_bytes
 }

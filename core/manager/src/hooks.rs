@@ -21,7 +21,7 @@ use wardroom_keys::SecretBytes;
 /// An error from a hook contains only the end of the hook's standard error, with secret values masked.
 pub trait Hooks: Send + Sync {
     /// Runs the named hook to generate a value for a secret, and returns its output. Dropping the future stops it.
-    fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>>;
+    fn generate_with_hook<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>>;
 
     /// Runs the named hook with an old value on its standard input, so that it revokes the value at its provider.
     fn retire<'a>(&'a self, _hook: &'a str, _value: OldValue<'a>) -> BoxFuture<'a, io::Result<()>> {
@@ -30,7 +30,7 @@ pub trait Hooks: Send + Sync {
 
     /// Returns whether the source generates a new value for each request, as a database does. Other sources return a
     /// value that they store.
-    fn makes(&self, source: &SecretBytes) -> bool;
+    fn generates_values(&self, source: &SecretBytes) -> bool;
 
     /// If the source is a database, returns the two accounts that alternate for the role at this path.
     fn accounts(&self, _source: &SecretBytes, _path: &str) -> Option<[String; 2]> {
@@ -48,7 +48,7 @@ pub trait Hooks: Send + Sync {
     }
 
     /// Sends a request about `path` to a source. `source` is the stored definition, which includes its credentials.
-    fn ask<'a>(
+    fn query_source<'a>(
         &'a self,
         source: SecretBytes,
         path: &'a str,
@@ -73,12 +73,12 @@ pub trait Hooks: Send + Sync {
     }
 
     /// Posts an alert as JSON. An error may contain the host of the address, but no other part of it.
-    fn post<'a>(&'a self, _alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
+    fn post_alert<'a>(&'a self, _alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
         ready(Err(io::Error::other("this manager cannot reach any receiver").into())).boxed()
     }
 
     /// Runs the named hook with an alert as JSON on its standard input.
-    fn tell<'a>(&'a self, _hook: &'a str, _body: &'a str) -> BoxFuture<'a, io::Result<()>> {
+    fn run_alert_hook<'a>(&'a self, _hook: &'a str, _body: &'a str) -> BoxFuture<'a, io::Result<()>> {
         ready(Err(io::Error::other("this manager has no hooks directory"))).boxed()
     }
 
@@ -152,13 +152,11 @@ pub enum SourceOperation<'a> {
     /// Renews the source's credentials if they expire soon. The reply says when to renew them next.
     Renew,
     /// Generates a new value.
-    // RENAME: Generate
-    Make {
+    Generate {
         /// The secret's current value.
         current: Option<SecretBytes>,
         /// Secret random bytes from which the source may derive the new value.
-        // RENAME: entropy
-        fresh: &'a [u8; 20],
+        entropy: &'a [u8; 20],
         /// How long the new value will be used.
         max_age_ms: u64,
     },
@@ -188,13 +186,11 @@ pub struct SourceReply {
     /// When the source's credentials expire and can no longer be renewed, in Unix milliseconds. 0 if that is not known.
     pub credentials_expire_at_ms: i64,
     /// When the value that the source has generated expires, in Unix milliseconds.
-    // RENAME: value_expires_at_ms
-    pub value_ends_at_ms: Option<i64>,
+    pub value_expires_at_ms: Option<i64>,
     /// How many sessions [`AccountStep::EndSessions`] has ended.
     pub sessions_ended: u32,
     /// Whether the database refused the credentials of [`SourceOperation::TestLogin`].
-    // RENAME: is_login_refused
-    pub is_refused: bool,
+    pub is_login_refused: bool,
 }
 
 /// Hooks that refuse every request. They are for managers without access to the outside, as in a simulation.
@@ -202,15 +198,20 @@ pub struct SourceReply {
 pub struct NoHooks;
 
 impl Hooks for NoHooks {
-    fn run<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
+    fn generate_with_hook<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
         ready(Err(io::Error::other("this manager has no hooks directory"))).boxed()
     }
 
-    fn makes(&self, _: &SecretBytes) -> bool {
+    fn generates_values(&self, _: &SecretBytes) -> bool {
         false
     }
 
-    fn ask<'a>(&'a self, _: SecretBytes, _: &'a str, _: SourceOperation<'a>) -> BoxFuture<'a, io::Result<SourceReply>> {
+    fn query_source<'a>(
+        &'a self,
+        _: SecretBytes,
+        _: &'a str,
+        _: SourceOperation<'a>,
+    ) -> BoxFuture<'a, io::Result<SourceReply>> {
         ready(Err(io::Error::other("this manager cannot reach any sources"))).boxed()
     }
 }

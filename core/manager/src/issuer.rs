@@ -63,14 +63,13 @@ impl Issuer {
             certificate_pem: signed.certificate_pem,
             key: key_request.key,
         };
-        Ok((files, recorded(signed.facts, signed.key_fingerprint)))
+        Ok((files, to_certificate_record(signed.info, signed.key_fingerprint)))
     }
 }
 
 /// Issues a new certificate for a node if the managers would refuse its current one. Pass `None` as `current` to force
 /// a new certificate. Returns `None` if the current one is still good, or if the cluster has not been created yet.
-// RENAME: reissue_if_refused
-pub fn replacement(
+pub fn reissue_if_refused(
     manager: &Manager,
     node_id: &str,
     role: Role,
@@ -101,8 +100,7 @@ fn is_accepted(certificate: &CertificateInfo, cluster: &Cluster, now_ms: i64) ->
 }
 
 /// Converts the fields of a certificate to the record that the state stores.
-// RENAME: to_certificate_record
-pub fn recorded(info: CertificateInfo, key_fingerprint: String) -> Certificate {
+pub fn to_certificate_record(info: CertificateInfo, key_fingerprint: String) -> Certificate {
     let CertificateInfo { fingerprint, not_before_ms, not_after_ms, issuer, state_index: _ } = info;
     Certificate { fingerprint, key_fingerprint, issuer, not_before_ms, not_after_ms }
 }
@@ -129,7 +127,9 @@ mod tests {
         };
         let issue = |issuer: Issuer| {
             let (files, _) = issuer.issue("m2", Role::Manager, now_ms, &OsRandom).unwrap();
-            NodeTls::new(&files.root_pem, &files.certificate_pem, &files.key, Arc::new(SystemClock)).unwrap().facts()
+            NodeTls::new(&files.root_pem, &files.certificate_pem, &files.key, Arc::new(SystemClock))
+                .unwrap()
+                .certificate_info()
         };
         let at_promotion = issue(issuer(41));
         assert_eq!(issue(issuer(0).with_state_index_of(Some(&at_promotion))).state_index, 41);

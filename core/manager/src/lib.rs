@@ -76,17 +76,17 @@ pub use hooks::{
 pub use manager::{Manager, StartError};
 pub use net::Peer;
 pub use net::local_socket::{LocalConnection, LocalUser, SocketGroup};
-pub use net::server::{actor_of, actor_without_role, is_by_group, serve_local};
+pub use net::server::{actor_without_role, is_from_group_user, request_actor, serve_local};
 pub use peer::key_transfer::{FetchError, fetch_keys};
 pub use peer::lock_audit::LockEvent;
 pub use propose::forwarding::Proposer;
 pub use propose::local::Committed;
 pub use raft::{
-    CipherError, ForceNewClusterError, InitializeError, Leadership, LostEntries, NO_LEADER, NewClusterPosition,
-    NewClusterSource, ProposeError, SnapshotGone, StopReason, force_new_cluster,
+    ForceNewClusterError, InitializeError, Leadership, LostEntries, NO_LEADER, NewClusterPosition, NewClusterSource,
+    OpenError, ProposeError, SnapshotGone, StopReason, force_new_cluster,
 };
 pub use replica::{Applied, Replica};
-pub use root_ca::{RootError, open as open_root};
+pub use root_ca::{RootError, decrypt_root};
 pub use status_table::{ManagerStatuses, StatusEntry, StatusTable};
 /// The caller of [`Manager::initialize`] builds the cluster's first change from these types.
 pub use wardroom_state as state;

@@ -43,8 +43,7 @@ enum Resource {
 }
 
 impl Usage {
-    // RENAME: from_state
-    pub(crate) fn of(state: &State) -> Self {
+    pub(crate) fn from_state(state: &State) -> Self {
         let mut usage = Self::default();
         for id in state.tasks().keys() {
             usage.update_task(state, id);
@@ -53,10 +52,9 @@ impl Usage {
     }
 
     /// Updates the counts for all tasks that the changes may have affected.
-    // RENAME: apply_changes
-    pub(crate) fn follow(&mut self, state: &State, changes: &Changes) {
+    pub(crate) fn apply_changes(&mut self, state: &State, changes: &Changes) {
         if changes.everything {
-            *self = Self::of(state);
+            *self = Self::from_state(state);
         }
         for key in &changes.keys {
             match key {
@@ -118,7 +116,7 @@ fn add_to_counts(counts: &mut ResourceCounts, resources: &[Resource]) {
 /// Returns the resources that a task uses. Returns `None` if it has no node, or if its service or run spec is gone.
 fn resources_of_task(state: &State, task: &Task) -> Option<Vec<Resource>> {
     let service = state.services().get(&task.service)?;
-    let run = service.run_of(task.generation)?;
+    let run = service.run_spec_of(task.generation)?;
     let node = task.node.as_ref()?;
     if task.is_live() {
         Some(live_task_resources(state, service, run, node))
@@ -147,7 +145,7 @@ fn port_resources(run: &RunSpec, engine: &str) -> Vec<Resource> {
 /// Returns the id of a node's Docker Engine, or the node's own id if it reports no engine. Several nodes on one machine
 /// share an engine, and therefore its ports and networks.
 fn engine_id<'a>(state: &'a State, node: &'a NodeId) -> &'a str {
-    match state.node_facts(node).get("engine.id") {
+    match state.node_info(node).get("engine.id") {
         Some(id) => id,
         None => node.as_str(),
     }
@@ -164,9 +162,8 @@ fn accepts_new_tasks(node: &Node) -> bool {
 
 /// Returns whether the node may run the service and meets its constraints. The node's state and availability are not
 /// checked.
-// RENAME: is_node_eligible
-pub(crate) fn satisfies(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
-    let node_facts = state.node_facts(&node.id);
+pub(crate) fn is_node_eligible(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
+    let node_facts = state.node_info(&node.id);
     is_allowed_on(state, node, spec) && spec.constraints.iter().all(|constraint| constraint.matches(node, node_facts))
 }
 
@@ -192,7 +189,7 @@ fn waits_for_old_cluster(state: &State, spec: &ServiceSpec) -> bool {
 }
 
 fn is_swarm_manager(state: &State, node: &NodeId) -> bool {
-    state.node_facts(node).contains_key(SWARM_MANAGER_FACT)
+    state.node_info(node).contains_key(SWARM_MANAGER_FACT)
 }
 
 /// For a service of the swarm executor, returns the eligible nodes whose engine is a manager of a Docker Swarm, even if
@@ -205,7 +202,9 @@ fn swarm_managers<'a>(state: &'a State, spec: &ServiceSpec) -> Vec<&'a Node> {
         return Vec::new();
     }
     let nodes = state.nodes().values();
-    nodes.filter(|node| node.runs_tasks && is_swarm_manager(state, &node.id) && satisfies(state, node, spec)).collect()
+    nodes
+        .filter(|node| node.runs_tasks && is_swarm_manager(state, &node.id) && is_node_eligible(state, node, spec))
+        .collect()
 }
 
 /// For a service of the swarm executor, returns when a task of it was last created on the node. Returns `None` if there
@@ -263,7 +262,7 @@ fn published_ports(run: &RunSpec) -> impl Iterator<Item = String> {
 /// drained node, nor on a node that no longer meets the service's constraints.
 pub(crate) fn keeps_tasks(state: &State, id: &NodeId, service: &Service) -> bool {
     let Some(node) = state.nodes().get(id) else { return false };
-    keeps_existing_tasks(node) && satisfies(state, node, &service.spec)
+    keeps_existing_tasks(node) && is_node_eligible(state, node, &service.spec)
 }
 
 fn keeps_existing_tasks(node: &Node) -> bool {
@@ -278,14 +277,14 @@ pub(crate) fn is_displaced(state: &State, service: &Service, task: &Task) -> boo
     let Some(previous_spec) = &service.previous else { return false };
     service.spec.mode != Mode::Global
         && keeps_existing_tasks(node)
-        && !satisfies(state, node, &service.spec)
-        && satisfies(state, node, previous_spec)
+        && !is_node_eligible(state, node, &service.spec)
+        && is_node_eligible(state, node, previous_spec)
 }
 
 /// Returns the nodes that accept new tasks of the service, ordered by id.
 pub(crate) fn suitable_nodes<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a NodeId> {
     let nodes = state.nodes().iter();
-    nodes.filter(|(_, node)| accepts_new_tasks(node) && satisfies(state, node, &service.spec)).map(|(id, _)| id)
+    nodes.filter(|(_, node)| accepts_new_tasks(node) && is_node_eligible(state, node, &service.spec)).map(|(id, _)| id)
 }
 
 /// Chooses the nodes for the new tasks of one round of reconciliation.
@@ -342,8 +341,7 @@ impl<'a> Placement<'a> {
 
     /// Chooses the node for one more task of `service`, and counts the task there from now on. Returns `None` if no
     /// node accepts it.
-    // RENAME: place_task
-    pub(crate) fn pick(&mut self, service: &Service) -> Option<NodeId> {
+    pub(crate) fn place_task(&mut self, service: &Service) -> Option<NodeId> {
         let networks = shared_networks(self.state, service);
         let needs_swarm_manager = !swarm_managers(self.state, &service.spec).is_empty();
         let node = suitable_nodes(self.state, service)
@@ -377,8 +375,7 @@ impl<'a> Placement<'a> {
     }
 
     /// Explains why no node accepts a task of `service`. Where Docker has a message for a reason, it is used here too.
-    // RENAME: explain_no_node
-    pub(crate) fn reason(&self, service: &Service) -> String {
+    pub(crate) fn explain_no_node(&self, service: &Service) -> String {
         if waits_for_old_cluster(self.state, &service.spec) {
             let advice = "confirm that the old cluster is shut down with `wardroom swarm update --old-cluster-gone`";
             return format!("a restored cluster does not change a Docker Swarm; {advice}");
@@ -412,8 +409,8 @@ impl<'a> Placement<'a> {
             }
             if !accepts_new_tasks(node) {
                 rejected.unavailable.add_node([format!("{} is {}", node.hostname, why_unavailable(node))]);
-            } else if !satisfies(self.state, node, &service.spec) {
-                let node_facts = self.state.node_facts(&node.id);
+            } else if !is_node_eligible(self.state, node, &service.spec) {
+                let node_facts = self.state.node_info(&node.id);
                 let unmet = service.spec.constraints.iter().filter(|constraint| !constraint.matches(node, node_facts));
                 rejected.constraints_unmet.add_node(unmet.map(ToString::to_string));
             } else if self.is_at_replica_limit(service, &node.id) {

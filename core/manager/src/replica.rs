@@ -1,8 +1,8 @@
 //! Holds this manager's copy of the state, and notifies subscribers of its changes.
 //!
 //! The state machine applies committed entries under one lock, and publishes the changes before it releases the lock.
-//! So [`Replica::follow`] returns a state and then exactly the later changes, without a gap or a duplicate. The lock is
-//! never held across an await.
+//! So [`Replica::read_and_subscribe`] returns a state and then exactly the later changes, without a gap or a duplicate.
+//! The lock is never held across an await.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -56,13 +56,12 @@ pub(crate) async fn next_change(
             Err(RecvError::Closed) => return false,
         }
     }
-    skip(receiver);
+    discard_queued(receiver);
     true
 }
 
 /// Discards all queued notifications. Call this before a scan of the whole state, which covers them all.
-// RENAME: discard_queued
-pub(crate) fn skip(receiver: &mut broadcast::Receiver<Arc<Applied>>) {
+pub(crate) fn discard_queued(receiver: &mut broadcast::Receiver<Arc<Applied>>) {
     while let Ok(_) | Err(TryRecvError::Lagged(_)) = receiver.try_recv() {}
 }
 
@@ -87,14 +86,12 @@ impl Changes {
 
     /// Returns whether the changes may allow a waiting task to be placed, for example because a node has become
     /// available or another task has released a port.
-    // RENAME: may_free_capacity
-    pub(crate) fn may_make_room(&self) -> bool {
+    pub(crate) fn may_free_capacity(&self) -> bool {
         self.touches(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Task(_) | ObjectKey::Service(_)))
     }
 
     /// Waits until there is at least one change, and adds all that are queued. Returns `false` if the replica is gone.
-    // RENAME: wait_for_any
-    pub(crate) async fn next(&mut self, receiver: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
+    pub(crate) async fn wait_for_any(&mut self, receiver: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
         while !self.everything && self.keys.is_empty() {
             match receiver.recv().await {
                 Ok(applied) => self.add(&applied),
@@ -223,8 +220,7 @@ impl Replica {
     }
 
     /// Subscribes to the index of the last applied entry, which is `None` before the first entry.
-    // RENAME: subscribe_index
-    pub fn indices(&self) -> watch::Receiver<Option<u64>> {
+    pub fn subscribe_index(&self) -> watch::Receiver<Option<u64>> {
         self.0.index.subscribe()
     }
 
@@ -234,8 +230,7 @@ impl Replica {
     }
 
     /// Reads the state and subscribes in one step, so that the subscription has exactly the changes after that state.
-    // RENAME: read_and_subscribe
-    pub fn follow<R>(&self, read: impl FnOnce(&State) -> R) -> (R, broadcast::Receiver<Arc<Applied>>) {
+    pub fn read_and_subscribe<R>(&self, read: impl FnOnce(&State) -> R) -> (R, broadcast::Receiver<Arc<Applied>>) {
         let state = self.0.state.read();
         let changes = self.0.applied.subscribe();
         (read(&state), changes)
@@ -276,9 +271,8 @@ impl Replica {
     }
 
     /// Advances the index past one of Raft's internal entries, which changes nothing else in the state.
-    // RENAME: apply_internal_entry
-    pub(crate) fn pass(&self, index: u64) {
-        self.0.state.write().pass_over(index);
+    pub(crate) fn apply_internal_entry(&self, index: u64) {
+        self.0.state.write().advance_index(index);
         self.0.index.send_replace(Some(index));
     }
 
@@ -357,10 +351,10 @@ mod tests {
             let replica = replica.clone();
             async move { replica.wait_index(2).await }
         });
-        replica.pass(1);
+        replica.apply_internal_entry(1);
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished());
-        replica.pass(2);
+        replica.apply_internal_entry(2);
         waiting.await.unwrap();
         replica.wait_index(1).await;
     }
@@ -369,7 +363,7 @@ mod tests {
     async fn index_zero_is_reached_by_the_first_entry_and_not_before() {
         let replica = Replica::new();
         assert!(futures_util::FutureExt::now_or_never(replica.wait_index(0)).is_none());
-        replica.pass(0);
+        replica.apply_internal_entry(0);
         replica.wait_index(0).await;
     }
 
@@ -377,8 +371,8 @@ mod tests {
     async fn a_snapshot_is_published_as_a_replaced_state() {
         let replica = Replica::new();
         let mut other = State::default();
-        other.pass_over(9);
-        let (before, mut changes) = replica.follow(State::index);
+        other.advance_index(9);
+        let (before, mut changes) = replica.read_and_subscribe(State::index);
         replica.replace(9, other);
         let applied = changes.try_recv().unwrap();
         assert_eq!((before, applied.index, applied.replaced), (0, 9, true));
@@ -388,7 +382,7 @@ mod tests {
     #[test]
     fn a_digest_of_an_earlier_format_is_computed_once_for_each_index() {
         let replica = Replica::new();
-        replica.pass(7);
+        replica.apply_internal_entry(7);
         let first = replica.digest();
         assert_eq!(first, replica.read(|state| (7, state.digest())));
         // No cluster has two states at one index, so only this test sees that the second one is not hashed.
@@ -399,7 +393,7 @@ mod tests {
         other.apply(7, &Proposal { command, ..remove_what_is_not_there() }).unwrap();
         replica.replace(7, other);
         assert_eq!(replica.digest(), first);
-        replica.pass(8);
+        replica.apply_internal_entry(8);
         assert_eq!(replica.digest(), replica.read(|state| (8, state.digest())));
     }
 

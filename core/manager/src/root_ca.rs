@@ -7,16 +7,13 @@ use wardroom_state::model::cluster::Cluster;
 #[derive(Debug, thiserror::Error)]
 pub enum RootError {
     #[error("this manager's keyring cannot decrypt the root key; restore the keyring of this cluster")]
-    // RENAME: Decrypt
-    Encrypted(#[from] DecryptError),
+    Decrypt(#[from] DecryptError),
     #[error(transparent)]
-    // RENAME: Issue
-    Parts(#[from] IssueError),
+    Issue(#[from] IssueError),
 }
 
 /// Returns the cluster's newest root CA, with its decrypted key.
-// RENAME: decrypt_root
-pub fn open(master_key: &MasterKey, cluster: &Cluster) -> Result<Root, RootError> {
+pub fn decrypt_root(master_key: &MasterKey, cluster: &Cluster) -> Result<Root, RootError> {
     let key = master_key.decrypt_root_key(cluster.id.as_str(), &cluster.encrypted_root_key)?;
     Ok(Root::from_parts(&cluster.root_certificate, key)?)
 }

@@ -6,8 +6,8 @@ use wardroom_keys::{Placeholder, SecretBytes, ValueContext};
 use wardroom_state::State;
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
-use wardroom_state::model::secret::{EncryptedValue, Secret, Template, ValueEnd};
-use wardroom_state::validate::{CONFIG, SOURCE};
+use wardroom_state::model::secret::{EncryptedValue, Secret, Template, ValueExpiry};
+use wardroom_state::validate::{CONFIG_PREFIX, SOURCE_PREFIX};
 
 use crate::context::Context;
 use crate::wire::error::Failure;
@@ -39,8 +39,7 @@ const FIRST_FORMAT_WITH_EXPIRY: u8 = 6;
 ///
 /// The date is `requested_ms`, or else the expiry date of the certificate in the value. If the cluster's format cannot
 /// store a date yet, that of a certificate is ignored, whereas the command for a requested date will be refused.
-// RENAME: set_expiry_command
-pub(crate) fn end_of(
+pub(crate) fn set_expiry_command(
     context: &Context,
     secret: &SecretId,
     version: &NewVersion,
@@ -48,10 +47,10 @@ pub(crate) fn end_of(
     requested_ms: Option<i64>,
 ) -> Result<Option<Command>, Failure> {
     if let Some(requested_ms) = requested_ms {
-        check_end(value, requested_ms)?;
+        check_expiry_date(value, requested_ms)?;
     }
 
-    let certificate = ForeignCertificate::of(value.expose());
+    let certificate = ForeignCertificate::from_value(value.expose());
     let at_ms = if let Some(requested_ms) = requested_ms {
         requested_ms
     } else if let Some(certificate) = &certificate
@@ -63,8 +62,8 @@ pub(crate) fn end_of(
     };
 
     let names = certificate.as_ref().map(truncated_names).unwrap_or_default();
-    let expiry = ValueEnd { at_ms, names };
-    Ok(Some(Command::SetValueEnd { secret: secret.clone(), version: version.id.clone(), end: Some(expiry) }))
+    let expiry = ValueExpiry { at_ms, names };
+    Ok(Some(Command::SetValueExpiry { secret: secret.clone(), version: version.id.clone(), expiry: Some(expiry) }))
 }
 
 /// Returns the certificate's names, limited in number and length to what the state stores.
@@ -75,15 +74,14 @@ fn truncated_names(certificate: &ForeignCertificate) -> Vec<String> {
 
 /// Refuses an expiry date that is later than that of the certificate in the value, because it would suppress the
 /// warning about the certificate. A date of 0 means never. Any date is allowed for a bundle of CAs.
-// RENAME: check_expiry_date
-pub(crate) fn check_end(value: &SecretBytes, expires_at_ms: i64) -> Result<(), Failure> {
-    let Some(certificate) = ForeignCertificate::of(value.expose()) else { return Ok(()) };
+pub(crate) fn check_expiry_date(value: &SecretBytes, expires_at_ms: i64) -> Result<(), Failure> {
+    let Some(certificate) = ForeignCertificate::from_value(value.expose()) else { return Ok(()) };
     let outlasts_certificate = expires_at_ms == 0 || expires_at_ms > certificate.not_after_ms;
     if outlasts_certificate && !certificate.is_bundle {
         return Err(Failure::invalid(format!(
             "the value is a certificate that expires on {} UTC; do not specify a later date, or mute its finding \
              instead",
-            wardroom_view::time::date(certificate.not_after_ms)
+            wardroom_view::time::date_and_time(certificate.not_after_ms)
         )));
     }
     Ok(())
@@ -92,7 +90,7 @@ pub(crate) fn check_end(value: &SecretBytes, expires_at_ms: i64) -> Result<(), F
 /// Returns an error message if the new value is only a placeholder for a secret, and must not replace the current one.
 /// Configs and the credentials of sources are exempt, because they may legitimately refer to other stores.
 pub(crate) fn placeholder_refusal(secret: &Secret, current: &SecretBytes, new: &SecretBytes) -> Option<String> {
-    if secret.name.starts_with(CONFIG) || secret.name.starts_with(SOURCE) {
+    if secret.name.starts_with(CONFIG_PREFIX) || secret.name.starts_with(SOURCE_PREFIX) {
         return None;
     }
     Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels)
@@ -100,8 +98,7 @@ pub(crate) fn placeholder_refusal(secret: &Secret, current: &SecretBytes, new: &
 
 /// Returns the warnings that the plan of a rotation shows about the new value. `has_expiry_date` says whether the
 /// operator has specified a date for it.
-// RENAME: new_value_warnings
-pub(crate) fn warnings(
+pub(crate) fn new_value_warnings(
     state: &State,
     secret: &Secret,
     value: &SecretBytes,
@@ -113,9 +110,9 @@ pub(crate) fn warnings(
         problems.iter().map(|problem| ValueCheck::Problem(&problem.to_string()).to_string()).collect();
 
     if let Some(current) = secret.current
-        && state.value_end(&secret.id, current).is_some()
+        && state.value_expiry(&secret.id, current).is_some()
         && !has_expiry_date
-        && ForeignCertificate::of(value.expose()).is_none()
+        && ForeignCertificate::from_value(value.expose()).is_none()
     {
         let problem =
             format!("has no expiry date, but v{current} had one; to get an expiry warning, set a date with --expires");
@@ -125,8 +122,7 @@ pub(crate) fn warnings(
 }
 
 /// Decrypts the value of a version, so that the manager itself can use it.
-// RENAME: decrypt
-pub(super) fn open(
+pub(super) fn decrypt(
     context: &Context,
     secret: &SecretId,
     version: &VersionId,
@@ -136,7 +132,7 @@ pub(super) fn open(
         ValueContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: version.as_str() };
     let master_key = context.keyring.master_key();
     let decrypted = master_key
-        .open(&value_context, encrypted.wrapped_key(), encrypted.ciphertext())
+        .decrypt(&value_context, encrypted.wrapped_key(), encrypted.ciphertext())
         .map_err(|error| Failure::precondition(error.to_string()))?;
     Ok(decrypted.value)
 }

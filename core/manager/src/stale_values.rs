@@ -15,8 +15,7 @@ pub(crate) enum VersionInUse {
     /// The program has read no version of the file.
     None,
     /// The program last read the version that is in the file now, at this time in Unix milliseconds.
-    // RENAME: Current
-    Present(i64),
+    Current(i64),
     /// The program last read this earlier version, at this time in Unix milliseconds.
     Earlier(FileRecordKey, i64),
     /// The program may have read an earlier version, because the worker could not watch the file.
@@ -25,7 +24,7 @@ pub(crate) enum VersionInUse {
 
 /// Returns since when the task's copy of the file is present and verified by a receipt, or `None` if it is not.
 pub(crate) fn verified_since_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
-    let (_, file_record) = state.file_records_of_task(&task.id).find(|(key, _)| key.is_of(file))?;
+    let (_, file_record) = state.file_records_of_task(&task.id).find(|(key, _)| key.matches_file(file))?;
     if file_record.state == FileRecordState::Present && file_record.verified {
         Some(file_record.since_ms)
     } else {
@@ -39,8 +38,7 @@ fn version_in_use(state: &State, task: &Task, file: &SecretFile) -> VersionInUse
 }
 
 /// Returns which version the task's program will be using right after a new version has replaced the file at `target`.
-// RENAME: version_in_use_after_swap
-pub(crate) fn will_use(state: &State, task: &Task, target: &str) -> VersionInUse {
+pub(crate) fn version_in_use_after_swap(state: &State, task: &Task, target: &str) -> VersionInUse {
     // After the swap, every version that the task has had so far is an earlier one.
     find_version_in_use(state, task, target, |_| false)
 }
@@ -71,7 +69,7 @@ fn find_version_in_use(
 
     // If two reads have the same time, the current version counts as the later one.
     match reads.into_iter().max_by_key(|&(key, at_ms)| (at_ms, is_current(key), key)) {
-        Some((key, at_ms)) if is_current(key) => VersionInUse::Present(at_ms),
+        Some((key, at_ms)) if is_current(key) => VersionInUse::Current(at_ms),
         Some((key, at_ms)) => VersionInUse::Earlier(key.clone(), at_ms),
         None if may_have_missed_read => VersionInUse::Unknown,
         None => VersionInUse::None,

@@ -8,18 +8,16 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use wardroom_api::v1;
 
-use crate::entry_limits::KEPT_FOR_SMALL_ENTRIES;
+use crate::entry_limits::RESERVED_FOR_SMALL_ENTRIES;
 
 /// The first format in which managers send their current time with every status, even if nothing else has changed.
-// RENAME: FIRST_FORMAT_WITH_CLOCK
-pub(crate) const FIRST_WITH_TIME: u32 = 5;
+pub(crate) const FIRST_FORMAT_WITH_CLOCK: u32 = 5;
 
 /// A manager's latest status, or the reason why there is none.
 #[derive(Clone, Debug)]
 pub enum StatusEntry {
     Status(Arc<v1::ManagerStatus>),
-    // RENAME: Unreachable
-    Lost(String),
+    Unreachable(String),
 }
 
 /// What this manager knows about all managers. The maps are keyed by node id.
@@ -71,7 +69,7 @@ impl StatusTable {
     pub(crate) fn statuses(&self) -> impl Iterator<Item = (&str, &v1::ManagerStatus)> {
         self.since(0).filter_map(|(node_id, entry)| match entry {
             StatusEntry::Status(status) => Some((node_id, &**status)),
-            StatusEntry::Lost(_) => None,
+            StatusEntry::Unreachable(_) => None,
         })
     }
 
@@ -81,7 +79,7 @@ impl StatusTable {
             (Some((_, StatusEntry::Status(old))), StatusEntry::Status(new)) => {
                 without_timestamps(old) == without_timestamps(new)
             }
-            (Some((_, StatusEntry::Lost(old))), StatusEntry::Lost(new)) => old == new,
+            (Some((_, StatusEntry::Unreachable(old))), StatusEntry::Unreachable(new)) => old == new,
             _ => false,
         };
         if is_unchanged {
@@ -113,10 +111,9 @@ impl ManagerStatuses {
     }
 
     /// Stores a manager's status. If the manager has become unreachable, its clock reading is discarded.
-    // RENAME: record_status
-    pub(crate) fn note(&self, node_id: &str, entry: StatusEntry) {
+    pub(crate) fn record_status(&self, node_id: &str, entry: StatusEntry) {
         self.0.send_if_modified(|table| {
-            if let StatusEntry::Lost(_) = entry {
+            if let StatusEntry::Unreachable(_) = entry {
                 table.clocks.remove(node_id);
             }
             table.update(node_id, entry)
@@ -124,15 +121,14 @@ impl ManagerStatuses {
     }
 
     /// Returns the hostname and the free bytes of each manager whose disk is nearly full, by node id.
-    // RENAME: with_full_disk
-    pub(crate) fn full(&self) -> BTreeMap<String, (String, u64)> {
+    pub(crate) fn with_full_disk(&self) -> BTreeMap<String, (String, u64)> {
         let table = self.0.borrow();
         let mut managers = BTreeMap::new();
         for (node_id, status) in table.statuses() {
             let free_bytes = match table.free_disk_bytes.get(node_id) {
                 Some(free_bytes) => *free_bytes,
                 // A status does not say how much is free, so assume that only the reserve for small entries is left.
-                None if status.is_disk_full => KEPT_FOR_SMALL_ENTRIES as u64,
+                None if status.is_disk_full => RESERVED_FOR_SMALL_ENTRIES as u64,
                 None => continue,
             };
             managers.insert(node_id.to_owned(), (status.hostname.clone(), free_bytes));
@@ -141,8 +137,7 @@ impl ManagerStatuses {
     }
 
     /// Records how many bytes are free on a manager's nearly full disk. Pass `None` if the disk has enough space.
-    // RENAME: record_free_disk_bytes
-    pub(crate) fn note_disk(&self, node_id: &str, free_bytes: Option<u64>) {
+    pub(crate) fn record_free_disk_bytes(&self, node_id: &str, free_bytes: Option<u64>) {
         self.modify_without_notifying(|table| {
             if let Some(free_bytes) = free_bytes {
                 table.free_disk_bytes.insert(node_id.to_owned(), free_bytes);
@@ -153,8 +148,7 @@ impl ManagerStatuses {
     }
 
     /// Records that a manager has just accepted log entries, or has all of them.
-    // RENAME: record_progress
-    pub(crate) fn note_progress(&self, node_id: &str) {
+    pub(crate) fn record_progress(&self, node_id: &str) {
         self.modify_without_notifying(|table| {
             table.last_progress.insert(node_id.to_owned(), Instant::now());
         });
@@ -166,8 +160,7 @@ impl ManagerStatuses {
     }
 
     /// Records the time that another manager's clock shows now.
-    // RENAME: record_clock
-    pub(crate) fn note_clock(&self, node_id: &str, unix_ms: i64) {
+    pub(crate) fn record_clock(&self, node_id: &str, unix_ms: i64) {
         self.modify_without_notifying(|table| {
             table.clocks.insert(node_id.to_owned(), ClockReading::received_now(unix_ms));
         });
@@ -191,12 +184,11 @@ impl ManagerStatuses {
     /// because one of them runs a release that does not send its clock.
     pub(crate) fn has_no_other_clock(&self) -> bool {
         let table = self.0.borrow();
-        table.is_only_member || table.statuses().any(|(_, status)| status.format < FIRST_WITH_TIME)
+        table.is_only_member || table.statuses().any(|(_, status)| status.format < FIRST_FORMAT_WITH_CLOCK)
     }
 
     /// Forgets all managers that are not among Raft's `members`.
-    // RENAME: retain_members
-    pub(crate) fn keep(&self, members: &BTreeSet<&str>) {
+    pub(crate) fn retain_members(&self, members: &BTreeSet<&str>) {
         self.0.send_if_modified(|table| {
             table.is_only_member = members.len() == 1;
             table.clocks.retain(|node_id, _| members.contains(node_id.as_str()));
@@ -231,8 +223,8 @@ mod tests {
         assert!(table.update("a", status(1, 10)));
         assert!(!table.update("a", status(1, 20)));
         assert!(table.update("a", status(2, 30)));
-        assert!(table.update("a", StatusEntry::Lost("gone".into())));
-        assert!(!table.update("a", StatusEntry::Lost("gone".into())));
+        assert!(table.update("a", StatusEntry::Unreachable("gone".into())));
+        assert!(!table.update("a", StatusEntry::Unreachable("gone".into())));
         assert!(table.update("a", status(2, 40)));
         assert_eq!(table.revision, 4);
     }
@@ -241,14 +233,18 @@ mod tests {
     fn a_full_disk_counts_before_the_next_status_tells_it() {
         let managers = ManagerStatuses::new();
         let reported = |is_disk_full| v1::ManagerStatus { hostname: "opal".into(), is_disk_full, ..Default::default() };
-        managers.note("a", StatusEntry::Status(Arc::new(reported(false))));
-        assert!(managers.full().is_empty());
-        managers.note_disk("a", Some(9));
-        assert_eq!(managers.full()["a"], ("opal".to_owned(), 9));
-        managers.note_disk("a", None);
-        assert!(managers.full().is_empty());
-        managers.note("a", StatusEntry::Status(Arc::new(reported(true))));
-        assert_eq!(managers.full()["a"].1, KEPT_FOR_SMALL_ENTRIES as u64, "an earlier version tells no number");
+        managers.record_status("a", StatusEntry::Status(Arc::new(reported(false))));
+        assert!(managers.with_full_disk().is_empty());
+        managers.record_free_disk_bytes("a", Some(9));
+        assert_eq!(managers.with_full_disk()["a"], ("opal".to_owned(), 9));
+        managers.record_free_disk_bytes("a", None);
+        assert!(managers.with_full_disk().is_empty());
+        managers.record_status("a", StatusEntry::Status(Arc::new(reported(true))));
+        assert_eq!(
+            managers.with_full_disk()["a"].1,
+            RESERVED_FOR_SMALL_ENTRIES as u64,
+            "an earlier version tells no number"
+        );
     }
 
     #[test]

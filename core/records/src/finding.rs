@@ -19,8 +19,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    // RENAME: label
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Failure => "failure",
             Self::Warning => "warning",

@@ -68,8 +68,8 @@ async fn credentials(request: &SourceRequest<'_>) -> Result<AwsCredentials, Sour
         return instance_role::aws_credentials(request, role).await;
     }
     Ok(AwsCredentials {
-        access_key_id: definition.need(Key::AccessKey)?.to_owned(),
-        secret_access_key: Zeroizing::new(definition.need(Key::SecretKey)?.to_owned()),
+        access_key_id: definition.require(Key::AccessKey)?.to_owned(),
+        secret_access_key: Zeroizing::new(definition.require(Key::SecretKey)?.to_owned()),
         token: Zeroizing::new(definition.get(Key::SessionToken).unwrap_or_default().to_owned()),
         expiration: String::new(),
     })
@@ -152,7 +152,7 @@ async fn call_action(
     query: &serde_json::Value,
 ) -> Result<HttpResponse, SourceError> {
     let credentials = credentials(request).await?;
-    let region = request.definition.need(Key::Region)?;
+    let region = request.definition.require(Key::Region)?;
     let endpoint = match request.definition.get(Key::Endpoint) {
         Some(endpoint) => endpoint.to_owned(),
         None => service.default_endpoint(region),

@@ -117,7 +117,7 @@ pub(crate) async fn read(
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
+    let endpoint = request.definition.require(Key::Endpoint)?.trim_end_matches('/');
     if request.is_test {
         test_credentials(request, endpoint).await?;
         return Ok(SecretBytes::default());
@@ -174,7 +174,7 @@ async fn get_json<T: DeserializeOwned>(
 /// Lists the names that begin with a prefix, except for the secrets of certificates. Requests no further page once
 /// there are more than [`LISTED_MAX`] names.
 pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
-    let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
+    let endpoint = request.definition.require(Key::Endpoint)?.trim_end_matches('/');
     let mut url = format!("{endpoint}/secrets?api-version={API_VERSION}");
     let mut names = Vec::new();
     loop {
@@ -239,7 +239,7 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
         return Ok(token);
     }
 
-    let cloud = find_cloud(request.definition.need(Key::Endpoint)?);
+    let cloud = find_cloud(request.definition.require(Key::Endpoint)?);
     let resource = format!("https://{}", cloud.vault_domain);
     let response = if request.definition.get(Key::Role).is_some() {
         instance_role::request_azure_token(request, &percent_encode(&resource)).await?
@@ -263,12 +263,12 @@ async fn request_application_token(
     let definition = request.definition;
     let body = format!(
         "grant_type=client_credentials&client_id={}&client_secret={}&scope={}",
-        percent_encode(definition.need(Key::Client)?),
-        percent_encode(definition.need(Key::ClientSecret)?),
+        percent_encode(definition.require(Key::Client)?),
+        percent_encode(definition.require(Key::ClientSecret)?),
         percent_encode(&format!("{resource}/.default")),
     );
     let authority = definition.get(Key::Authority).unwrap_or(default_authority).trim_end_matches('/');
-    let tenant = percent_encode(definition.need(Key::Tenant)?);
+    let tenant = percent_encode(definition.require(Key::Tenant)?);
     let http_request = Request::post(format!("{authority}/{tenant}/oauth2/v2.0/token"))
         .header("content-type", "application/x-www-form-urlencoded");
     request.http.send(http_request.body(Bytes::from(body))).await

@@ -31,8 +31,7 @@ pub enum Kind {
 
 impl Kind {
     /// Whether this kind of source creates a new value for each request, instead of reading an existing one.
-    // RENAME: creates_values
-    pub fn makes(self) -> bool {
+    pub fn creates_values(self) -> bool {
         matches!(self, Self::Postgres | Self::Mariadb | Self::Certificate)
     }
 }
@@ -76,8 +75,7 @@ pub enum Key {
 
 /// Whether an address has the form `USER:PASSWORD@HOST`. A source must not have such an address, because every viewer
 /// can see it.
-// RENAME: has_credentials
-pub fn has_login(address: &str) -> bool {
+pub fn has_credentials(address: &str) -> bool {
     // The whole address is searched, and not only its host part, because an unescaped password may contain a slash.
     address.contains('@')
 }
@@ -118,8 +116,7 @@ impl Definition {
     }
 
     /// Returns a setting that the source cannot work without, or an error if it is not set.
-    // RENAME: require
-    pub fn need(&self, key: Key) -> Result<&str, DefinitionError> {
+    pub fn require(&self, key: Key) -> Result<&str, DefinitionError> {
         self.get(key).ok_or(DefinitionError::Missing(key))
     }
 
@@ -137,8 +134,7 @@ impl Definition {
     }
 
     /// The public certificate of a CA for services, in PEM. Returns `None` for other kinds of sources.
-    // RENAME: ca_certificate
-    pub fn root(&self) -> Option<String> {
+    pub fn ca_certificate(&self) -> Option<String> {
         crate::service_ca::ca_certificate(self)
     }
 

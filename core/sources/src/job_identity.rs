@@ -90,8 +90,7 @@ pub type Claims = BTreeMap<String, Vec<String>>;
 
 /// Requests the identity token of the CI job in which this process runs. Returns `None` if the CI system does not offer
 /// one. `read_variable` reads an environment variable.
-// RENAME: request_job_token
-pub fn own_token<'a>(
+pub fn request_job_token<'a>(
     audience: &'a str,
     read_variable: &'a dyn Fn(&str) -> Option<String>,
 ) -> BoxFuture<'a, Result<Option<SecretBytes>, SourceError>> {
@@ -133,8 +132,7 @@ struct KeyCache {
 
 impl Issuers {
     /// Verifies a token with the keys of this issuer, and returns its claims.
-    // RENAME: verify_token
-    pub fn claims<'a>(
+    pub fn verify_token<'a>(
         &'a self,
         issuer: Issuer,
         audience: &'a str,
@@ -213,15 +211,14 @@ async fn fetch_keys(Issuer { url, extra_roots }: &Issuer) -> Result<Keys, Source
 }
 
 /// Whether it is safe to fetch an issuer's keys from this URL. It must use HTTPS, or point to this machine.
-// RENAME: is_secure_url
-pub fn is_issuer(url: &str) -> bool {
+pub fn is_secure_url(url: &str) -> bool {
     let Ok(uri) = url.parse::<Uri>() else { return false };
     let is_loopback = matches!(uri.host(), Some("127.0.0.1" | "[::1]" | "localhost"));
     uri.scheme_str() == Some("https") || is_loopback
 }
 
 async fn get_json<T: DeserializeOwned>(http: &HttpClient, url: &str) -> Result<T, SourceError> {
-    if !is_issuer(url) {
+    if !is_secure_url(url) {
         return Err(format!("{} is not an https:// address", sanitize(url)).into());
     }
     let response = http.send(Request::get(url).body(Bytes::new())).await?;
@@ -418,7 +415,11 @@ mod tests {
         let other = Signer::new().token(header, &good);
         assert!(check(&other).unwrap_err().to_string().starts_with("no key of"));
         assert!(check(&SecretBytes::new(b"a.b".to_vec())).is_err());
-        assert!(is_issuer("https://gitlab.com") && is_issuer("http://127.0.0.1:80") && !is_issuer("http://gitlab.com"));
+        assert!(
+            is_secure_url("https://gitlab.com")
+                && is_secure_url("http://127.0.0.1:80")
+                && !is_secure_url("http://gitlab.com")
+        );
     }
 
     #[test]
@@ -454,7 +455,7 @@ mod tests {
         let issuers = Issuers::default();
         let claims = async |token| {
             issuers
-                .claims(Issuer { url: issuer.clone(), extra_roots: String::new() }, "wardroom", token, 1_000_000)
+                .verify_token(Issuer { url: issuer.clone(), extra_roots: String::new() }, "wardroom", token, 1_000_000)
                 .await
         };
         let (one, other) = tokio::join!(claims(&good), claims(&good));

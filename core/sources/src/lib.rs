@@ -27,15 +27,15 @@ mod webhook;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use wardroom_keys::{SecretBytes, saved_text};
+use wardroom_keys::{SecretBytes, normalize_to_utf8};
 
-pub use database::{account_in, accounts, disable_sql, end_sessions_sql};
-pub use definition::{Definition, DefinitionError, Key, Kind, has_login};
+pub use database::{account_in, account_names, disable_sql, end_sessions_sql};
+pub use definition::{Definition, DefinitionError, Key, Kind, has_credentials};
 pub use error::SourceError;
 use http_client::HttpClient;
 pub use request::{NewValue, NewValueRequest};
 use request::{SourceRequest, sanitize, split_field};
-pub use service_ca::authority;
+pub use service_ca::create_service_ca;
 use token_cache::TokenCache;
 pub use webhook::{Webhook, WebhookError};
 
@@ -43,13 +43,11 @@ pub use webhook::{Webhook, WebhookError};
 pub const LISTED_MAX: usize = 1_000;
 
 /// A suffix for the path of a value. It asks for the value without a byte order mark and without a final newline.
-// RENAME: TRIM_SUFFIX
-pub const TRIMMED: &str = "|trim";
+pub const TRIM_SUFFIX: &str = "|trim";
 
 /// Removes what editors add to a value: a byte order mark and one newline at the end. UTF-16 is converted to UTF-8.
-// RENAME: trim_value
-pub fn trimmed(value: &SecretBytes) -> SecretBytes {
-    let without_mark = saved_text(value.expose());
+pub fn trim_value(value: &SecretBytes) -> SecretBytes {
+    let without_mark = normalize_to_utf8(value.expose());
     let mut text = without_mark.as_ref().unwrap_or(value).expose();
     if let Some(line) = text.strip_suffix(b"\n") {
         text = line.strip_suffix(b"\r").unwrap_or(line);
@@ -67,8 +65,7 @@ pub struct Sources {
 pub struct SourceValue {
     pub value: SecretBytes,
     /// Problems at the source that need action soon, such as a token that is about to expire, one on each line.
-    // RENAME: warnings
-    pub remark: String,
+    pub warnings: String,
 }
 
 impl Sources {
@@ -102,7 +99,7 @@ impl Sources {
                 Kind::AzureKv => azure::read(&request, value_path, field).await?,
                 Kind::Postgres | Kind::Mariadb => {
                     let warnings = database::check(&request, path).await?;
-                    return Ok(SourceValue { value: SecretBytes::default(), remark: warnings.join("\n") });
+                    return Ok(SourceValue { value: SecretBytes::default(), warnings: warnings.join("\n") });
                 }
                 Kind::Certificate => {
                     service_ca::check_path(path)?;
@@ -110,13 +107,13 @@ impl Sources {
                 }
                 Kind::Exec => return Err("a program cannot be called over the network".into()),
             };
-            let expects_value = !request.is_test && !definition.kind.makes();
+            let expects_value = !request.is_test && !definition.kind.creates_values();
             if expects_value && value.is_empty() {
                 return Err(SourceError::missing(format!("the value of {} is empty", sanitize(path))));
             }
 
             let warning = self.token_cache.expires_at(definition).map(vault::expiry_warning);
-            Ok(SourceValue { value, remark: warning.unwrap_or_default() })
+            Ok(SourceValue { value, warnings: warning.unwrap_or_default() })
         })
     }
 
@@ -157,8 +154,7 @@ impl Sources {
 
     /// Creates a new value, which is valid at once. The previous value stays valid too: a certificate until it expires,
     /// and database credentials until [`Sources::disable_account`] is called.
-    // RENAME: create_value
-    pub fn make<'a>(
+    pub fn create_value<'a>(
         &'a self,
         definition: &'a Definition,
         path: &'a str,

@@ -21,8 +21,7 @@ pub struct NewValueRequest<'a> {
     /// The secret's current value, if it has one.
     pub current: Option<&'a SecretBytes>,
     /// Random bytes from which a new password is built.
-    // RENAME: random_bytes
-    pub fresh: &'a [u8; 20],
+    pub random_bytes: &'a [u8; 20],
     /// The age at which the secret's value is rotated.
     pub max_age: Duration,
 }

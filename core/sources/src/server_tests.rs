@@ -346,7 +346,7 @@ async fn a_token_that_expires_soon_is_reported() {
     let (definition, server) = start_server(Kind::Vault, TOKEN, ending).await;
     let found = Sources::default().read(&definition, "kv/app#pw").await.unwrap();
     server.await.unwrap();
-    assert!(found.remark.contains("cannot be renewed"), "{}", found.remark);
+    assert!(found.warnings.contains("cannot be renewed"), "{}", found.warnings);
 }
 
 #[tokio::test]

@@ -34,8 +34,7 @@ fn certificate_params(common_name: &str, lifetime: Duration) -> CertificateParam
 }
 
 /// Creates a CA for services, and returns its certificate followed by its private key, in PEM.
-// RENAME: create_service_ca
-pub fn authority(name: &str) -> Result<Zeroizing<String>, rcgen::Error> {
+pub fn create_service_ca(name: &str) -> Result<Zeroizing<String>, rcgen::Error> {
     let key = KeyPair::generate()?;
     let mut params = certificate_params(&format!("{name} (services)"), CA_LIFETIME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -86,7 +85,7 @@ pub(crate) fn check_path(path: &str) -> Result<(), SourceError> {
 /// one PEM file with the new private key, the new certificate and the CA's certificate.
 pub(crate) fn issue(definition: &Definition, path: &str, max_age: Duration) -> Result<SecretBytes, SourceError> {
     let names = parse_names(path)?;
-    let ca_pem = definition.need(Key::Certificate)?;
+    let ca_pem = definition.require(Key::Certificate)?;
     let ca_key = PrivateKeyDer::from_pem_slice(ca_pem.as_bytes()).map_err(|_| "its CA has no key")?;
     let ca_key_pair = KeyPair::try_from(&ca_key).map_err(issue_error)?;
     let issuer = Issuer::from_ca_cert_pem(ca_pem, ca_key_pair).map_err(issue_error)?;
@@ -133,8 +132,8 @@ mod tests {
     #[test]
     fn a_certificate_is_valid_only_for_its_names() {
         let mut definition = Definition::new(Kind::Certificate);
-        definition.set(Key::Certificate, authority("web").unwrap());
-        let root = definition.root().unwrap();
+        definition.set(Key::Certificate, create_service_ca("web").unwrap());
+        let root = definition.ca_certificate().unwrap();
         let day = Duration::from_secs(86_400);
         let issued_pem = issue(&definition, "db.example.org, 10.0.0.5", day).unwrap();
         let chain: Vec<_> = CertificateDer::pem_slice_iter(issued_pem.expose()).collect::<Result<_, _>>().unwrap();

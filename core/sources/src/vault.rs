@@ -345,7 +345,7 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     }
 
     let (api_path, body) = if let Some(role_id) = definition.get(Key::RoleId) {
-        let secret_id = definition.need(Key::SecretId)?;
+        let secret_id = definition.require(Key::SecretId)?;
         let body = serde_json::json!({ "role_id": role_id, "secret_id": secret_id });
         ("auth/approle/login", body.to_string())
     } else if definition.get(Key::Certificate).is_some() {
@@ -388,7 +388,7 @@ async fn can_look_up_itself(request: &SourceRequest<'_>, token: &Token) -> bool 
 
 /// Checks the token that is stored in the source, renews it if Vault allows that, and caches it until the next check.
 async fn use_stored_token(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
-    let token = Zeroizing::new(request.definition.need(Key::Token)?.to_owned());
+    let token = Zeroizing::new(request.definition.require(Key::Token)?.to_owned());
     let response = call_api(request, Some(&token), Method::GET, "auth/token/lookup-self", None).await?;
 
     let lifetime = if let Ok(info) = parse_data::<TokenInfo>(&response) {
@@ -475,7 +475,7 @@ async fn call_api(
     api_path: &str,
     body: Option<String>,
 ) -> Result<HttpResponse, SourceError> {
-    let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
+    let endpoint = request.definition.require(Key::Endpoint)?.trim_end_matches('/');
     let mut builder = Request::builder()
         .method(method)
         .uri(format!("{endpoint}/v1/{}", percent_encode_path(api_path)))

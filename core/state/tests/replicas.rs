@@ -35,7 +35,7 @@ impl Gone {
         prop_assert!(self.raft_ids.is_disjoint(&now.0), "a Raft id was reused: {:?}", now.0);
         prop_assert!(self.subjects.is_disjoint(&now.1), "the id of a removed node or operator was reused: {:?}", now.1);
         prop_assert!(self.raft_ids.iter().all(|id| state.raft_id_used(*id)));
-        prop_assert!(self.subjects.iter().all(|id| state.subject_removed(id)));
+        prop_assert!(self.subjects.iter().all(|id| state.is_subject_removed(id)));
         self.now = now;
         Ok(())
     }
@@ -73,7 +73,7 @@ fn play(ops: &[(Op, bool)]) -> Result<State, TestCaseError> {
         let before = one.digest();
         let outcome = one.apply(index, &proposal);
         prop_assert_eq!(&outcome, &other.apply(index, &proposal));
-        prop_assert_eq!(one.check(), Vec::<String>::new(), "after {:?}", proposal.command);
+        prop_assert_eq!(one.invariant_violations(), Vec::<String>::new(), "after {:?}", proposal.command);
         prop_assert_eq!(one.digest(), other.digest());
         gone.check(&one)?;
         let refused = outcome.is_err();
@@ -133,7 +133,7 @@ proptest! {
             bytes[place] = byte;
         }
         if let Ok(mut state) = State::decode(&bytes) {
-            let _ = (state.check(), state.digest());
+            let _ = (state.invariant_violations(), state.digest());
             for (place, op) in more.iter().enumerate() {
                 let index = 1_000 + u64::try_from(place).unwrap();
                 let command = op.command(&state, index);

@@ -79,8 +79,7 @@ impl Budget {
 
     /// Fails if the budget could not pay for `count` times `bytes_each` bytes, but charges nothing. A function calls
     /// this before it computes a result that may be huge.
-    // RENAME: check_can_afford
-    pub fn check_room(&self, count: usize, bytes_each: usize) -> Result<(), TemplateError> {
+    pub fn check_can_afford(&self, count: usize, bytes_each: usize) -> Result<(), TemplateError> {
         let balance = self.0.lock();
         if count.saturating_mul(bytes_each) > balance.bytes {
             return Err(balance.exhausted_error(TOO_MANY_BYTES));

@@ -55,9 +55,9 @@ fn check_and_charge(format: &str, values: &[Value], budget: &Budget) -> Result<(
         // search the whole format for a closing bracket.
         let largest_size = values.iter().map(value_size).max().unwrap_or(0);
         budget.charge_bytes(verb_count.saturating_mul(format.len()))?;
-        budget.check_room(verb_count, GROWTH_MAX * largest_size)
+        budget.check_can_afford(verb_count, GROWTH_MAX * largest_size)
     } else {
-        budget.check_room(GROWTH_MAX, values.iter().map(value_size).sum())
+        budget.check_can_afford(GROWTH_MAX, values.iter().map(value_size).sum())
     }
 }
 

@@ -6,8 +6,7 @@ use wardroom_api::v1::{Forwarder, Mute, Receiver};
 use crate::{format, history, time};
 
 /// Describes whether alerts reach the receiver, such as `delivered 3 minutes ago` or `failing since 12:04:11`.
-// RENAME: delivery_status
-pub fn delivery(receiver: &Receiver, now_ms: i64) -> String {
+pub fn delivery_status(receiver: &Receiver, now_ms: i64) -> String {
     let waiting = if receiver.waiting == 0 { String::new() } else { format!(", {} waiting", receiver.waiting) };
     if receiver.is_held {
         format!("waiting for --old-cluster-gone{waiting}")
@@ -19,8 +18,7 @@ pub fn delivery(receiver: &Receiver, now_ms: i64) -> String {
 }
 
 /// Describes how often the receiver gets a heartbeat, such as `every 5 minutes` or `none`.
-// RENAME: describe_heartbeat
-pub fn heartbeat(receiver: &Receiver) -> String {
+pub fn describe_heartbeat(receiver: &Receiver) -> String {
     match receiver.heartbeat_ms {
         0 => "none".to_owned(),
         every_ms => time::every(i64::try_from(every_ms).unwrap_or(i64::MAX)),
@@ -28,8 +26,7 @@ pub fn heartbeat(receiver: &Receiver) -> String {
 }
 
 /// Describes how many audit records the forwarder has yet to send, as of its last report.
-// RENAME: forwarder_status
-pub fn progress(view: &ClusterView, forwarder: &Forwarder) -> String {
+pub fn forwarder_status(view: &ClusterView, forwarder: &Forwarder) -> String {
     let audit_length = match &view.cluster {
         Some(cluster) => cluster.audit_length,
         None => 0,
@@ -41,14 +38,12 @@ pub fn progress(view: &ClusterView, forwarder: &Forwarder) -> String {
 }
 
 /// Describes a mute, such as `until 2026-12-28 09:00 by ada: the reason`.
-// RENAME: describe_mute
-pub fn mute(view: &ClusterView, mute: &Mute) -> String {
-    format!("until {} by {}: {}", time::date(mute.until_ms), history::who(view, &mute.by), mute.reason)
+pub fn describe_mute(view: &ClusterView, mute: &Mute) -> String {
+    format!("until {} by {}: {}", time::date_and_time(mute.until_ms), history::actor_name(view, &mute.by), mute.reason)
 }
 
 /// Returns the setting for the allowed hours or networks, or `any` if it is empty.
-// RENAME: setting_or_any
-pub fn or_any(setting: &str) -> &str {
+pub fn setting_or_any(setting: &str) -> &str {
     if setting.is_empty() { ANY } else { setting }
 }
 

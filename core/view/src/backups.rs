@@ -11,20 +11,17 @@ use wardroom_api::v1::{AuditRecord, BackupRecord, BackupSchedule, Secret, Versio
 use crate::{copies, secrets, time};
 
 /// The path to which the backup was written, or `standard output`.
-// RENAME: destination
-pub fn file(backup: &BackupRecord) -> &str {
+pub fn destination(backup: &BackupRecord) -> &str {
     if backup.file.is_empty() { "standard output" } else { &backup.file }
 }
 
 /// Describes where a backup is, such as `/var/backups/a.age on ember`.
-// RENAME: location
-pub fn place(backup: &BackupRecord) -> String {
-    format!("{} on {}", file(backup), backup.hostname)
+pub fn location(backup: &BackupRecord) -> String {
+    format!("{} on {}", destination(backup), backup.hostname)
 }
 
 /// Describes a backup schedule, such as `every day into /var/backups/wardroom, 7 kept`.
-// RENAME: describe_schedule
-pub fn schedule(schedule: &BackupSchedule) -> String {
+pub fn describe_schedule(schedule: &BackupSchedule) -> String {
     let every = time::every(i64::try_from(schedule.every_ms).unwrap_or(i64::MAX));
     format!("{every} into {}, {} kept", schedule.folder, schedule.keep)
 }
@@ -47,15 +44,12 @@ pub fn surplus<'a>(
 
 /// A backup that contains a value. Anyone with the backup's key can read the value, even after the cluster erased it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: BackupWithValue
-pub struct Containing {
+pub struct BackupWithValue {
     pub at_ms: i64,
     /// Where the backup is, such as `/var/backups/a.age on ember`. Empty if that was not recorded.
-    // RENAME: location
-    pub place: String,
+    pub location: String,
     /// The actor who created the backup.
-    // RENAME: created_by
-    pub by: String,
+    pub created_by: String,
     pub is_scheduled: bool,
     /// Whether the file of a scheduled backup is gone from its directory. Somebody may have copied it before.
     pub is_removed: bool,
@@ -63,11 +57,11 @@ pub struct Containing {
     index: u64,
 }
 
-impl Containing {
+impl BackupWithValue {
     /// Describes the backup by its time and location, such as `3 Nov 09:12 (/var/backups/a.age on ember)`.
     pub fn text(&self) -> String {
         let created_at = time::day_and_minute(self.at_ms);
-        match self.place.as_str() {
+        match self.location.as_str() {
             "" => created_at,
             location if self.is_removed => format!("{created_at} ({location}, since removed)"),
             location => format!("{created_at} ({location})"),
@@ -96,8 +90,12 @@ impl Containing {
 }
 
 /// The backups that contain one of these versions, oldest first. `records` must be all audit records, oldest first.
-// RENAME: containing_versions
-pub fn containing(view: &ClusterView, secret: &Secret, versions: &[u32], records: &[&AuditRecord]) -> Vec<Containing> {
+pub fn containing_versions(
+    view: &ClusterView,
+    secret: &Secret,
+    versions: &[u32],
+    records: &[&AuditRecord],
+) -> Vec<BackupWithValue> {
     let stored_periods: Vec<Range<i64>> = secret
         .versions
         .iter()
@@ -112,15 +110,14 @@ pub fn containing(view: &ClusterView, secret: &Secret, versions: &[u32], records
 
 /// Lists the backups in a sentence, such as `1 backup contains the value: 3 Nov 09:12 (…)`. The newest come first, and
 /// removed ones last. Returns `None` if there are no backups.
-// RENAME: describe_backups_with_value
-pub fn sentence(backups: &[Containing]) -> Option<String> {
-    let mut newest_first: Vec<&Containing> = backups.iter().rev().collect();
+pub fn describe_backups_with_value(backups: &[BackupWithValue]) -> Option<String> {
+    let mut newest_first: Vec<&BackupWithValue> = backups.iter().rev().collect();
     newest_first.sort_by_key(|backup| backup.is_removed);
-    let texts: Vec<String> = newest_first.into_iter().map(Containing::text).collect();
+    let texts: Vec<String> = newest_first.into_iter().map(BackupWithValue::text).collect();
     match texts.as_slice() {
         [] => None,
         [only] => Some(format!("1 backup contains the value: {only}")),
-        several => Some(format!("{} backups contain the value: {}", several.len(), copies::list(several))),
+        several => Some(format!("{} backups contain the value: {}", several.len(), copies::abbreviated_list(several))),
     }
 }
 
@@ -130,8 +127,7 @@ pub struct RevokedValue {
     /// The secret and the version, such as `db v2`, or only `db` if all versions were revoked.
     pub name: String,
     /// The range of Raft indexes at which the state contained the value.
-    // RENAME: stored_indexes
-    pub stored: Range<u64>,
+    pub stored_indexes: Range<u64>,
 }
 
 /// The revoked values, newest first, including those of secrets that were removed since. `records` must be all audit
@@ -152,7 +148,10 @@ pub fn revoked_values<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Vec
                 Some(Event::Revoked { versions, .. }) => {
                     let oldest_version = (versions.secret, versions.number.unwrap_or(1));
                     let creation_index = creation_indexes.get(&oldest_version).copied().unwrap_or(0);
-                    values.push(RevokedValue { name: versions.to_string(), stored: creation_index..record.index });
+                    values.push(RevokedValue {
+                        name: versions.to_string(),
+                        stored_indexes: creation_index..record.index,
+                    });
                 }
                 _ => {}
             },
@@ -165,7 +164,7 @@ pub fn revoked_values<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Vec
 
 /// When the managers deleted the version's value, or `i64::MAX` if they still store it or the time is unknown.
 fn deleted_at_ms(view: &ClusterView, secret: &Secret, version: &Version, records: &[&AuditRecord]) -> i64 {
-    if secrets::is_encrypted(view, &secret.id, version.number) || version.state_since_ms == 0 {
+    if secrets::is_value_stored(view, &secret.id, version.number) || version.state_since_ms == 0 {
         return i64::MAX;
     }
     // A revocation deletes the value, but the version's state changes again later, when the last receipt arrives.
@@ -186,15 +185,15 @@ fn parse_raft_index(path: &str) -> Option<u64> {
 }
 
 /// All backups that are in the cluster's list of backups or in the audit log, oldest first. Each appears only once.
-fn recorded_backups(view: &ClusterView, records: &[&AuditRecord]) -> Vec<Containing> {
-    let mut backups: Vec<Containing> = records.iter().copied().filter_map(backup_from_audit_record).collect();
+fn recorded_backups(view: &ClusterView, records: &[&AuditRecord]) -> Vec<BackupWithValue> {
+    let mut backups: Vec<BackupWithValue> = records.iter().copied().filter_map(backup_from_audit_record).collect();
 
     if let Some(monitoring) = &view.monitoring {
         for backup in &monitoring.backups {
-            let listed_backup = Containing {
+            let listed_backup = BackupWithValue {
                 at_ms: backup.at_ms,
-                place: place(backup),
-                by: backup.by.clone(),
+                location: location(backup),
+                created_by: backup.by.clone(),
                 is_scheduled: backup.scheduled,
                 is_removed: false,
                 index: backup.index,
@@ -212,23 +211,23 @@ fn recorded_backups(view: &ClusterView, records: &[&AuditRecord]) -> Vec<Contain
 
 /// The backup whose creation an audit record reports, if any. A scheduled backup is marked as removed, until the caller
 /// finds it in the cluster's list of backups.
-fn backup_from_audit_record(record: &AuditRecord) -> Option<Containing> {
+fn backup_from_audit_record(record: &AuditRecord) -> Option<BackupWithValue> {
     if record.outcome != "ok" {
         return None;
     }
     match record.event() {
-        Some(Event::BackupWritten { path, hostname, .. }) => Some(Containing {
+        Some(Event::BackupWritten { path, hostname, .. }) => Some(BackupWithValue {
             at_ms: record.at_ms,
-            place: format!("{path} on {hostname}"),
-            by: record.actor.clone(),
+            location: format!("{path} on {hostname}"),
+            created_by: record.actor.clone(),
             is_scheduled: true,
             is_removed: true,
             index: parse_raft_index(path).unwrap_or(record.index),
         }),
-        _ if record.action == "backup.read" => Some(Containing {
+        _ if record.action == "backup.read" => Some(BackupWithValue {
             at_ms: record.at_ms,
-            place: String::new(),
-            by: record.actor.clone(),
+            location: String::new(),
+            created_by: record.actor.clone(),
             is_scheduled: false,
             is_removed: false,
             index: record.index,
@@ -238,13 +237,16 @@ fn backup_from_audit_record(record: &AuditRecord) -> Option<Containing> {
 }
 
 /// Finds the entry of `backups` that describes the same backup as `listed_backup`.
-fn find_same_backup<'a>(backups: &'a mut [Containing], listed_backup: &Containing) -> Option<&'a mut Containing> {
+fn find_same_backup<'a>(
+    backups: &'a mut [BackupWithValue],
+    listed_backup: &BackupWithValue,
+) -> Option<&'a mut BackupWithValue> {
     if listed_backup.is_scheduled {
-        return backups.iter_mut().find(|backup| backup.place == listed_backup.place);
+        return backups.iter_mut().find(|backup| backup.location == listed_backup.location);
     }
 
     // The audit record of a manual backup has no location, but is written just before the state is captured.
     let earlier = backups.iter_mut().filter(|backup| !backup.is_scheduled && backup.index <= listed_backup.index);
     let latest = earlier.max_by_key(|backup| backup.index)?;
-    if latest.place.is_empty() && latest.by == listed_backup.by { Some(latest) } else { None }
+    if latest.location.is_empty() && latest.created_by == listed_backup.created_by { Some(latest) } else { None }
 }

@@ -8,8 +8,7 @@ use crate::secrets::matches_version;
 
 /// The secret's credentials, oldest first. Managers of earlier releases report only the keys that wait for the retire
 /// hook, so those keys are converted to credentials and appended.
-// RENAME: of_secret
-pub fn of(secret: &Secret) -> Vec<Credential> {
+pub fn of_secret(secret: &Secret) -> Vec<Credential> {
     let mut credentials = secret.credentials.clone();
     let Some(hook) = &secret.retire_hook else { return credentials };
 
@@ -36,19 +35,17 @@ pub fn of(secret: &Secret) -> Vec<Credential> {
 }
 
 /// The credentials of the secret's earlier versions whose withdrawal has not finished.
-// RENAME: pending_withdrawals
-pub fn unfinished(secret: &Secret) -> Vec<Credential> {
-    let mut credentials = of(secret);
+pub fn pending_withdrawals(secret: &Secret) -> Vec<Credential> {
+    let mut credentials = of_secret(secret);
     credentials.retain(|credential| is_open(credential) && credential.version != secret.current);
     credentials
 }
 
 /// The credentials of one version, or of all versions if `version` is 0, whose withdrawal has not finished. This also
 /// works for a secret that was removed.
-// RENAME: pending_withdrawals_of_version
-pub fn unfinished_in(view: &ClusterView, secret_id: &str, version: u32) -> Vec<Credential> {
+pub fn pending_withdrawals_of_version(view: &ClusterView, secret_id: &str, version: u32) -> Vec<Credential> {
     let mut credentials = match view.secrets.get(secret_id) {
-        Some(secret) => unfinished(secret),
+        Some(secret) => pending_withdrawals(secret),
         None => of_removed_secrets(view).filter(|credential| credential.secret_id == secret_id).cloned().collect(),
     };
     credentials.retain(|credential| matches_version(version, credential.version));
@@ -74,14 +71,12 @@ pub fn is_open(credential: &Credential) -> bool {
 }
 
 /// Whether the database or provider still accepts new logins or requests with this credential.
-// RENAME: still_works
-pub fn works(credential: &Credential) -> bool {
+pub fn still_works(credential: &Credential) -> bool {
     credential.stage() < CredentialStage::Disabled
 }
 
 /// Whether the withdrawal will not continue within seconds, because a step has failed or the credential stays in use.
-// RENAME: is_blocked
-pub fn is_held_up(credential: &Credential) -> bool {
+pub fn is_blocked(credential: &Credential) -> bool {
     credential.failure.is_some() || credential.uses.iter().any(|usage| usage.end() != CredentialUseEnd::Soon)
 }
 
@@ -97,13 +92,12 @@ pub fn summary(credential: &Credential) -> String {
         return format!("{version} is not retired at its provider yet");
     }
     let noun = if credential.accounts.len() == 1 { "account" } else { "accounts" };
-    let state = if works(credential) { "can still log in" } else { "may still have open sessions" };
+    let state = if still_works(credential) { "can still log in" } else { "may still have open sessions" };
     format!("the {noun} {} of {version} {state}", credential.accounts.join(" and "))
 }
 
 /// Explains why the next step of the withdrawal has not been done.
-// RENAME: delay_reason
-pub fn reason(credential: &Credential) -> String {
+pub fn delay_reason(credential: &Credential) -> String {
     let mut reasons: Vec<String> = credential.uses.iter().map(|usage| usage.text.clone()).collect();
     match &credential.failure {
         Some(failure) if is_key(credential) => reasons.push(format!("hook {}: {}", credential.hook, failure.error)),
@@ -115,15 +109,13 @@ pub fn reason(credential: &Credential) -> String {
 }
 
 /// Describes the state of an open credential, followed by the reason why its withdrawal has not continued.
-// RENAME: describe_problem
-pub fn problem(credential: &Credential) -> String {
-    format!("{}: {}", summary(credential), reason(credential))
+pub fn describe_problem(credential: &Credential) -> String {
+    format!("{}: {}", summary(credential), delay_reason(credential))
 }
 
 /// The SQL statement with which an admin can do the failed step by hand. Empty if there is none, or if programs still
 /// use the credential and the statement would break them.
-// RENAME: manual_sql
-pub fn sql(credential: &Credential) -> &str {
+pub fn manual_sql(credential: &Credential) -> &str {
     match &credential.failure {
         Some(failure) if credential.uses.is_empty() => &failure.sql,
         _ => "",
@@ -132,8 +124,7 @@ pub fn sql(credential: &Credential) -> &str {
 
 /// The command that unblocks the withdrawal or retries its failed step. Empty if there is nothing to do. The command
 /// never withdraws a credential that is in use, unless wardroom cannot restart the programs that use it.
-// RENAME: fix_command
-pub fn command(credential: &Credential) -> String {
+pub fn fix_command(credential: &Credential) -> String {
     if let Some(usage) = credential.uses.first() {
         return usage.command.clone();
     }
@@ -155,9 +146,9 @@ pub fn next_steps(credential: &Credential) -> String {
         return format!("wardroom continues once that has ended; next step: `{}`", usage.command);
     }
     let retry = "wardroom keeps trying, and `wardroom status` reports it until then";
-    match sql(credential) {
+    match manual_sql(credential) {
         "" => retry.to_owned(),
-        sql if works(credential) => format!("{retry}; to do it yourself, run: {sql}"),
+        sql if still_works(credential) => format!("{retry}; to do it yourself, run: {sql}"),
         sql => {
             format!("{retry}; that lasts until it can see that no session is left; to end them yourself, run: {sql}")
         }

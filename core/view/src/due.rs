@@ -2,7 +2,7 @@
 //! certificates, tokens, the credentials of sources, and backups.
 
 use wardroom_api::v1::{Operator, OperatorRole, Role, Secret, VersionState};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 
 use crate::about::About;
 use crate::sources::{self, Source};
@@ -11,24 +11,20 @@ use crate::{Capabilities, format, members, secrets, time};
 /// The calendar lists at most this many manually renewed secrets, and as many automatically renewed ones.
 const MAX_LISTED_SECRETS: usize = 200;
 /// An item that a person must renew causes a warning this long before it is due.
-// RENAME: WARNING_PERIOD_MS
-pub const SOON_MS: i64 = 14 * time::DAY;
+pub const WARNING_PERIOD_MS: i64 = 14 * time::DAY_MS;
 
 /// An item of the calendar: something that expires or is renewed at a known time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: DueItem
-pub struct Due {
+pub struct DueItem {
     /// Identifies the item within the calendar, such as `secret/ID`.
     pub key: String,
     pub name: String,
     pub at_ms: i64,
     pub renewal: Renewal,
     /// What happens at that time, such as `the token expires`.
-    // RENAME: description
-    pub what: String,
+    pub description: String,
     /// A shorter description, for screens that already show the time.
-    // RENAME: short_description
-    pub short_what: Option<&'static str>,
+    pub short_description: Option<&'static str>,
     /// The command that renews the item immediately. Empty if there is none.
     pub command: String,
     pub about: About,
@@ -37,8 +33,7 @@ pub struct Due {
 /// How an item of the calendar is renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    // RENAME: Manual
-    ByPerson,
+    Manual,
     Automatic {
         /// The time between two renewals, or 0 if it varies.
         every_ms: i64,
@@ -48,21 +43,18 @@ pub enum Renewal {
 #[derive(Debug, Default)]
 pub struct Calendar {
     /// The items that a person must renew come first, then the automatic ones. Each group is sorted by time.
-    pub items: Vec<Due>,
+    pub items: Vec<DueItem>,
     /// The number of secrets that are omitted from `items`, because too many others are due before them.
-    // RENAME: omitted_secrets
-    pub later: usize,
+    pub omitted_secrets: usize,
     /// The number of secrets that have a value, but no due date.
-    // RENAME: undated_secrets
-    pub undated: usize,
+    pub undated_secrets: usize,
 }
 
 /// When the secret's current value expires or reaches its maximum age, whichever is first, and how it is renewed.
-// RENAME: secret_due_date
-pub fn of_secret(secret: &Secret) -> Option<(i64, Renewal)> {
-    match (max_age_due_date(secret), secrets::ends_at_ms(secret)) {
+pub fn secret_due_date(secret: &Secret) -> Option<(i64, Renewal)> {
+    match (max_age_due_date(secret), secrets::expires_at_ms(secret)) {
         (Some((due_ms, renewal)), Some(expires_ms)) if due_ms <= expires_ms => Some((due_ms, renewal)),
-        (_, Some(expires_ms)) => Some((expires_ms, Renewal::ByPerson)),
+        (_, Some(expires_ms)) => Some((expires_ms, Renewal::Manual)),
         (due_date, None) => due_date,
     }
 }
@@ -72,7 +64,7 @@ pub fn of_secret(secret: &Secret) -> Option<(i64, Renewal)> {
 pub fn is_replaced_in_time(secret: &Secret) -> bool {
     let was_rolled_back = secret.versions.last().is_some_and(|newest| newest.state() == VersionState::Failed);
     let has_failed = was_rolled_back || !secret.schedule_error.is_empty();
-    !has_failed && of_secret(secret).is_some_and(|(_, renewal)| renewal != Renewal::ByPerson)
+    !has_failed && secret_due_date(secret).is_some_and(|(_, renewal)| renewal != Renewal::Manual)
 }
 
 /// The noun for the secret's current value in messages: `certificate` or `value`.
@@ -90,11 +82,11 @@ fn max_age_due_date(secret: &Secret) -> Option<(i64, Renewal)> {
     let too_old_ms = secrets::too_old_from_ms(secret)?;
 
     // A schedule that only copies the value from a source does not renew it. A person must change it at the source.
-    let is_copied = sources::followed(secret).is_some_and(|follow| follow.every_ms > 0);
+    let is_copied = sources::follow_settings(secret).is_some_and(|follow| follow.every_ms > 0);
     if secret.schedule.is_some() && !is_copied {
         return Some((secrets::scheduled_at_ms(secret)?, Renewal::Automatic { every_ms: max_age_ms }));
     }
-    Some((too_old_ms, Renewal::ByPerson))
+    Some((too_old_ms, Renewal::Manual))
 }
 
 /// The id of a secret that has a value, with its due time and kind of renewal if it has a due date.
@@ -103,12 +95,11 @@ pub type SecretDate<'a> = (&'a String, Option<(i64, Renewal)>);
 /// Builds the calendar of everything that is due in the cluster.
 pub fn calendar(view: &ClusterView) -> Calendar {
     let secrets_with_value = view.secrets.iter().filter(|(_, secret)| secret.current > 0);
-    calendar_with(view, secrets_with_value.map(|(id, secret)| (id, of_secret(secret))))
+    calendar_with_dates(view, secrets_with_value.map(|(id, secret)| (id, secret_due_date(secret))))
 }
 
 /// Like [`calendar`], for a caller that has already computed the due dates of the secrets.
-// RENAME: calendar_with_dates
-pub fn calendar_with<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a>>) -> Calendar {
+pub fn calendar_with_dates<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a>>) -> Calendar {
     let mut calendar = Calendar::default();
     add_secrets(view, dates, &mut calendar);
 
@@ -122,11 +113,11 @@ pub fn calendar_with<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretD
     if let Some(item) = node_certificates_expiry(view) {
         items.push(item);
     }
-    if let Some(item) = of_backups(view) {
+    if let Some(item) = next_backup(view) {
         items.push(item);
     }
 
-    items.sort_by_cached_key(|item| (item.renewal != Renewal::ByPerson, item.at_ms, item.key.clone()));
+    items.sort_by_cached_key(|item| (item.renewal != Renewal::Manual, item.at_ms, item.key.clone()));
     calendar
 }
 
@@ -143,16 +134,16 @@ fn add_secrets<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a
     let mut automatic = Vec::new();
     for (id, date) in dates {
         match date {
-            Some((at_ms, renewal @ Renewal::ByPerson)) => manual.push(DatedSecret { id, at_ms, renewal }),
+            Some((at_ms, renewal @ Renewal::Manual)) => manual.push(DatedSecret { id, at_ms, renewal }),
             Some((at_ms, renewal)) => automatic.push(DatedSecret { id, at_ms, renewal }),
-            None => calendar.undated += 1,
+            None => calendar.undated_secrets += 1,
         }
     }
 
     for mut group in [manual, automatic] {
         if group.len() > MAX_LISTED_SECRETS {
             group.select_nth_unstable_by_key(MAX_LISTED_SECRETS, |dated| (dated.at_ms, dated.id));
-            calendar.later += group.len() - MAX_LISTED_SECRETS;
+            calendar.omitted_secrets += group.len() - MAX_LISTED_SECRETS;
             group.truncate(MAX_LISTED_SECRETS);
         }
         for DatedSecret { id, at_ms, renewal } in group {
@@ -163,14 +154,14 @@ fn add_secrets<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a
     }
 }
 
-fn secret_item(secret: &Secret, at_ms: i64, renewal: Renewal) -> Due {
-    Due {
+fn secret_item(secret: &Secret, at_ms: i64, renewal: Renewal) -> DueItem {
+    DueItem {
         key: format!("secret/{}", secret.id),
         name: secret.name.clone(),
         at_ms,
         renewal,
-        what: describe_secret_event(secret, at_ms, renewal),
-        short_what: None,
+        description: describe_secret_event(secret, at_ms, renewal),
+        short_description: None,
         command: format!("wardroom secret rotate {}", secret.name),
         about: About::Secret(secret.id.clone()),
     }
@@ -178,7 +169,7 @@ fn secret_item(secret: &Secret, at_ms: i64, renewal: Renewal) -> Due {
 
 /// Describes what happens to the secret at `at_ms`: its value expires, gets too old, or is rotated on schedule.
 fn describe_secret_event(secret: &Secret, at_ms: i64, renewal: Renewal) -> String {
-    if secrets::ends_at_ms(secret) == Some(at_ms) {
+    if secrets::expires_at_ms(secret) == Some(at_ms) {
         return format!("the {} expires", value_noun(secret));
     }
     let Renewal::Automatic { every_ms } = renewal else {
@@ -188,7 +179,7 @@ fn describe_secret_event(secret: &Secret, at_ms: i64, renewal: Renewal) -> Strin
     let interval = time::every(every_ms);
     if !secret.rotate_hours.is_empty() {
         format!("{interval}, only {}", secret.rotate_hours)
-    } else if let Some(source) = sources::source_of(secret) {
+    } else if let Some(source) = sources::followed_source_name(secret) {
         format!("{interval}, by {source}")
     } else {
         interval
@@ -196,60 +187,59 @@ fn describe_secret_event(secret: &Secret, at_ms: i64, renewal: Renewal) -> Strin
 }
 
 /// The expiry of an operator's certificate or a runner's token, if it has one.
-fn operator_expiry(operator: &Operator) -> Option<Due> {
+fn operator_expiry(operator: &Operator) -> Option<DueItem> {
     let (_, expires_ms) = members::operator_lifetime(operator);
     if expires_ms <= 0 {
         return None;
     }
     let what = if operator.role() == OperatorRole::Runner { "the token expires" } else { "the certificate expires" };
-    Some(Due {
+    Some(DueItem {
         key: format!("operator/{}", operator.id),
-        name: format!("{} {}", members::operator_role(operator), operator.name),
+        name: format!("{} {}", members::operator_role_label(operator), operator.name),
         at_ms: expires_ms,
-        renewal: Renewal::ByPerson,
-        what: what.to_owned(),
-        short_what: None,
+        renewal: Renewal::Manual,
+        description: what.to_owned(),
+        short_description: None,
         command: format!("wardroom operator renew {}", operator.name),
         about: About::Operators,
     })
 }
 
-fn source_credentials_expiry(source: &Source<'_>) -> Option<Due> {
+fn source_credentials_expiry(source: &Source<'_>) -> Option<DueItem> {
     let name = source.name();
     let at_ms = source.credentials_expire_at_ms()?;
-    Some(Due {
+    Some(DueItem {
         key: format!("source/{name}"),
         name: format!("source {name}"),
         at_ms,
-        renewal: Renewal::ByPerson,
-        what: "the credentials expire".to_owned(),
-        short_what: None,
+        renewal: Renewal::Manual,
+        description: "the credentials expire".to_owned(),
+        short_description: None,
         command: source.replace_credentials_command(),
         about: About::Sources,
     })
 }
 
-fn join_token_expiry(view: &ClusterView, role: Role) -> Option<Due> {
+fn join_token_expiry(view: &ClusterView, role: Role) -> Option<DueItem> {
     let at_ms = members::join_token(view, role)?.expires_at_ms;
     if at_ms <= 0 {
         return None;
     }
-    let role_name = role.word();
-    Some(Due {
+    let role_name = role.label();
+    Some(DueItem {
         key: format!("token/{role_name}"),
         name: format!("{role_name} token"),
         at_ms,
-        renewal: Renewal::ByPerson,
-        what: "the join token expires".to_owned(),
-        short_what: None,
+        renewal: Renewal::Manual,
+        description: "the join token expires".to_owned(),
+        short_description: None,
         command: format!("wardroom swarm join-token --rotate {role_name}"),
         about: About::Keys,
     })
 }
 
 /// The next scheduled backup, or `None` if backups are not scheduled.
-// RENAME: next_backup
-pub fn of_backups(view: &ClusterView) -> Option<Due> {
+pub fn next_backup(view: &ClusterView) -> Option<DueItem> {
     let monitoring = view.monitoring.as_ref()?;
     let schedule = monitoring.backup_schedule.as_ref()?;
     let every_ms = i64::try_from(schedule.every_ms).ok()?;
@@ -258,49 +248,49 @@ pub fn of_backups(view: &ClusterView) -> Option<Due> {
         None => schedule.since_ms,
     };
     let failure_note = if schedule.error.is_empty() { "" } else { "; the last backup failed" };
-    Some(Due {
+    Some(DueItem {
         key: "backup".to_owned(),
         name: "backup".to_owned(),
         at_ms,
         renewal: Renewal::Automatic { every_ms },
-        what: time::every(every_ms) + failure_note,
-        short_what: None,
+        description: time::every(every_ms) + failure_note,
+        short_description: None,
         command: "wardroom backup create".to_owned(),
         about: About::Backups,
     })
 }
 
-fn root_certificate_expiry(view: &ClusterView) -> Option<Due> {
+fn root_certificate_expiry(view: &ClusterView) -> Option<DueItem> {
     let at_ms = view.cluster.as_ref()?.root_not_after_ms;
     if at_ms <= 0 {
         return None;
     }
-    Some(Due {
+    Some(DueItem {
         key: "root".to_owned(),
         name: "root certificate".to_owned(),
         at_ms,
-        renewal: Renewal::ByPerson,
-        what: "it expires".to_owned(),
-        short_what: None,
+        renewal: Renewal::Manual,
+        description: "it expires".to_owned(),
+        short_description: None,
         command: "wardroom swarm ca --rotate".to_owned(),
         about: About::Keys,
     })
 }
 
 /// One item for the certificates of all nodes, which is due when the first of them expires.
-fn node_certificates_expiry(view: &ClusterView) -> Option<Due> {
+fn node_certificates_expiry(view: &ClusterView) -> Option<DueItem> {
     if !Capabilities::of(view).reports_certificate_expiry {
         return None;
     }
     let expiry_times = members::permanent_nodes(view).map(|node| node.certificate_not_after_ms);
     let at_ms = expiry_times.filter(|at_ms| *at_ms > 0).min()?;
-    Some(Due {
+    Some(DueItem {
         key: "nodes".to_owned(),
         name: format::count(members::permanent_nodes(view).count(), "node certificate"),
         at_ms,
         renewal: Renewal::Automatic { every_ms: 0 },
-        what: "each node renews its certificate before it expires".to_owned(),
-        short_what: Some("each node renews its certificate"),
+        description: "each node renews its certificate before it expires".to_owned(),
+        short_description: Some("each node renews its certificate"),
         command: String::new(),
         about: About::Keys,
     })
@@ -335,17 +325,18 @@ mod tests {
             secret("undated", 0, None),
         ];
         let calendar = calendar(&ClusterView { secrets: secrets.into(), ..ClusterView::default() });
-        let listed: Vec<String> = calendar.items.iter().map(|due| format!("{}: {}", due.name, due.what)).collect();
+        let listed: Vec<String> =
+            calendar.items.iter().map(|due| format!("{}: {}", due.name, due.description)).collect();
         let by_person = ["typed: v1 reaches its maximum age", "copied: v1 reaches its maximum age"];
         assert_eq!(listed, [by_person, ["generated: every minute", "login: every 2 minutes, by pg"]].concat());
-        assert_eq!(calendar.undated, 1);
+        assert_eq!(calendar.undated_secrets, 1);
     }
 
     #[test]
     fn of_many_secrets_the_first_to_be_due_are_listed() {
         let secrets = (1..=500).map(|number| secret(&format!("s{number}"), 1_000 - number, None)).collect();
         let calendar = calendar(&ClusterView { secrets, ..ClusterView::default() });
-        assert_eq!((calendar.items.len(), calendar.later), (MAX_LISTED_SECRETS, 300));
+        assert_eq!((calendar.items.len(), calendar.omitted_secrets), (MAX_LISTED_SECRETS, 300));
         assert_eq!((calendar.items[0].name.as_str(), calendar.items[199].name.as_str()), ("s500", "s301"));
     }
 }

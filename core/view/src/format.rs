@@ -2,7 +2,7 @@
 
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{Node, OnChange, Service, Task, TaskState};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 
 /// What is wrong with a task, if anything: its error, the reason why it failed or has no node, or its health check.
 pub fn task_problem(task: &Task) -> Option<&str> {
@@ -14,12 +14,11 @@ pub fn task_problem(task: &Task) -> Option<&str> {
     if (has_failed || has_no_node) && !task.message.is_empty() {
         return Some(&task.message);
     }
-    if is_well(&task.health) { None } else { Some(&task.health) }
+    if is_health_ok(&task.health) { None } else { Some(&task.health) }
 }
 
 /// Whether a task's health shows no problem. A task without a health check has an empty health.
-// RENAME: is_health_ok
-pub fn is_well(health: &str) -> bool {
+pub fn is_health_ok(health: &str) -> bool {
     matches!(health, "" | "starting" | "healthy")
 }
 
@@ -29,9 +28,8 @@ pub fn is_active(task: &Task) -> bool {
 }
 
 /// The name of a grant's `on-change` setting. An unspecified setting is shown as the default, `auto`.
-// RENAME: on_change_label
-pub fn on_change(on_change: OnChange) -> &'static str {
-    if on_change == OnChange::Unspecified { OnChange::Auto.word() } else { on_change.word() }
+pub fn on_change_label(on_change: OnChange) -> &'static str {
+    if on_change == OnChange::Unspecified { OnChange::Auto.label() } else { on_change.label() }
 }
 
 /// Removes the digest from an image reference that also has a tag: `nginx:1@sha256:…` becomes `nginx:1`.
@@ -91,8 +89,7 @@ fn is_id_separator(character: char) -> bool {
 }
 
 /// Formats a number of failures: `no failures`, `1 failure` or `2 failures`.
-// RENAME: failure_count
-pub fn losses(number: usize) -> String {
+pub fn failure_count(number: usize) -> String {
     match number {
         0 => "no failures".to_owned(),
         1 => "1 failure".to_owned(),
@@ -125,8 +122,7 @@ pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
 
 /// The length in bytes of the longest prefix that all names share and that ends with a separator, such as `prod_`.
 /// Screens omit this prefix to save space.
-// RENAME: common_prefix_len
-pub fn common_start<'a>(names: impl IntoIterator<Item = &'a str>) -> usize {
+pub fn common_prefix_len<'a>(names: impl IntoIterator<Item = &'a str>) -> usize {
     let mut names = names.into_iter();
     let Some(first_name) = names.next() else { return 0 };
     let prefix = names.fold(first_name, shared_prefix);
@@ -157,9 +153,9 @@ mod tests {
 
     #[test]
     fn only_whole_words_are_common() {
-        assert_eq!(common_start(["prod_ident_0006_token", "prod_ident_0014_token"]), "prod_ident_".len());
-        assert_eq!(common_start(["tls", "tls_key"]), 0, "no name becomes empty");
-        assert_eq!(common_start(["db_password"]), 0);
+        assert_eq!(common_prefix_len(["prod_ident_0006_token", "prod_ident_0014_token"]), "prod_ident_".len());
+        assert_eq!(common_prefix_len(["tls", "tls_key"]), 0, "no name becomes empty");
+        assert_eq!(common_prefix_len(["db_password"]), 0);
     }
 
     #[test]

@@ -9,13 +9,11 @@ use crate::{format, secrets};
 
 /// The active tasks of some services, by service id. A screen builds this once for all its visible rows, because
 /// searching all tasks for each row would be slow.
-// RENAME: ActiveTasks
-pub struct Tasks<'a>(BTreeMap<&'a str, Vec<&'a Task>>);
+pub struct ActiveTasks<'a>(BTreeMap<&'a str, Vec<&'a Task>>);
 
-impl<'a> Tasks<'a> {
+impl<'a> ActiveTasks<'a> {
     /// Collects the active tasks of the services whose id `includes_service` accepts.
-    // RENAME: collect
-    pub fn of(view: &'a ClusterView, includes_service: impl Fn(&str) -> bool) -> Self {
+    pub fn collect(view: &'a ClusterView, includes_service: impl Fn(&str) -> bool) -> Self {
         let mut by_service: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
         for task in view.tasks.values() {
             if format::is_active(task) && includes_service(&task.service_id) {
@@ -51,14 +49,12 @@ pub fn by_secret(service: &Service) -> BTreeMap<&str, Vec<&Grant>> {
 }
 
 /// The version that the grant delivers: the pinned one, or else the current one. Returns 0 if there is neither.
-// RENAME: effective_version
-pub fn version(secret: &Secret, grant: &Grant) -> u32 {
+pub fn effective_version(secret: &Secret, grant: &Grant) -> u32 {
     if grant.pinned == 0 { secret.current } else { grant.pinned }
 }
 
 /// Counts the tasks whose worker has verified that the grant's file contains `version`.
-// RENAME: count_verified_tasks
-pub fn verified(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> usize {
+pub fn count_verified_tasks(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> usize {
     tasks.iter().filter(|task| has_verified_file(view, task, grant, version)).count()
 }
 
@@ -74,7 +70,6 @@ pub(crate) fn is_file_of(grant: &Grant, file: &SecretFile) -> bool {
 }
 
 /// Whether there is at least one task, and the delivery of `version` is verified for all of them.
-// RENAME: is_verified_in_all_tasks
-pub fn is_settled(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> bool {
-    !tasks.is_empty() && verified(view, tasks, grant, version) == tasks.len()
+pub fn is_verified_in_all_tasks(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> bool {
+    !tasks.is_empty() && count_verified_tasks(view, tasks, grant, version) == tasks.len()
 }

@@ -24,10 +24,10 @@ pub mod order;
 pub mod plan_text;
 pub mod reads;
 pub mod rotations;
+pub mod secret_index;
 pub mod secrets;
 pub mod service_status;
 pub mod sources;
-pub mod states;
 #[doc(hidden)]
 pub mod testing;
 pub mod time;

@@ -8,8 +8,7 @@ use wardroom_api::v1::{Election, ManagerStatus, Node, Role};
 use crate::order::natural_order;
 
 /// A manager that is this many log entries behind the leader is reported.
-// RENAME: LAG_WARNING_ENTRIES
-pub const LAG_NOTED: u64 = 100;
+pub const LAG_WARNING_ENTRIES: u64 = 100;
 
 /// A manager's node, together with its state in Raft.
 #[derive(Clone, Copy, Debug)]
@@ -18,32 +17,30 @@ pub struct Manager<'a> {
     /// The manager's latest status, or `None` until it has sent one.
     pub status: Option<&'a ManagerStatus>,
     /// Why the manager is unreachable, if it is.
-    // RENAME: unreachable_reason
-    pub lost: Option<&'a str>,
+    pub unreachable_reason: Option<&'a str>,
     /// The number of log entries by which the manager is behind the leader.
     pub lag: u64,
     /// Whether the manager is reachable but accepts no log entries, for example because its disk hangs.
     pub is_stalled: bool,
     /// Whether the manager has no vote yet, because it is still copying the log or is about to.
-    // RENAME: is_learner
-    pub learns: bool,
+    pub is_learner: bool,
     has_quorum: bool,
 }
 
 impl Manager<'_> {
-    // RENAME: is_reachable
-    pub fn answers(&self) -> bool {
-        self.lost.is_none() && self.status.is_some()
+    pub fn is_reachable(&self) -> bool {
+        self.unreachable_reason.is_none() && self.status.is_some()
     }
 
     /// Whether this manager is reachable, but too few others are to form a quorum.
     pub fn lacks_quorum(&self) -> bool {
-        self.answers() && !self.has_quorum
+        self.is_reachable() && !self.has_quorum
     }
 
-    // RENAME: is_leader
-    pub fn leads(&self) -> bool {
-        self.has_quorum && self.lost.is_none() && self.status.is_some_and(|status| status.role == "leader")
+    pub fn is_leader(&self) -> bool {
+        self.has_quorum
+            && self.unreachable_reason.is_none()
+            && self.status.is_some_and(|status| status.role == "leader")
     }
 }
 
@@ -55,20 +52,20 @@ pub fn managers(view: &ClusterView) -> Vec<Manager<'_>> {
 
     let mut managers = Vec::new();
     for node in view.nodes.values() {
-        let is_learner = learns(view, node);
+        let is_learner = is_learner(view, node);
         if node.role() != Role::Manager && !is_learner {
             continue;
         }
         let status = view.managers.get(&node.id);
-        let unreachable_reason = view.lost_managers.get(&node.id).map(String::as_str);
+        let unreachable_reason = view.unreachable_managers.get(&node.id).map(String::as_str);
         let is_stalled_for_leader = leader.is_some_and(|leader| leader.stalled.contains(&node.id));
         managers.push(Manager {
             node,
             status,
-            lost: unreachable_reason,
+            unreachable_reason,
             lag: entries_behind(leader, &node.id, status),
             is_stalled: unreachable_reason.is_none() && !is_learner && is_stalled_for_leader,
-            learns: is_learner,
+            is_learner,
             has_quorum,
         });
     }
@@ -95,8 +92,7 @@ fn entries_behind(leader: Option<&ManagerStatus>, node_id: &str, status: Option<
 
 /// Whether a node is becoming a manager and has no vote yet. It may already have a manager's certificate. Until the
 /// node sends its own status, it counts as a learner if the leader does not list it as a follower.
-// RENAME: is_learner
-pub fn learns(view: &ClusterView, node: &Node) -> bool {
+pub fn is_learner(view: &ClusterView, node: &Node) -> bool {
     if node.desired_role() != Role::Manager {
         return false;
     }
@@ -104,7 +100,7 @@ pub fn learns(view: &ClusterView, node: &Node) -> bool {
         // Every manager reports the role "learner" in term 0, before its first contact with the cluster.
         return status.role == "learner" && status.term > 0;
     }
-    if view.lost_managers.contains_key(&node.id) {
+    if view.unreachable_managers.contains_key(&node.id) {
         return false;
     }
 
@@ -138,45 +134,40 @@ pub fn elections(view: &ClusterView) -> Vec<Election> {
 /// Counts the voting managers by their state, to decide whether they have a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quorum {
-    // RENAME: voters
-    pub members: usize,
-    // RENAME: reachable
-    pub answering: usize,
+    pub voters: usize,
+    pub reachable: usize,
     /// The number of reachable voters that accept no log entries.
     pub stalled: usize,
     /// The number of voters whose state is not known yet, because the client has just connected.
-    // RENAME: unknown
-    pub unheard: usize,
+    pub unknown: usize,
     pub has_leader: bool,
 }
 
 impl Quorum {
     pub fn of(view: &ClusterView) -> Self {
         let mut voters = managers(view);
-        voters.retain(|manager| !manager.learns);
+        voters.retain(|manager| !manager.is_learner);
         Self {
-            members: voters.len(),
-            answering: voters.iter().filter(|voter| voter.answers()).count(),
-            stalled: voters.iter().filter(|voter| voter.answers() && voter.is_stalled).count(),
-            unheard: voters.iter().filter(|voter| voter.lost.is_none() && voter.status.is_none()).count(),
+            voters: voters.len(),
+            reachable: voters.iter().filter(|voter| voter.is_reachable()).count(),
+            stalled: voters.iter().filter(|voter| voter.is_reachable() && voter.is_stalled).count(),
+            unknown: voters.iter().filter(|voter| voter.unreachable_reason.is_none() && voter.status.is_none()).count(),
             has_leader: view.leader().is_some(),
         }
     }
 
     /// Whether there is a leader and a majority of the voters is reachable. A voter whose state is not known yet is
     /// assumed to be reachable, and may be the leader.
-    // RENAME: is_met
-    pub fn holds(self) -> bool {
-        let may_have_leader = self.has_leader || self.unheard > 0;
-        let may_have_majority = (self.answering + self.unheard) * 2 > self.members;
+    pub fn is_met(self) -> bool {
+        let may_have_leader = self.has_leader || self.unknown > 0;
+        let may_have_majority = (self.reachable + self.unknown) * 2 > self.voters;
         may_have_leader && may_have_majority
     }
 
     /// How many more managers can fail before the quorum is lost.
-    // RENAME: tolerated_failures
-    pub fn tolerates(self) -> usize {
-        let majority = self.members / 2 + 1;
-        self.answering.saturating_sub(self.stalled + majority)
+    pub fn tolerated_failures(self) -> usize {
+        let majority = self.voters / 2 + 1;
+        self.reachable.saturating_sub(self.stalled + majority)
     }
 }
 
@@ -204,13 +195,13 @@ mod tests {
     #[test]
     fn a_manager_without_a_vote_does_not_affect_the_quorum() {
         let mut view = view();
-        assert_eq!(Quorum::of(&view).members, 1, "b has only a manager's certificate");
-        assert!(Quorum::of(&view).holds());
+        assert_eq!(Quorum::of(&view).voters, 1, "b has only a manager's certificate");
+        assert!(Quorum::of(&view).is_met());
         if let Some(leader) = view.managers.get_mut("a") {
             leader.followers.push(Follower { node_id: "b".into(), ..Default::default() });
         }
-        assert_eq!(Quorum::of(&view).members, 2);
-        assert!(Quorum::of(&view).holds(), "a manager without a known state is not lost");
+        assert_eq!(Quorum::of(&view).voters, 2);
+        assert!(Quorum::of(&view).is_met(), "a manager without a known state is not lost");
     }
 
     #[test]
@@ -218,10 +209,10 @@ mod tests {
         let mut view = view();
         let mut status = ManagerStatus { node_id: "b".into(), role: "learner".into(), ..Default::default() };
         view.managers.insert("b".into(), status.clone());
-        assert_eq!(Quorum::of(&view).members, 2);
+        assert_eq!(Quorum::of(&view).voters, 2);
         status.term = 3;
         view.managers.insert("b".into(), status);
-        assert_eq!(Quorum::of(&view).members, 1, "it gets the leader's log without a vote");
+        assert_eq!(Quorum::of(&view).voters, 1, "it gets the leader's log without a vote");
     }
 
     #[test]
@@ -243,7 +234,7 @@ mod tests {
     #[test]
     fn a_lost_manager_counts() {
         let mut view = view();
-        view.lost_managers.insert("b".into(), "no answer".into());
-        assert_eq!((Quorum::of(&view).members, Quorum::of(&view).holds()), (2, false));
+        view.unreachable_managers.insert("b".into(), "no answer".into());
+        assert_eq!((Quorum::of(&view).voters, Quorum::of(&view).is_met()), (2, false));
     }
 }

@@ -1,7 +1,7 @@
 //! Answers questions about nodes, operators and join tokens, such as a node's role and whether it is reachable.
 
 use wardroom_api::v1::{JoinTokenInfo, Node, NodeState, Operator, OperatorRole, Role, Task, TaskState};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 
 use crate::managers;
 
@@ -17,16 +17,14 @@ pub fn workers(view: &ClusterView) -> impl Iterator<Item = &Node> {
 }
 
 /// Whether the node is being promoted or demoted.
-// RENAME: is_changing_role
-pub fn is_changing(node: &Node) -> bool {
+pub fn is_changing_role(node: &Node) -> bool {
     node.desired_role() != node.role()
 }
 
 /// Describes the node's role, such as `worker`, `runner`, or `worker -> manager` during a promotion.
-// RENAME: role_label
-pub fn role_words(node: &Node, arrow: &str) -> String {
-    let role = if node.runner { "runner" } else { node.role().word() };
-    if is_changing(node) { format!("{role} {arrow} {}", node.desired_role().word()) } else { role.to_owned() }
+pub fn role_label(node: &Node, arrow: &str) -> String {
+    let role = if node.runner { "runner" } else { node.role().label() };
+    if is_changing_role(node) { format!("{role} {arrow} {}", node.desired_role().label()) } else { role.to_owned() }
 }
 
 /// A node's status among the managers.
@@ -43,13 +41,12 @@ pub enum RaftStatus {
     Unknown,
 }
 
-// RENAME: raft_status
-pub fn manager_status(view: &ClusterView, node: &Node) -> RaftStatus {
+pub fn raft_status(view: &ClusterView, node: &Node) -> RaftStatus {
     let is_manager = node.role() == Role::Manager;
     if !is_manager && node.desired_role() != Role::Manager {
         return RaftStatus::Worker;
     }
-    let is_unreachable = view.lost_managers.contains_key(&node.id);
+    let is_unreachable = view.unreachable_managers.contains_key(&node.id);
     if is_manager && is_unreachable {
         return RaftStatus::Unreachable;
     }
@@ -64,14 +61,13 @@ pub fn manager_status(view: &ClusterView, node: &Node) -> RaftStatus {
     match status {
         Some(status) if status.role == "leader" && !view.has_lost_quorum() => RaftStatus::Leader,
         Some(_) => RaftStatus::Voter,
-        None if managers::learns(view, node) => RaftStatus::Waiting,
+        None if managers::is_learner(view, node) => RaftStatus::Waiting,
         None => RaftStatus::Unknown,
     }
 }
 
 /// Whether `issuer` is the fingerprint of a root other than the current one. Returns false if either is unknown.
-// RENAME: is_old_root
-pub fn is_under_older_root(view: &ClusterView, issuer: &str) -> bool {
+pub fn is_old_root(view: &ClusterView, issuer: &str) -> bool {
     let Some(cluster) = &view.cluster else { return false };
     !issuer.is_empty() && !cluster.root_fingerprint.is_empty() && issuer != cluster.root_fingerprint
 }
@@ -81,26 +77,23 @@ pub fn is_down(node: &Node) -> bool {
 }
 
 /// Whether the task has not ended and its node is down, so that nobody knows whether it still runs.
-// RENAME: is_task_unreachable
-pub fn is_unreachable(view: &ClusterView, task: &Task) -> bool {
+pub fn is_task_unreachable(view: &ClusterView, task: &Task) -> bool {
     task.state() <= TaskState::Running && view.nodes.get(&task.node_id).is_some_and(is_down)
 }
 
 /// Whether the task was last reported as running, and its node is not down.
-// RENAME: is_task_running
-pub fn is_running(view: &ClusterView, task: &Task) -> bool {
-    task.state() == TaskState::Running && !is_unreachable(view, task)
+pub fn is_task_running(view: &ClusterView, task: &Task) -> bool {
+    task.state() == TaskState::Running && !is_task_unreachable(view, task)
 }
 
 /// Whether the node is a runner that is down. The cluster removes such a node soon.
-// RENAME: is_unreachable_runner
-pub fn is_lost_runner(node: &Node) -> bool {
+pub fn is_unreachable_runner(node: &Node) -> bool {
     node.runner && is_down(node)
 }
 
 /// Whether the node is unreachable, either as a manager or as a worker.
 pub fn is_node_unreachable(view: &ClusterView, node: &Node) -> bool {
-    is_down(node) || view.lost_managers.contains_key(&node.id)
+    is_down(node) || view.unreachable_managers.contains_key(&node.id)
 }
 
 /// The age, expiry date and usage of the join token for a role. The token itself is never part of a view.
@@ -109,14 +102,12 @@ pub fn join_token(view: &ClusterView, role: Role) -> Option<&JoinTokenInfo> {
     cluster.join_tokens.iter().find(|token| token.role() == role)
 }
 
-// RENAME: operator_role_label
-pub fn operator_role(operator: &Operator) -> &'static str {
-    operator.role().word()
+pub fn operator_role_label(operator: &Operator) -> &'static str {
+    operator.role().label()
 }
 
 /// Describes how the operator authenticates, such as `a certificate` or `Unix user ada`.
-// RENAME: authentication_method
-pub fn comes_in_with(operator: &Operator) -> String {
+pub fn authentication_method(operator: &Operator) -> String {
     match &operator.identity {
         Some(identity) => format!("a job at {}", identity.issuer.trim_start_matches("https://")),
         None if operator.role() == OperatorRole::Runner => "a token".to_owned(),
@@ -157,9 +148,9 @@ mod tests {
 
     #[test]
     fn a_changing_role_shows_the_old_and_the_new_one() {
-        assert_eq!(role_words(&node(Role::Worker, Role::Manager), "->"), "worker -> manager");
-        assert_eq!(role_words(&node(Role::Manager, Role::Manager), "->"), "manager");
-        assert_eq!(role_words(&Node { runner: true, ..node(Role::Worker, Role::Worker) }, "->"), "runner");
+        assert_eq!(role_label(&node(Role::Worker, Role::Manager), "->"), "worker -> manager");
+        assert_eq!(role_label(&node(Role::Manager, Role::Manager), "->"), "manager");
+        assert_eq!(role_label(&Node { runner: true, ..node(Role::Worker, Role::Worker) }, "->"), "runner");
     }
 
     #[test]
@@ -175,16 +166,16 @@ mod tests {
     fn the_manager_status_follows_the_managers_reports() {
         let manager = node(Role::Manager, Role::Manager);
         let promoted = node(Role::Worker, Role::Manager);
-        assert_eq!(manager_status(&view_with_status("leader"), &manager), RaftStatus::Leader);
-        assert_eq!(manager_status(&view_with_status("follower"), &manager), RaftStatus::Voter);
-        assert_eq!(manager_status(&view_with_status("learner"), &manager), RaftStatus::Learner);
-        assert_eq!(manager_status(&ClusterView::default(), &manager), RaftStatus::Unknown);
-        assert_eq!(manager_status(&view_with_status("learner"), &promoted), RaftStatus::Learner);
-        assert_eq!(manager_status(&ClusterView::default(), &promoted), RaftStatus::Waiting);
-        assert_eq!(manager_status(&view_with_status("leader"), &node(Role::Worker, Role::Worker)), RaftStatus::Worker);
+        assert_eq!(raft_status(&view_with_status("leader"), &manager), RaftStatus::Leader);
+        assert_eq!(raft_status(&view_with_status("follower"), &manager), RaftStatus::Voter);
+        assert_eq!(raft_status(&view_with_status("learner"), &manager), RaftStatus::Learner);
+        assert_eq!(raft_status(&ClusterView::default(), &manager), RaftStatus::Unknown);
+        assert_eq!(raft_status(&view_with_status("learner"), &promoted), RaftStatus::Learner);
+        assert_eq!(raft_status(&ClusterView::default(), &promoted), RaftStatus::Waiting);
+        assert_eq!(raft_status(&view_with_status("leader"), &node(Role::Worker, Role::Worker)), RaftStatus::Worker);
         let mut unreachable = view_with_status("follower");
-        unreachable.lost_managers.insert("n".into(), "no answer".into());
-        assert_eq!(manager_status(&unreachable, &manager), RaftStatus::Unreachable);
+        unreachable.unreachable_managers.insert("n".into(), "no answer".into());
+        assert_eq!(raft_status(&unreachable, &manager), RaftStatus::Unreachable);
     }
 
     #[test]
@@ -193,9 +184,9 @@ mod tests {
             cluster: Some(Cluster { root_fingerprint: "new".into(), ..Default::default() }),
             ..Default::default()
         };
-        assert!(is_under_older_root(&view, "old"));
-        assert!(!is_under_older_root(&view, "new") && !is_under_older_root(&view, ""));
+        assert!(is_old_root(&view, "old"));
+        assert!(!is_old_root(&view, "new") && !is_old_root(&view, ""));
         view.cluster = None;
-        assert!(!is_under_older_root(&view, "old"));
+        assert!(!is_old_root(&view, "old"));
     }
 }

@@ -17,7 +17,7 @@ const MAX_NAMED_SERVICES: usize = 3;
 /// rotations started from the same version, only the newest is returned.
 pub fn rotations_with_unerased_value<'a>(view: &'a ClusterView, secret_id: &str) -> Vec<&'a Rotation> {
     let mut newest_by_old_version: BTreeMap<u32, &Rotation> = BTreeMap::new();
-    for rotation in view.rotations.of(secret_id) {
+    for rotation in view.rotations.owned_by(secret_id) {
         let should_have_erased = rotation.erases_old && rotation.from > 0 && !rotations::is_running(rotation);
         if !should_have_erased || version_with_old_value(view, rotation).is_none() {
             continue;
@@ -35,7 +35,7 @@ pub fn version_with_old_value(view: &ClusterView, rotation: &Rotation) -> Option
     let secret = view.secrets.get(&rotation.secret_id)?;
     let old_version = secret.version(rotation.from)?;
     let numbers = secret.versions_with_value_of(old_version).map(|version| version.number);
-    numbers.rev().find(|number| *number < rotation.to && secrets::is_encrypted(view, &secret.id, *number))
+    numbers.rev().find(|number| *number < rotation.to && secrets::is_value_stored(view, &secret.id, *number))
 }
 
 /// The time from which the old value of a finished rotation is reported if it still exists. After a successful
@@ -52,7 +52,7 @@ pub fn why_not_erased(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> O
     }
     let old_version = version_with_old_value(view, rotation)?;
     let new_version = rotation.to;
-    let cause = rotations::cause(rotation);
+    let cause = rotations::failure_cause(rotation);
     let cause_suffix = if cause.is_empty() { String::new() } else { format!(": {cause}") };
 
     match rotation.phase() {
@@ -63,7 +63,7 @@ pub fn why_not_erased(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> O
             let secret = view.secrets.get(&rotation.secret_id)?;
             Some(match obstacles(view, secret, old_version, now_ms).as_slice() {
                 [] => format!("v{old_version} has not been erased yet"),
-                obstacles => format!("v{old_version} is kept until {}", all(obstacles)),
+                obstacles => format!("v{old_version} is kept until {}", describe_obstacles(obstacles)),
             })
         }
         _ => {
@@ -82,7 +82,7 @@ pub fn predict_erasure_delay(view: &ClusterView, secrets: &[&Secret], now_ms: i6
         .collect();
     let first = blocked_versions.first()?;
 
-    let conditions = all(blocked_versions.iter().flat_map(|version| &version.obstacles));
+    let conditions = describe_obstacles(blocked_versions.iter().flat_map(|version| &version.obstacles));
     if secrets.len() == 1 {
         return Some(format!("v{} is kept until {conditions}", first.number));
     }
@@ -141,8 +141,7 @@ impl fmt::Display for Obstacle {
 }
 
 /// Joins the conditions that remove the obstacles with "and". Many failing services are counted instead of named.
-// RENAME: describe_obstacles
-pub fn all<'a>(obstacles: impl IntoIterator<Item = &'a Obstacle>) -> String {
+pub fn describe_obstacles<'a>(obstacles: impl IntoIterator<Item = &'a Obstacle>) -> String {
     let obstacles: BTreeSet<&Obstacle> = obstacles.into_iter().collect();
     let failing_count = obstacles.iter().filter(|obstacle| matches!(obstacle, Obstacle::FailingService(_))).count();
     let mut conditions: Vec<String> = obstacles.iter().map(ToString::to_string).collect();
@@ -166,8 +165,8 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
         }
     }
 
-    for credential in credentials::unfinished(secret) {
-        if credential.version != version || !credentials::works(&credential) {
+    for credential in credentials::pending_withdrawals(secret) {
+        if credential.version != version || !credentials::still_works(&credential) {
             continue;
         }
         if !credentials::is_key(&credential) {
@@ -203,8 +202,8 @@ fn service_obstacle(
 }
 
 fn node_has_version(view: &ClusterView, node_id: &str, secret_id: &str, version: u32) -> bool {
-    secrets::file_records_on(view, node_id)
-        .any(|file| file.secret_id == secret_id && file.version == version && secrets::is_in_memory(file))
+    secrets::file_records_of_node(view, node_id)
+        .any(|file| file.secret_id == secret_id && file.version == version && secrets::may_be_in_memory(file))
 }
 
 #[cfg(test)]
@@ -212,7 +211,7 @@ mod tests {
     use wardroom_api::v1::{ServiceSpec, TaskState, Version, VersionState};
 
     use super::*;
-    use crate::attention::{Severity, attention};
+    use crate::attention::{Severity, visible_findings};
     use crate::testing;
 
     const NOW: i64 = 1_000_000;
@@ -258,7 +257,7 @@ mod tests {
 
     /// The severity, text and command of each finding about the secret.
     fn findings_about_db(view: &ClusterView, now_ms: i64) -> Vec<(Severity, String, String)> {
-        let findings = attention(view, now_ms).into_iter().filter(|entry| entry.text().contains("db"));
+        let findings = visible_findings(view, now_ms).into_iter().filter(|entry| entry.text().contains("db"));
         findings.map(|entry| (entry.severity, entry.text(), entry.command)).collect()
     }
 
@@ -280,11 +279,11 @@ mod tests {
         let failing = |name: &str| Obstacle::FailingService(name.to_owned());
         let node = Obstacle::UnreachableNode("w".to_owned());
         assert_eq!(
-            all([&failing("web"), &node, &failing("api")]),
+            describe_obstacles([&failing("web"), &node, &failing("api")]),
             "api is running and web is running and w is reachable"
         );
         let many: Vec<Obstacle> = (0..60).map(|number| failing(&format!("s{number}"))).collect();
-        assert_eq!(all(many.iter().chain([&node])), "60 services are running and w is reachable");
+        assert_eq!(describe_obstacles(many.iter().chain([&node])), "60 services are running and w is reachable");
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileReco
     let forgets_erased_values = restarts_unit_on_reload(view, task);
 
     let mut latest_by_target: BTreeMap<&str, &FileRecord> = BTreeMap::new();
-    for file in secrets::file_records_of(view, task).chain(secrets::insertions_of(view, task)) {
+    for file in secrets::file_records_of_task(view, task).chain(secrets::insertions_of_task(view, task)) {
         let is_forgotten = forgets_erased_values && file.state() == FileRecordState::Erased;
         if file.reading() != Reading::Read || is_forgotten {
             continue;
@@ -58,7 +58,7 @@ mod tests {
     use wardroom_api::v1::{FileRecordState, SecretFile, TaskState, UpdateState, UpdateStatus};
 
     use super::*;
-    use crate::attention::attention;
+    use crate::attention::visible_findings;
     use crate::testing;
 
     const ROTATED: i64 = 1_000_000;
@@ -95,7 +95,7 @@ mod tests {
     }
 
     fn earlier_value_findings(view: &ClusterView, now_ms: i64) -> Vec<String> {
-        let findings = attention(view, now_ms).into_iter();
+        let findings = visible_findings(view, now_ms).into_iter();
         findings.filter(|entry| entry.name.starts_with("earlier-value/")).map(|entry| entry.text()).collect()
     }
 
@@ -133,7 +133,8 @@ mod tests {
         }
         let days_later = ROTATED + 2 * 24 * 60 * 60 * 1000;
         assert_eq!(earlier_value_findings(&view, days_later).len(), 1);
-        let reports_update = |now_ms| attention(&view, now_ms).iter().any(|entry| entry.name.starts_with("update/"));
+        let reports_update =
+            |now_ms| visible_findings(&view, now_ms).iter().any(|entry| entry.name.starts_with("update/"));
         assert!(reports_update(ROTATED + 60_000));
         assert!(!reports_update(days_later));
     }

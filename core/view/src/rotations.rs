@@ -33,8 +33,7 @@ pub fn blocking_service(rotation: &Rotation) -> Option<&str> {
 }
 
 /// Why the rotation cannot continue in a Docker Swarm until an operator acts, or `None` if it is not blocked there.
-// RENAME: swarm_block_reason
-pub fn blocked_in_swarm(rotation: &Rotation) -> Option<&str> {
+pub fn swarm_block_reason(rotation: &Rotation) -> Option<&str> {
     match RotationMessage::parse(&rotation.message) {
         Some(RotationMessage::SwarmBlocked { cause }) if is_running(rotation) => Some(cause),
         _ => None,
@@ -54,8 +53,7 @@ pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&
 
 /// The tasks of a rotation as the leader counts them, summed over all services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-// RENAME: TaskCounts
-pub struct Count {
+pub struct TaskCounts {
     pub tasks: u64,
     /// The number of tasks for which the delivery of the new version is verified.
     pub verified: u64,
@@ -63,9 +61,8 @@ pub struct Count {
     pub settled: u64,
 }
 
-// RENAME: task_counts
-pub fn count(rotation: &Rotation) -> Count {
-    let mut counts = Count::default();
+pub fn task_counts(rotation: &Rotation) -> TaskCounts {
+    let mut counts = TaskCounts::default();
     for service in &rotation.services {
         counts.tasks += u64::from(service.tasks);
         counts.verified += u64::from(service.verified);
@@ -137,8 +134,7 @@ pub fn may_replace_tasks(view: &ClusterView, rotation: &Rotation, spec: &Service
 
 /// Why the rotation failed, such as `failure of task web.1: exit code 3`. If the rotation's message does not report a
 /// failure, the whole message is returned.
-// RENAME: failure_cause
-pub fn cause(rotation: &Rotation) -> &str {
+pub fn failure_cause(rotation: &Rotation) -> &str {
     match RotationMessage::parse(&rotation.message) {
         Some(RotationMessage::RolledBack { cause } | RotationMessage::Failed { cause }) => cause,
         _ => &rotation.message,
@@ -146,12 +142,11 @@ pub fn cause(rotation: &Rotation) -> &str {
 }
 
 /// Describes the result of a rollback, such as `all 3 tasks are back on v1`. Returns `None` if there was no rollback.
-// RENAME: describe_rollback
-pub fn way_back(rotation: &Rotation) -> Option<String> {
+pub fn describe_rollback(rotation: &Rotation) -> Option<String> {
     if rotation.phase() != RotationPhase::RolledBack {
         return None;
     }
-    let subject = match count(rotation).tasks {
+    let subject = match task_counts(rotation).tasks {
         1 => "its task is".to_owned(),
         tasks => format!("all {} are", format::count(tasks, "task")),
     };
@@ -195,9 +190,9 @@ mod tests {
             services: vec![progress],
             ..Rotation::default()
         };
-        assert_eq!(cause(&rotation), "failure of task shop.1: exit code 3");
-        assert_eq!(way_back(&rotation).as_deref(), Some("all 3 tasks are back on v1"));
+        assert_eq!(failure_cause(&rotation), "failure of task shop.1: exit code 3");
+        assert_eq!(describe_rollback(&rotation).as_deref(), Some("all 3 tasks are back on v1"));
         let failed = Rotation { phase: RotationPhase::Failed.into(), ..rotation };
-        assert_eq!(way_back(&failed), None);
+        assert_eq!(describe_rollback(&failed), None);
     }
 }

@@ -26,8 +26,7 @@ pub enum SecretState {
     /// The current value is older than the secret's policy allows.
     Stale,
     /// A rotation of the secret is in progress.
-    // RENAME: Rotating
-    Rolling,
+    Rotating,
     /// A rotation of the secret is paused.
     Paused,
     /// The secret is not granted to any service.
@@ -39,16 +38,15 @@ pub enum SecretState {
 
 impl SecretState {
     pub const ALL: [Self; 8] =
-        [Self::Erasing, Self::Failed, Self::Stale, Self::Rolling, Self::Paused, Self::Unused, Self::Ok, Self::Revoked];
+        [Self::Erasing, Self::Failed, Self::Stale, Self::Rotating, Self::Paused, Self::Unused, Self::Ok, Self::Revoked];
 
     /// The name of the state in the filter of `wardroom secret ls`.
-    // RENAME: label
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Erasing => "erasing",
             Self::Failed => "failed",
             Self::Stale => "old",
-            Self::Rolling => "rotating",
+            Self::Rotating => "rotating",
             Self::Paused => "paused",
             Self::Unused => "unused",
             Self::Ok => "used",
@@ -57,9 +55,8 @@ impl SecretState {
     }
 
     /// Whether the secret has an unfinished rotation, which may be paused.
-    // RENAME: is_rotating
-    pub fn is_rolling(self) -> bool {
-        matches!(self, Self::Rolling | Self::Paused)
+    pub fn is_rotating(self) -> bool {
+        matches!(self, Self::Rotating | Self::Paused)
     }
 
     pub fn is_problem(self) -> bool {
@@ -98,8 +95,7 @@ pub(crate) fn scheduled_at_ms(secret: &Secret) -> Option<i64> {
 }
 
 /// Describes where the secret's next value comes from and when it is due. Returns `None` if it has no schedule.
-// RENAME: describe_next_value
-pub fn next_value(secret: &Secret, now_ms: i64) -> Option<String> {
+pub fn describe_next_value(secret: &Secret, now_ms: i64) -> Option<String> {
     let origin = match secret.schedule.as_ref()?.source.as_ref()? {
         Source::Follow(follow) => {
             let interval_ms = i64::try_from(follow.every_ms).unwrap_or(i64::MAX);
@@ -185,8 +181,7 @@ fn version_base_name<'a>(view: &ClusterView, secret: &'a Secret) -> &'a str {
 }
 
 /// When the current version was created. If there is none, this is when the secret was last changed.
-// RENAME: value_created_at_ms
-pub fn created_at_ms(secret: &Secret) -> i64 {
+pub fn value_created_at_ms(secret: &Secret) -> i64 {
     match secret.current_version() {
         Some(version) => version.created_at_ms,
         None => secret.updated_at_ms,
@@ -195,27 +190,24 @@ pub fn created_at_ms(secret: &Secret) -> i64 {
 
 /// Whether the delivery of this file to the task is verified.
 pub fn is_verified(view: &ClusterView, task: &Task, file: &SecretFile) -> bool {
-    file_record(view, task, file).is_some_and(is_proof)
+    file_record(view, task, file).is_some_and(is_verified_delivery)
 }
 
 /// Whether the record shows a verified delivery: the file is present, its digest matches the stored value, and it is
 /// not waiting to be erased. A Docker Swarm sends no digests, so Docker's report that the file is present counts.
-// RENAME: is_verified_delivery
-pub fn is_proof(file_record: &FileRecord) -> bool {
-    (file_record.verified || file_record.told)
+pub fn is_verified_delivery(file_record: &FileRecord) -> bool {
+    (file_record.verified || file_record.assumed)
         && !file_record.erasure_pending
         && file_record.state() == FileRecordState::Present
 }
 
 /// The label for a delivered file: `verified`, or only `present` on a cluster that cannot verify deliveries.
-// RENAME: verified_label
-pub fn verified(view: &ClusterView) -> &'static str {
+pub fn verified_label(view: &ClusterView) -> &'static str {
     if Capabilities::of(view).verifies_deliveries { "verified" } else { "present" }
 }
 
 /// The label for a file whose delivery has not been reported yet.
-// RENAME: not_verified_label
-pub fn not_verified(view: &ClusterView) -> &'static str {
+pub fn not_verified_label(view: &ClusterView) -> &'static str {
     if Capabilities::of(view).verifies_deliveries { "not verified yet" } else { "not present yet" }
 }
 
@@ -226,20 +218,20 @@ pub fn file_record<'a>(view: &'a ClusterView, task: &Task, file: &SecretFile) ->
 }
 
 /// The records of the files that a node has or once had.
-// RENAME: file_records_of_node
-pub fn file_records_on<'a>(view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
+pub fn file_records_of_node<'a>(
+    view: &'a ClusterView,
+    node_id: &str,
+) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
     with_key_prefix(&view.file_records, format!("{node_id}/"))
 }
 
 /// The records of the files that a task has or once had.
-// RENAME: file_records_of_task
-pub fn file_records_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
+pub fn file_records_of_task<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
     with_key_prefix(&view.file_records, format!("{}/{}/", task.node_id, task.id))
 }
 
 /// The records of the values that the task's templates contain or once contained.
-// RENAME: insertions_of_task
-pub fn insertions_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
+pub fn insertions_of_task<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
     with_key_prefix(&view.insertions, format!("{}/{}/", task.node_id, task.id))
 }
 
@@ -250,15 +242,13 @@ fn with_key_prefix(file_records: &Grouped<FileRecord>, prefix: String) -> impl I
 }
 
 /// Whether the worker may have the file in memory. A failed file counts, because what failed may be its erasure.
-// RENAME: may_be_in_memory
-pub fn is_in_memory(file_record: &FileRecord) -> bool {
+pub fn may_be_in_memory(file_record: &FileRecord) -> bool {
     matches!(file_record.state(), FileRecordState::Present | FileRecordState::Failed)
         || (file_record.erasure_pending && file_record.state() != FileRecordState::Erased)
 }
 
 /// Whether the managers still store the value of version `number`.
-// RENAME: is_value_stored
-pub fn is_encrypted(view: &ClusterView, secret_id: &str, number: u32) -> bool {
+pub fn is_value_stored(view: &ClusterView, secret_id: &str, number: u32) -> bool {
     let Some(secret) = view.secrets.get(secret_id) else { return false };
     secret.versions.iter().any(|version| version.number == number && has_stored_value(view, version))
 }
@@ -274,8 +264,7 @@ fn has_stored_value(view: &ClusterView, version: &Version) -> bool {
 }
 
 /// Whether the service has at least one active task, and the grant's file is verified in all its active tasks.
-// RENAME: is_grant_delivered
-pub fn is_mounted(view: &ClusterView, service: &Service, grant: &Grant) -> bool {
+pub fn is_grant_delivered(view: &ClusterView, service: &Service, grant: &Grant) -> bool {
     let mut active_tasks = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).peekable();
     if active_tasks.peek().is_none() {
         return false;
@@ -288,8 +277,7 @@ pub fn is_mounted(view: &ClusterView, service: &Service, grant: &Grant) -> bool 
 
 /// The stable directory in which a service with the files executor keeps its files on the task's node. Returns `None`
 /// for other services, for a task that is not running, and for a node that has no such directory.
-// RENAME: service_directory
-pub fn service_path(view: &ClusterView, task: &Task) -> Option<String> {
+pub fn service_directory(view: &ClusterView, task: &Task) -> Option<String> {
     let spec = view.services.get(&task.service_id)?.spec.as_ref()?;
     if spec.executor() != Executor::Files || spec.one_off || task.state() != TaskState::Running {
         return None;
@@ -305,8 +293,7 @@ pub fn is_stored_by_docker(version: &Version) -> bool {
 }
 
 /// When the current value expires, if that is known.
-// RENAME: expires_at_ms
-pub fn ends_at_ms(secret: &Secret) -> Option<i64> {
+pub fn expires_at_ms(secret: &Secret) -> Option<i64> {
     match secret.current_version()?.ends_at_ms {
         0 => None,
         at_ms => Some(at_ms),

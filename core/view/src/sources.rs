@@ -12,8 +12,7 @@ pub const KIND_LABEL: &str = "kind";
 pub const ADDRESS_LABEL: &str = "at";
 
 /// The source and path from which the secret gets its values, or `None` if it does not follow a source.
-// RENAME: follow_settings
-pub fn followed(secret: &Secret) -> Option<&Follow> {
+pub fn follow_settings(secret: &Secret) -> Option<&Follow> {
     match secret.schedule.as_ref()?.source.as_ref()? {
         Schedule::Follow(follow) => Some(follow),
         _ => None,
@@ -21,9 +20,8 @@ pub fn followed(secret: &Secret) -> Option<&Follow> {
 }
 
 /// The name of the source that the secret follows.
-// RENAME: followed_source_name
-pub fn source_of(secret: &Secret) -> Option<&str> {
-    followed(secret)?.from.split(':').next()
+pub fn followed_source_name(secret: &Secret) -> Option<&str> {
+    follow_settings(secret)?.from.split(':').next()
 }
 
 /// The name of the source to which these credentials belong.
@@ -86,8 +84,7 @@ impl<'a> Source<'a> {
     }
 
     /// Whether the managers log in to this source. A certificate authority and a program need no credentials.
-    // RENAME: needs_credentials
-    pub fn has_login(&self) -> bool {
+    pub fn needs_credentials(&self) -> bool {
         !matches!(self.kind(), "certificate" | "exec")
     }
 

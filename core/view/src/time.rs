@@ -6,29 +6,26 @@ use crate::format;
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
-// RENAME: DAY_MS
-pub const DAY: i64 = 24 * HOUR_MS;
+pub const DAY_MS: i64 = 24 * HOUR_MS;
 
 /// Formats the time since `at_ms`, such as `<1m`, `59m`, `47h` or `14d`. Returns `-` if `at_ms` is 0, and `<1m` if it
 /// is in the future.
 pub fn age(now_ms: i64, at_ms: i64) -> String {
-    if at_ms == 0 { "-".to_owned() } else { span(now_ms.saturating_sub(at_ms)) }
+    if at_ms == 0 { "-".to_owned() } else { short_duration(now_ms.saturating_sub(at_ms)) }
 }
 
 /// Formats a duration in one abbreviated unit, such as `<1m`, `59m`, `47h` or `14d`.
-// RENAME: short_duration
-pub fn span(length_ms: i64) -> String {
+pub fn short_duration(length_ms: i64) -> String {
     match length_ms {
         ..MINUTE_MS => "<1m".to_owned(),
         MINUTE_MS..HOUR_MS => format!("{}m", length_ms / MINUTE_MS),
         HOUR_MS..172_800_000 => format!("{}h", length_ms / HOUR_MS),
-        _ => format!("{}d", length_ms / DAY),
+        _ => format!("{}d", length_ms / DAY_MS),
     }
 }
 
 /// Formats a short duration exactly, such as `85ms`, `1.2s` or `3m05s`.
-// RENAME: precise_duration
-pub fn precise(length_ms: u64) -> String {
+pub fn precise_duration(length_ms: u64) -> String {
     match length_ms {
         0..1000 => format!("{length_ms}ms"),
         1000..60_000 => format!("{}.{}s", length_ms / 1000, length_ms % 1000 / 100),
@@ -37,18 +34,16 @@ pub fn precise(length_ms: u64) -> String {
 }
 
 /// Formats the elapsed time of something that is still running: `a moment`, then seconds such as `3 s`, then `1m`.
-// RENAME: elapsed
-pub fn counted(length_ms: i64) -> String {
+pub fn elapsed(length_ms: i64) -> String {
     match length_ms {
         ..1000 => "a moment".to_owned(),
         1000..MINUTE_MS => format!("{} s", length_ms / 1000),
-        _ => span(length_ms),
+        _ => short_duration(length_ms),
     }
 }
 
 /// Formats a duration in words, such as `3 hours`, `89 days` or `20 years`.
-// RENAME: long_duration
-pub fn long(length_ms: i64) -> String {
+pub fn long_duration(length_ms: i64) -> String {
     if length_ms < MINUTE_MS {
         return "under a minute".to_owned();
     }
@@ -60,34 +55,32 @@ pub fn long(length_ms: i64) -> String {
 fn in_largest_unit(length_ms: i64) -> (i64, &'static str) {
     let (unit_ms, unit) = match length_ms {
         ..HOUR_MS => (MINUTE_MS, "minute"),
-        HOUR_MS..DAY => (HOUR_MS, "hour"),
-        _ if length_ms < 2 * 365 * DAY => (DAY, "day"),
-        _ => (365 * DAY, "year"),
+        HOUR_MS..DAY_MS => (HOUR_MS, "hour"),
+        _ if length_ms < 2 * 365 * DAY_MS => (DAY_MS, "day"),
+        _ => (365 * DAY_MS, "year"),
     };
     (length_ms / unit_ms, unit)
 }
 
 /// Formats the time until `until_ms` in words, such as `3 days`. Returns `expired` if it has passed, or `-` for 0.
-// RENAME: long_remaining
-pub fn long_left(now_ms: i64, until_ms: i64) -> String {
+pub fn long_remaining(now_ms: i64, until_ms: i64) -> String {
     if until_ms == 0 {
         "-".to_owned()
     } else if until_ms <= now_ms {
         "expired".to_owned()
     } else {
-        long(round_to_days(until_ms.saturating_sub(now_ms)))
+        long_duration(round_to_days(until_ms.saturating_sub(now_ms)))
     }
 }
 
 /// Formats the time until `until_ms`, such as `3d`. Returns `expired` if it has passed, and `-` if it is 0.
-// RENAME: short_remaining
-pub fn left(now_ms: i64, until_ms: i64) -> String {
+pub fn short_remaining(now_ms: i64, until_ms: i64) -> String {
     if until_ms == 0 {
         "-".to_owned()
     } else if until_ms <= now_ms {
         "expired".to_owned()
     } else {
-        span(until_ms.saturating_sub(now_ms))
+        short_duration(until_ms.saturating_sub(now_ms))
     }
 }
 
@@ -108,14 +101,12 @@ pub fn clock(at_ms: i64) -> String {
 }
 
 /// Formats the time of day without seconds, such as `12:04`.
-// RENAME: hour_and_minute
-pub fn minute(at_ms: i64) -> String {
+pub fn hour_and_minute(at_ms: i64) -> String {
     format_utc(at_ms, "%H:%M")
 }
 
 /// Formats the full date and time, such as `2026-11-28 03:10`.
-// RENAME: date_and_time
-pub fn date(at_ms: i64) -> String {
+pub fn date_and_time(at_ms: i64) -> String {
     format_utc(at_ms, "%Y-%m-%d %H:%M")
 }
 
@@ -130,16 +121,15 @@ pub fn day_and_minute(at_ms: i64) -> String {
 }
 
 /// Rounds a time down to the start of its day, in UTC.
-// RENAME: start_of_day
-pub fn midnight(at_ms: i64) -> i64 {
-    at_ms - at_ms.rem_euclid(DAY)
+pub fn start_of_day(at_ms: i64) -> i64 {
+    at_ms - at_ms.rem_euclid(DAY_MS)
 }
 
 /// Names the day of `at_ms`: `Today`, `Yesterday`, or a date such as `Thursday 24 Dec`.
 pub fn day_name(now_ms: i64, at_ms: i64) -> String {
-    match midnight(now_ms) - midnight(at_ms) {
+    match start_of_day(now_ms) - start_of_day(at_ms) {
         0 => "Today".to_owned(),
-        DAY => "Yesterday".to_owned(),
+        DAY_MS => "Yesterday".to_owned(),
         _ => format_utc(at_ms, "%A %-d %b"),
     }
 }
@@ -148,15 +138,15 @@ pub fn day_name(now_ms: i64, at_ms: i64) -> String {
 pub fn relative(now_ms: i64, at_ms: i64) -> String {
     let offset_ms = at_ms.saturating_sub(now_ms);
     if offset_ms > 0 {
-        format!("in {}", long(round_to_days(offset_ms)))
+        format!("in {}", long_duration(round_to_days(offset_ms)))
     } else {
-        format!("{} ago", long(offset_ms.saturating_neg()))
+        format!("{} ago", long_duration(offset_ms.saturating_neg()))
     }
 }
 
 /// Rounds a duration of more than a day to the nearest whole day, so that 47 hours are not shown as "1 day".
 fn round_to_days(length_ms: i64) -> i64 {
-    if length_ms > DAY { midnight(length_ms.saturating_add(DAY / 2)) } else { length_ms }
+    if length_ms > DAY_MS { start_of_day(length_ms.saturating_add(DAY_MS / 2)) } else { length_ms }
 }
 
 /// Formats an interval, such as `every 30 days`, `every day` or `every 20 seconds`.
@@ -173,7 +163,7 @@ pub fn every(length_ms: i64) -> String {
 /// Formats a recent time as the time of day, and an older one as its day. A time is recent if it is today or less than
 /// six hours ago, because shortly after midnight the time of day says more than yesterday's date.
 pub fn clock_or_day(now_ms: i64, at_ms: i64) -> String {
-    let is_today = at_ms >= midnight(now_ms);
+    let is_today = at_ms >= start_of_day(now_ms);
     if is_today || now_ms.saturating_sub(at_ms) < 6 * HOUR_MS { clock(at_ms) } else { day(at_ms) }
 }
 
@@ -195,28 +185,29 @@ mod tests {
             (MINUTE_MS, "1m"),
             (HOUR_MS, "1h"),
             (47 * HOUR_MS, "47h"),
-            (3 * DAY, "3d"),
+            (3 * DAY_MS, "3d"),
             (-5, "<1m"),
         ] {
             assert_eq!(age(now, now - ago), word);
         }
         assert_eq!(age(now, 0), "-");
-        assert_eq!(left(now, now - 1), "expired");
-        assert_eq!(left(now, i64::MAX), "106751971491d");
+        assert_eq!(short_remaining(now, now - 1), "expired");
+        assert_eq!(short_remaining(now, i64::MAX), "106751971491d");
     }
 
     #[test]
     fn durations_use_the_largest_unit_that_fits() {
-        let shorter = [(30_000, "under a minute"), (MINUTE_MS, "1 minute"), (90 * MINUTE_MS, "1 hour"), (DAY, "1 day")];
-        let longer = [(89 * DAY, "89 days"), (400 * DAY, "400 days"), (7300 * DAY, "20 years")];
+        let shorter =
+            [(30_000, "under a minute"), (MINUTE_MS, "1 minute"), (90 * MINUTE_MS, "1 hour"), (DAY_MS, "1 day")];
+        let longer = [(89 * DAY_MS, "89 days"), (400 * DAY_MS, "400 days"), (7300 * DAY_MS, "20 years")];
         for (length, word) in shorter.into_iter().chain(longer) {
-            assert_eq!(long(length), word);
+            assert_eq!(long_duration(length), word);
         }
     }
 
     #[test]
     fn clocks_are_utc_and_never_panic() {
-        assert_eq!(date(1_700_000_000_000), "2023-11-14 22:13");
+        assert_eq!(date_and_time(1_700_000_000_000), "2023-11-14 22:13");
         assert_eq!(clock(i64::MIN), "-");
         assert_eq!(next_minute(60_001), 120_000);
     }

@@ -53,12 +53,12 @@ async fn a_container_is_followed_again_after_its_engine_was_unreachable() {
     let home = tempfile::tempdir().unwrap();
     let mut way = Way::new(home.path());
     let engine = LocalEngine::at(way.path.to_str().unwrap());
-    let containers = Containers::on(engine, "cluster1", &bench.node);
+    let containers = Containers::new(engine, "cluster1", &bench.node);
     let job = bench.job("trap '' TERM; echo ready; while :; do sleep 0.01; done");
     containers.prepare(&job).await.unwrap();
     let mut running = containers.start(&job, &[]).await.unwrap();
     until_line(&job, "ready").await;
-    let early = tokio::time::timeout(Duration::from_millis(50), running.next()).await;
+    let early = tokio::time::timeout(Duration::from_millis(50), running.next_event()).await;
     assert!(early.is_err(), "a running container causes no event");
     way.cut().await;
     let WorkloadEvent::Unknown(words) = next(&mut running).await else {

@@ -60,7 +60,7 @@ async fn an_absolute_target_is_a_link_in_a_directory_that_every_user_can_enter()
     let mut running = bench.start_with(&job, &["/etc/new/key.pem"]).await;
     until_line(&job, "ready").await;
     bench.publish(&[("/etc/new/key.pem", "pem"), ("/opt/late", "late")]);
-    running.changed(&["/etc/new/key.pem".into(), "/opt/late".into()]).await.unwrap();
+    running.notify_changed(&["/etc/new/key.pem".into(), "/opt/late".into()]).await.unwrap();
     assert_eq!(tokio::time::timeout(TIMEOUT, running.wait()).await.unwrap().code, 0);
     let expected = ["/run/secrets/..absolute/etc/new/key.pem", "pem", "755", "755", "4242", "ready", "late"];
     assert_eq!(lines(&job), expected);

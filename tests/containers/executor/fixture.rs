@@ -9,7 +9,7 @@ use harness::engine::{IMAGE, image_or_skip};
 use harness::skip::root_or_skip;
 use wardroom_agent::TaskId;
 use wardroom_agent::executor::{Containers, Executor, Exit, Job, LocalEngine, Running, WorkloadEvent};
-use wardroom_agent::files::{Files, NewFile, Reach, Target, TmpfsFiles, choose_root};
+use wardroom_agent::files::{FileAccess, Files, NewFile, Target, TmpfsFiles, choose_root};
 use wardroom_api::v1::{self, RunSpec};
 use wardroom_keys::SecretBytes;
 
@@ -38,7 +38,7 @@ impl Bench {
     pub(crate) fn of(node: String) -> Self {
         Self {
             files: TmpfsFiles::new(choose_root(&node).unwrap()),
-            containers: Containers::on(LocalEngine::from_environment(), "cluster1", &node),
+            containers: Containers::new(LocalEngine::from_environment(), "cluster1", &node),
             node,
         }
     }
@@ -51,9 +51,9 @@ impl Bench {
         let files: Vec<NewFile<'_>> = targets
             .iter()
             .zip(&values)
-            .map(|(target, value)| NewFile { target, uid: 4242, gid: 4343, mode: 0o440, value, kept_in: None })
+            .map(|(target, value)| NewFile { target, uid: 4242, gid: 4343, mode: 0o440, value, unchanged_in: None })
             .collect();
-        self.files.publish(&task(), Reach::Container, &files).unwrap();
+        self.files.publish(&task(), FileAccess::Container, &files).unwrap();
     }
 
     pub(crate) fn job(&self, script: &str) -> Job {
@@ -73,7 +73,7 @@ impl Bench {
             name: format!("{}.1", self.node),
             run: Arc::new(run),
             secrets_dir: self.files.directory(&task()),
-            hidden: self.files.hidden(),
+            secrets_root: self.files.secrets_root(),
             ..Job::default()
         }
     }
@@ -104,12 +104,12 @@ impl Bench {
 impl Drop for Bench {
     fn drop(&mut self) {
         let _ = Command::new("docker").args(["rm", "-fv", &self.container()]).output();
-        self.files.leave().unwrap();
+        self.files.wipe_and_release().unwrap();
     }
 }
 
 pub(crate) async fn next(running: &mut Box<dyn Running>) -> WorkloadEvent {
-    tokio::time::timeout(TIMEOUT, running.next()).await.expect("something happens")
+    tokio::time::timeout(TIMEOUT, running.next_event()).await.expect("something happens")
 }
 
 pub(crate) fn task() -> TaskId {

@@ -71,7 +71,7 @@ async fn the_engines_health_check_decides_whether_a_task_is_healthy() {
         run.health = Some(health);
     });
     let mut running = bench.start(&job).await;
-    assert!(running.is_checked());
+    assert!(running.has_health_check());
     assert_eq!(next(&mut running).await, WorkloadEvent::Healthy);
     running.signal("SIGHUP").await.unwrap();
     assert_eq!(next(&mut running).await, WorkloadEvent::Unhealthy("not well (exit code 1)".into()));
@@ -156,7 +156,7 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     let create = ["network", "create", "--label", "wardroom.network", &node].into_iter().chain(owner.split(' '));
     docker(&create.collect::<Vec<_>>());
     let networks = || docker(&["network", "ls", "-q", "--filter", &format!("label={label}")]);
-    let neighbour = Containers::on(LocalEngine::from_environment(), "cluster1", "neighbour");
+    let neighbour = Containers::new(LocalEngine::from_environment(), "cluster1", "neighbour");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(neighbour.sweep());
     assert_eq!(containers(&label).len(), 1, "containers of other running workers are kept");
@@ -165,7 +165,7 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     killed.kill().unwrap();
     killed.wait().unwrap();
     assert_eq!(containers(&label).len(), 1, "the container keeps running without its worker");
-    runtime.block_on(Containers::on(LocalEngine::from_environment(), "cluster1", &node).sweep());
+    runtime.block_on(Containers::new(LocalEngine::from_environment(), "cluster1", &node).sweep());
     assert_eq!((containers(&label), images(), networks()), (Vec::<String>::new(), String::new(), String::new()));
     // The files of the killed worker are removed with the test's own.
     let left = Bench::of(node);

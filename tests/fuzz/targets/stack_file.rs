@@ -1,8 +1,8 @@
 //! Fuzzes stack files, from their bytes to the specs of their services. A zero byte separates files that are merged.
 #![no_main]
 
-use wardroom_spec::compose::{self, DeployContext, Node, Problems};
 use wardroom_fuzz::{assert_printable, run_limited};
+use wardroom_spec::compose::{self, DeployContext, Node, Problems};
 
 /// The value in every `env_file`. No message may have it.
 const VALUE: &str = "c4n4ry";

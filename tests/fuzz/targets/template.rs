@@ -4,9 +4,9 @@
 use std::path::Path;
 
 use gotmpl::{Template, TemplateError, Value, tmap};
-use wardroom_template::{Budget, LimitedTemplate, binary};
-use wardroom_cli::run::template::{expanded, names};
+use wardroom_cli::run::template::{expand, secret_names};
 use wardroom_fuzz::{assert_printable, run_limited};
+use wardroom_template::{Budget, LimitedTemplate, binary};
 
 const SECRETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/secrets");
 /// A part of the value of every file in `SECRETS`.
@@ -25,8 +25,8 @@ fn run(input: &[u8]) {
         Err(error) if ["steps", "MiB"].iter().any(|limit| error.to_string().contains(limit)) => return,
         Err(_) => {}
     }
-    names(&source);
-    if let Err(error) = expanded(&source, Path::new(SECRETS)) {
+    secret_names(&source);
+    if let Err(error) = expand(&source, Path::new(SECRETS)) {
         let message = error.to_string();
         assert_printable(&message);
         assert!(!message.contains(VALUE) || source.contains(VALUE), "{message}");

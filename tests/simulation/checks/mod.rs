@@ -110,7 +110,9 @@ impl Checks {
             let manager = &world.cluster.managers[*number].name;
             process.manager.replica().read(|state| {
                 if self.checked_indexes.insert(*number, state.index()) != Some(state.index()) {
-                    findings.extend(state.check().into_iter().map(|broken| format!("I2 {manager}: {broken}")));
+                    findings.extend(
+                        state.invariant_violations().into_iter().map(|broken| format!("I2 {manager}: {broken}")),
+                    );
                     findings.extend(self.agreement.compare(manager, state));
                 }
             });

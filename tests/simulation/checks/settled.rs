@@ -26,7 +26,7 @@ pub(crate) fn unsettled(world: &World) -> Option<String> {
     if indexes.any(|index| index != first) {
         return Some(format!("the managers are at different indexes: {}", describe(world)));
     }
-    if !running_managers.values().any(|process| process.leadership().mine) {
+    if !running_managers.values().any(|process| process.leadership().leads_here) {
         return Some(format!("nobody leads: {}", describe(world)));
     }
     running_managers.values().find_map(|process| {

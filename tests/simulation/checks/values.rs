@@ -52,6 +52,6 @@ pub(crate) fn decrypt(world: &World, secret: &Secret, version: &Version) -> Opti
     let encrypted = version.encrypted.as_ref()?;
     let context =
         ValueContext { cluster: &world.cluster.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
-    let decrypted = world.cluster.master_key.open(&context, encrypted.wrapped_key(), encrypted.ciphertext()).ok()?;
+    let decrypted = world.cluster.master_key.decrypt(&context, encrypted.wrapped_key(), encrypted.ciphertext()).ok()?;
     Some(decrypted.value.expose().to_vec())
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use wardroom_agent::TaskId;
-use wardroom_agent::files::{FileState, Files, FilesError, Leftover, NewFile, Reach, SetName, Target, Written};
+use wardroom_agent::files::{FileAccess, FileState, Files, FilesError, Leftover, NewFile, SetName, Target, Written};
 use wardroom_keys::SecretBytes;
 
 use super::PlantedBug;
@@ -28,7 +28,7 @@ impl PlantedFiles {
 
     fn remember(&self, set: &SetName, files: &[NewFile<'_>]) {
         let mut written = self.written.lock().expect("no code panics while it holds this lock");
-        for file in files.iter().filter(|file| file.kept_in.is_none()) {
+        for file in files.iter().filter(|file| file.unchanged_in.is_none()) {
             written.insert((set.clone(), file.target.clone()), SecretBytes::new(file.value.expose().to_vec()));
         }
     }
@@ -39,10 +39,10 @@ impl PlantedFiles {
         let mut files = Vec::new();
         for target in targets {
             if let Some(value) = written.get(&(set.clone(), target.clone())) {
-                files.push(NewFile { target, uid: 0, gid: 0, mode: 0o444, value, kept_in: None });
+                files.push(NewFile { target, uid: 0, gid: 0, mode: 0o444, value, unchanged_in: None });
             }
         }
-        self.own.publish(&TaskId::new("returned"), Reach::Task, &files).map(drop)
+        self.own.publish(&TaskId::new("returned"), FileAccess::Task, &files).map(drop)
     }
 }
 
@@ -51,28 +51,28 @@ impl Files for PlantedFiles {
         self.own.directory(task)
     }
 
-    fn hidden(&self) -> Option<PathBuf> {
-        self.own.hidden()
+    fn secrets_root(&self) -> Option<PathBuf> {
+        self.own.secrets_root()
     }
 
-    fn publish_and(
+    fn publish_with(
         &self,
         task: &TaskId,
-        reach: Reach,
+        reach: FileAccess,
         files: &[NewFile<'_>],
         each: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError> {
         if self.bug == PlantedBug::WrongWorker {
-            let copies: Vec<NewFile<'_>> = files.iter().map(|file| NewFile { kept_in: None, ..*file }).collect();
+            let copies: Vec<NewFile<'_>> = files.iter().map(|file| NewFile { unchanged_in: None, ..*file }).collect();
             self.other.publish(task, reach, &copies)?;
         }
-        let set = self.own.publish_and(task, reach, files, each)?;
+        let set = self.own.publish_with(task, reach, files, each)?;
         self.remember(&set, files);
         Ok(set)
     }
 
-    fn find(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError> {
-        self.own.find(task, target)
+    fn file_state(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError> {
+        self.own.file_state(task, target)
     }
 
     fn is_open(&self, task: &TaskId, set: &SetName, target: &Target) -> bool {
@@ -115,7 +115,7 @@ impl Files for PlantedFiles {
         self.own.wipe_except(kept)
     }
 
-    fn leave(&self) -> Result<(), FilesError> {
-        self.own.leave()
+    fn wipe_and_release(&self) -> Result<(), FilesError> {
+        self.own.wipe_and_release()
     }
 }

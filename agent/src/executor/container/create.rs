@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use wardroom_api::v1::{Mount, MountKind, RunSpec};
-use wardroom_engine::escaped;
-use wardroom_engine::ports::{PortBinding, publish};
+use wardroom_engine::percent_encode;
+use wardroom_engine::ports::{PortBinding, set_port_bindings};
 use wardroom_engine::settings::{self, MOUNT, without_empty};
 
 use super::labels::Labels;
@@ -19,7 +19,7 @@ use crate::files::CONTAINER_SECRETS_DIR;
 pub(super) fn path(name: &str, run: &RunSpec) -> String {
     match platform(run) {
         "" => format!("/containers/create?name={name}"),
-        platform => format!("/containers/create?name={name}&platform={}", escaped(platform)),
+        platform => format!("/containers/create?name={name}&platform={}", percent_encode(platform)),
     }
 }
 
@@ -47,7 +47,7 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
     body["Labels"] = json!(labels.for_container(job));
     // The grace period is stored with the container, for a later run of the worker and for the engine's own shutdown.
     body["StopTimeout"] = json!(run.stop_grace_ms.map(|ms| ms.div_ceil(1_000)));
-    publish(&mut body, run.ports.iter().cloned().map(PortBinding::from));
+    set_port_bindings(&mut body, run.ports.iter().cloned().map(PortBinding::from));
     body["AttachStdout"] = true.into();
     body["AttachStderr"] = true.into();
     body["NetworkingConfig"] = networks.into();
@@ -116,7 +116,7 @@ fn format_bind(mount: &Mount) -> String {
 
 /// Builds an entry of the engine's `Mounts`.
 fn mount_object(mount: &Mount) -> Value {
-    let mut object = settings::object(MOUNT, mount);
+    let mut object = settings::to_json_object(MOUNT, mount);
     // The engine refuses options that belong to another kind of mount.
     if mount.kind() != MountKind::Volume {
         object["VolumeOptions"] = Value::Null;
@@ -140,7 +140,7 @@ mod tests {
     fn job(run: RunSpec) -> Job {
         let secrets_dir = "/run/x/t1/secrets".into();
         let hidden = Some("/run/x".into());
-        Job { run: Arc::new(run), secrets_dir, hidden, ..Job::default() }
+        Job { run: Arc::new(run), secrets_dir, secrets_root: hidden, ..Job::default() }
     }
 
     #[test]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use futures_util::StreamExt;
 use tokio::time::{Duration, Instant};
-use wardroom_engine::registry::{login_header, tagged};
-use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, escaped, json};
+use wardroom_engine::registry::{credentials_header, with_default_tag};
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, json, percent_encode};
 
 use super::create;
 use super::error::{ContainerError, PullError};
@@ -16,7 +16,7 @@ use crate::executor::Job;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<InspectedImage, EngineError> {
-    docker.read(&format!("/images/{}/json", escaped(image))).await
+    docker.read(&format!("/images/{}/json", percent_encode(image))).await
 }
 
 /// Pulls the job's image if the node lacks it, and passes the progress to `report`. An existing image is never updated,
@@ -50,13 +50,17 @@ pub(super) async fn pull(
 
 async fn download(job: &Job, docker: &Docker, engine: &LocalEngine, report: impl Fn(String)) -> Result<(), PullError> {
     let platform = create::platform(&job.run);
-    let path = format!("/images/create?fromImage={}&platform={}", escaped(&tagged(&job.run.image)), escaped(platform));
+    let path = format!(
+        "/images/create?fromImage={}&platform={}",
+        percent_encode(&with_default_tag(&job.run.image)),
+        percent_encode(platform)
+    );
     let headers = match &job.credentials.0 {
-        Some(credentials) => login_header(credentials.bytes.expose()).ok_or(PullError::InvalidCredentials)?,
+        Some(credentials) => credentials_header(credentials.bytes.expose()).ok_or(PullError::InvalidCredentials)?,
         None => Vec::new(),
     };
 
-    let mut lines = docker.objects(Method::POST, path, headers);
+    let mut lines = docker.stream_json_lines(Method::POST, path, headers);
     let mut layers = Layers::default();
     let mut report_at = Instant::now();
     while let Some(line) = lines.next().await {

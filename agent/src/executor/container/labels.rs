@@ -44,7 +44,7 @@ impl Labels {
     /// The labels for everything that this agent creates for a job. They tell a later cleanup, by this node or by
     /// another agent on the machine, whether the creator is still running.
     pub(super) fn owner(&self, job: &Job) -> OwnerLabels {
-        let root = job.hidden.as_deref().unwrap_or(Path::new("")).display().to_string();
+        let root = job.secrets_root.as_deref().unwrap_or(Path::new("")).display().to_string();
         [(NODE_LABEL, self.node.clone()), (INSTANCE_LABEL, self.instance.clone()), (ROOT_LABEL, root)]
     }
 

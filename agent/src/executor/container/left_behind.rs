@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use tokio::time::{Duration, timeout};
 use wardroom_engine::objects::Summary;
-use wardroom_engine::{Engine as Docker, EngineError, Method, filters};
+use wardroom_engine::{Engine as Docker, EngineError, Method, filters_query};
 
 use super::labels::{INSTANCE_LABEL, LINKS_LABEL, Labels, NODE_LABEL, ROOT_LABEL, TASK_LABEL};
 use super::networks;
@@ -45,14 +45,15 @@ async fn stop_container(docker: &Docker, id: &str) -> Result<(), EngineError> {
 
     tracing::info!(container = id, ?grace, "stopping a container of a worker that was killed");
     kill(docker, id, signal).await?;
-    let mut exit = docker.objects(Method::POST, format!("/containers/{id}/wait?condition=not-running"), Vec::new());
+    let mut exit =
+        docker.stream_json_lines(Method::POST, format!("/containers/{id}/wait?condition=not-running"), Vec::new());
     let _ = timeout(grace, exit.next()).await;
     Ok(())
 }
 
 /// Lists the containers that an earlier run of this worker, or another ended worker, has left behind.
 async fn list_containers(docker: &Docker, agent: &Labels) -> Result<Vec<Summary>, EngineError> {
-    let path = format!("/containers/json?all=1&{}", filters(&[("label", &[NODE_LABEL])]));
+    let path = format!("/containers/json?all=1&{}", filters_query(&[("label", &[NODE_LABEL])]));
     let mut containers: Vec<Summary> = docker.read(&path).await?;
     containers.retain(|container| is_left_behind(&container.labels, agent, is_abandoned));
     Ok(containers)
@@ -71,7 +72,8 @@ pub(super) async fn remove_all(docker: &Docker, agent: &Labels) -> Result<(), En
 
     networks::sweep(docker, |labels| has_no_running_worker(labels, agent)).await?;
 
-    let images: Vec<Summary> = docker.read(&format!("/images/json?{}", filters(&[("label", &[LINKS_LABEL])]))).await?;
+    let images: Vec<Summary> =
+        docker.read(&format!("/images/json?{}", filters_query(&[("label", &[LINKS_LABEL])]))).await?;
     for Summary { id, labels, .. } in images {
         if has_no_running_worker(&labels, agent) {
             // The engine refuses to remove an image that is in use.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::json;
-use wardroom_api::spec::mistakes::{Mistake, is_own_volume, name_in_var_run};
+use wardroom_api::spec::mistakes::{Mistake, is_anonymous_volume, name_in_var_run};
 use wardroom_api::v1::{Mount, RunSpec};
 use wardroom_engine::objects::{Created, PathStat};
 use wardroom_engine::{Engine as Docker, EngineError, Method, json};
@@ -35,7 +35,9 @@ pub(super) async fn create_links(
     let archive = build_archive(&missing_directories, &links).map_err(SetUpError::LinkTooLong)?;
     // A link must not replace a directory of the image.
     let path = format!("/containers/{container}/archive?path=/&noOverwriteDirNonDir=true");
-    docker.call(Method::PUT, &path, vec![("content-type", "application/x-tar".to_owned())], archive).await?;
+    docker
+        .request_with_headers(Method::PUT, &path, vec![("content-type", "application/x-tar".to_owned())], archive)
+        .await?;
     Ok(())
 }
 
@@ -47,7 +49,7 @@ async fn plan_links(
     paths: &[String],
 ) -> Result<BTreeMap<String, String>, SetUpError> {
     let mut mount_points = Vec::new();
-    for mount in mounts.iter().filter(|mount| !is_own_volume(mount)) {
+    for mount in mounts.iter().filter(|mount| !is_anonymous_volume(mount)) {
         mount_points.push((file_system.real_path(&mount.target).await?, mount));
     }
 

@@ -43,7 +43,7 @@ pub(crate) use self::requests::{kill, remove_container};
 use self::running::Container;
 pub(crate) use self::self_test::{ContainerTest, read_in_container};
 use super::{Executor, ExecutorError, IdOffsets, Job, Running};
-use crate::files::Reach;
+use crate::files::FileAccess;
 use crate::ids::TaskId;
 
 /// How long the start of a worker waits for the removal of old containers.
@@ -67,8 +67,7 @@ pub struct Containers {
 
 impl Containers {
     /// Creates the executor for `node` in `cluster`. It does not connect to the engine yet.
-    // RENAME: new
-    pub fn on(engine: LocalEngine, cluster: &str, node: &str) -> Self {
+    pub fn new(engine: LocalEngine, cluster: &str, node: &str) -> Self {
         Self { engine, labels: Labels::new(cluster, node), info: OnceCell::new() }
     }
 
@@ -120,7 +119,7 @@ impl Containers {
 
     /// Creates and starts the container. After an error, the caller must remove it.
     async fn set_up(&self, container: &mut Container, job: &Job, absolute_paths: &[String]) -> Result<(), SetUpError> {
-        let needs_selinux_labels = self.info.get().is_some_and(Info::needs_labels);
+        let needs_selinux_labels = self.info.get().is_some_and(Info::needs_selinux_labels);
         container.set_up(job, &self.labels, needs_selinux_labels, absolute_paths).await
     }
 
@@ -139,8 +138,8 @@ impl Containers {
 
 #[tonic::async_trait]
 impl Executor for Containers {
-    fn reach(&self) -> Reach {
-        Reach::Container
+    fn file_access(&self) -> FileAccess {
+        FileAccess::Container
     }
 
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
@@ -153,12 +152,14 @@ impl Executor for Containers {
 
     fn id_offsets(&self) -> IdOffsets {
         match self.info.get() {
-            Some(info) if info.has("userns") => parse_id_offsets(&info.docker_root_dir).unwrap_or_default(),
+            Some(info) if info.has_security_option("userns") => {
+                parse_id_offsets(&info.docker_root_dir).unwrap_or_default()
+            }
             _ => IdOffsets::default(),
         }
     }
 
-    async fn facts(&self) -> BTreeMap<String, String> {
+    async fn node_attributes(&self) -> BTreeMap<String, String> {
         // Cached info is read again, because the engine may have joined or left a Docker Swarm since then.
         let was_cached = self.info.initialized();
         if let Ok(docker) = self.connect().await
@@ -170,7 +171,7 @@ impl Executor for Containers {
         self.info.get().map(engine_facts).unwrap_or_default()
     }
 
-    async fn swarm(&self, job: &Job) -> Result<SwarmSync, ExecutorError> {
+    async fn connect_swarm(&self, job: &Job) -> Result<SwarmSync, ExecutorError> {
         let docker = self.engine.connect().await.map_err(ContainerError::Engine)?;
         let owner = Owner { cluster: self.labels.cluster.clone(), service: job.service.name.clone() };
         Ok(SwarmSync::new(&docker, owner, job.run.take_over))

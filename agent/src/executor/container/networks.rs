@@ -8,7 +8,7 @@ use tokio::sync::Mutex;
 use wardroom_api::v1::{Network, NetworkUse};
 use wardroom_engine::objects::Summary;
 use wardroom_engine::settings::{self, NETWORK, SUBNET, without_empty};
-use wardroom_engine::{Engine as Docker, EngineError, escaped, filters};
+use wardroom_engine::{Engine as Docker, EngineError, filters_query, percent_encode};
 
 use super::error::SetUpError;
 use super::labels::{Labels, OwnerLabels};
@@ -85,11 +85,11 @@ pub(super) async fn sweep(
 }
 
 async fn list(docker: &Docker, filter: &str, value: &str) -> Result<Vec<Summary>, EngineError> {
-    docker.read(&format!("/networks?{}", filters(&[(filter, &[value])]))).await
+    docker.read(&format!("/networks?{}", filters_query(&[(filter, &[value])]))).await
 }
 
 async fn remove(docker: &Docker, network: &str) -> Result<(), EngineError> {
-    docker.delete(&format!("/networks/{}", escaped(network))).await
+    docker.delete(&format!("/networks/{}", percent_encode(network))).await
 }
 
 /// The settings for each network that the job's container joins.
@@ -138,14 +138,15 @@ async fn find_ids(docker: &Docker, name: &str) -> Result<Vec<String>, EngineErro
 }
 
 fn create_request(name: &str, network: &Network, owner: OwnerLabels) -> Value {
-    let mut request = settings::object(NETWORK, network);
+    let mut request = settings::to_json_object(NETWORK, network);
     request["Name"] = name.into();
     request["Labels"][NETWORK_LABEL] = name.into();
     for (label, value) in owner {
         request["Labels"][label] = value.into();
     }
     if !network.subnets.is_empty() {
-        request["IPAM"]["Config"] = network.subnets.iter().map(|subnet| settings::object(SUBNET, subnet)).collect();
+        request["IPAM"]["Config"] =
+            network.subnets.iter().map(|subnet| settings::to_json_object(SUBNET, subnet)).collect();
     }
     request
 }

@@ -14,7 +14,7 @@ use nix::sys::signal::SigSet;
 use serde_json::{Value, json};
 use tokio::time::{Duration, sleep};
 use wardroom_engine::objects::Summary;
-use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, filters};
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, filters_query};
 
 use super::remove_container;
 
@@ -80,7 +80,7 @@ pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> O
 }
 
 async fn remove_container_of_run(docker: &Docker, run: &str) -> Result<(), EngineError> {
-    let path = format!("/containers/json?all=1&{}", filters(&[("label", &[&format!("{RUN}={run}")])]));
+    let path = format!("/containers/json?all=1&{}", filters_query(&[("label", &[&format!("{RUN}={run}")])]));
     for _ in 0..TRIES {
         let containers: Vec<Summary> = docker.read(&path).await?;
         if let Some(container) = containers.first() {

@@ -1,7 +1,7 @@
 //! Inspects, signals and removes a single container, for tasks, for the cleanup and for `wardroom run --image`.
 
 use serde_json::Value;
-use wardroom_engine::{Engine as Docker, EngineError, escaped};
+use wardroom_engine::{Engine as Docker, EngineError, percent_encode};
 
 use super::objects::InspectedContainer;
 
@@ -19,5 +19,5 @@ pub(crate) async fn remove_container(docker: &Docker, name: &str) -> Result<(), 
 
 /// Sends a signal to the container's first process.
 pub(crate) async fn kill(docker: &Docker, name: &str, signal: &str) -> Result<(), EngineError> {
-    docker.post(&format!("/containers/{name}/kill?signal={}", escaped(signal)), &Value::Null).await.map(drop)
+    docker.post(&format!("/containers/{name}/kill?signal={}", percent_encode(signal)), &Value::Null).await.map(drop)
 }

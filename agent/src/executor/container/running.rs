@@ -14,7 +14,9 @@ use tokio::io::AsyncRead;
 use tokio::time::{Duration, Instant, sleep, sleep_until, timeout};
 use wardroom_api::Backoff;
 use wardroom_api::v1::RunSpec;
-use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, ProgramOutput, escaped, filters};
+use wardroom_engine::{
+    Engine as Docker, EngineError, LocalEngine, Method, ProgramOutput, filters_query, percent_encode,
+};
 
 use super::error::{ContainerError, SetUpError};
 use super::labels::{LINKS_LABEL, Labels, OwnerLabels};
@@ -123,7 +125,7 @@ impl Container {
         // The first network is part of the request that has created the container.
         for network in job.run.networks.iter().skip(1) {
             let request = json!({ "Container": self.name, "EndpointConfig": networks::endpoint(job, network) });
-            self.docker.post(&format!("/networks/{}/connect", escaped(network)), &request).await?;
+            self.docker.post(&format!("/networks/{}/connect", percent_encode(network)), &request).await?;
         }
         if !job.run.read_only {
             self.add_links(absolute_paths).await?;
@@ -195,13 +197,13 @@ impl Container {
     /// Subscribes to the container's exit, and to its events from the Unix time `since` on.
     fn subscribe(&self, since: u64) -> Subscription {
         let exit_path = format!("/containers/{}/wait?condition=not-running", self.name);
-        let filters = filters(&[
+        let filters = filters_query(&[
             ("container", &[&self.name]),
             ("event", &["health_status", "exec_start", "exec_die", "unpause"]),
         ]);
         Subscription {
-            exit: self.docker.objects(Method::POST, exit_path, Vec::new()),
-            events: self.docker.objects(Method::GET, format!("/events?since={since}&{filters}"), Vec::new()),
+            exit: self.docker.stream_json_lines(Method::POST, exit_path, Vec::new()),
+            events: self.docker.stream_json_lines(Method::GET, format!("/events?since={since}&{filters}"), Vec::new()),
         }
     }
 
@@ -214,7 +216,7 @@ impl Container {
         let was_unreachable = self.retry_at.is_some();
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         if let Err(error) = self.read_state().await {
-            self.retry_at = Some(Instant::now() + self.backoff.fail());
+            self.retry_at = Some(Instant::now() + self.backoff.record_failure());
             if was_unreachable {
                 return None;
             }
@@ -389,7 +391,7 @@ impl Container {
                     "the container cannot be removed yet; its files stay until then"
                 );
             }
-            sleep(backoff.fail()).await;
+            sleep(backoff.record_failure()).await;
         }
         self.phase = Phase::Removed;
         release_resources(&self.docker, std::mem::take(&mut self.networks_in_use), self.own_image.take()).await;
@@ -473,11 +475,11 @@ impl Running for Container {
         self.pid
     }
 
-    fn is_checked(&self) -> bool {
+    fn has_health_check(&self) -> bool {
         self.has_health_check
     }
 
-    async fn next(&mut self) -> WorkloadEvent {
+    async fn next_event(&mut self) -> WorkloadEvent {
         loop {
             if let Some(exit) = self.exit.clone() {
                 self.output.finish().await;
@@ -495,7 +497,7 @@ impl Running for Container {
         }
     }
 
-    async fn changed(&mut self, absolute_paths: &[String]) -> Result<(), ExecutorError> {
+    async fn notify_changed(&mut self, absolute_paths: &[String]) -> Result<(), ExecutorError> {
         self.add_links(absolute_paths).await.map_err(|error| error.explain(&self.engine).into())
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use wardroom_api::v1::RunSpec;
-use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, escaped};
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, percent_encode};
 
 use super::create::standalone_request;
 use super::error::MISSING_BIND_SOURCE;
@@ -48,15 +48,17 @@ pub(crate) async fn read_in_container(
 
 async fn create_and_read(docker: &Docker, job: &Job, name: &str, target: &str) -> Result<(), EngineError> {
     let import = format!("/images/create?fromSrc=-&repo={name}");
-    docker.call(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;
+    docker.request_with_headers(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;
     let run = RunSpec { image: name.to_owned(), command: vec!["never-started".to_owned()], ..RunSpec::default() };
     let job = Job { run: Arc::new(run), ..job.clone() };
     let needs_selinux_labels = false;
     docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, needs_selinux_labels)).await?;
 
     // The target itself is a link, which the engine would copy without following it.
-    let file = escaped(&format!("{CONTAINER_SECRETS_DIR}/..data/{target}"));
-    docker.call(Method::GET, &format!("/containers/{name}/archive?path={file}"), Vec::new(), Vec::new()).await?;
+    let file = percent_encode(&format!("{CONTAINER_SECRETS_DIR}/..data/{target}"));
+    docker
+        .request_with_headers(Method::GET, &format!("/containers/{name}/archive?path={file}"), Vec::new(), Vec::new())
+        .await?;
     Ok(())
 }
 

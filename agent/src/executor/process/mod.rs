@@ -27,8 +27,8 @@ use super::health::{CheckError, Checks, Outcome, RunningCheck, command_of};
 use super::shim::Request;
 use super::user::{self, ProcessUser, UserError};
 use super::{Executor, ExecutorError, Job, Running};
-use crate::files::Reach;
-use crate::output::read_end;
+use crate::files::FileAccess;
+use crate::output::read_tail;
 use crate::sandbox::HiddenDirectoryHint;
 
 /// The time limit for starting a process, which includes the work of the shim.
@@ -136,8 +136,8 @@ impl Processes {
 
 #[tonic::async_trait]
 impl Executor for Processes {
-    fn reach(&self) -> Reach {
-        Reach::Task
+    fn file_access(&self) -> FileAccess {
+        FileAccess::Task
     }
 
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
@@ -182,7 +182,7 @@ impl HealthCheck {
         let mut process = self.processes.spawn(&self.launch).await?;
         let (stdout, stderr) = process.take_streams();
         // Read all output, because a full pipe would block the check.
-        let (exit, stdout, stderr) = tokio::join!(process.wait(), read_end(stdout), read_end(stderr));
+        let (exit, stdout, stderr) = tokio::join!(process.wait(), read_tail(stdout), read_tail(stderr));
         if exit.code == 0 {
             return Ok(());
         }
@@ -230,7 +230,7 @@ impl Launch {
         // Only root can create the mount namespace that hides the files of other tasks.
         if geteuid().is_root() {
             request.mount = true;
-            request.hide.clone_from(&job.hidden);
+            request.hide.clone_from(&job.secrets_root);
         }
         if let Some(user) = user {
             request.user = Some((user.uid, user.gid));

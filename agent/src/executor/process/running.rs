@@ -108,11 +108,11 @@ impl Running for Process {
         self.group.pid.as_raw_nonzero().get().unsigned_abs()
     }
 
-    fn is_checked(&self) -> bool {
+    fn has_health_check(&self) -> bool {
         self.checks.is_some()
     }
 
-    async fn next(&mut self) -> WorkloadEvent {
+    async fn next_event(&mut self) -> WorkloadEvent {
         let Self { checks, group, .. } = self;
         if let Some(checks) = checks {
             // If the process has ended, report that instead of the health check that failed because of it.

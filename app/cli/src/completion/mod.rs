@@ -183,7 +183,7 @@ fn complete_name(kind: Kind, typed: &str) -> Vec<CompletionCandidate> {
     };
     let page = runtime.block_on(list_objects(kind, typed)).unwrap_or_default();
 
-    let names = page.objects.into_iter().filter_map(session::name).filter(|name| name.starts_with(typed));
+    let names = page.objects.into_iter().filter_map(session::object_name).filter(|name| name.starts_with(typed));
     let mut candidates: Vec<CompletionCandidate> = names.map(CompletionCandidate::new).collect();
     if !page.next.is_empty() {
         // The shell inserts the common prefix of all candidates, but the names on later pages may not share it. This
@@ -208,7 +208,7 @@ async fn list_objects(kind: Kind, name_prefix: &str) -> Option<v1::ListResponse>
 }
 
 fn context_names() -> Vec<CompletionCandidate> {
-    let Some(dir) = context_store::folder(&endpoint::environment) else { return Vec::new() };
+    let Some(dir) = context_store::config_dir(&endpoint::environment) else { return Vec::new() };
     let Ok(contexts) = Contexts::load(&dir) else { return Vec::new() };
     contexts.names().into_iter().map(CompletionCandidate::new).collect()
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
-use wardroom_api::scan::{Piece, pieces};
+use wardroom_api::scan::{Piece, extract_pieces};
 use wardroom_api::v1;
 use wardroom_commands::arguments::{Build, Run};
 use wardroom_report::{Report, sanitize};
@@ -166,7 +166,7 @@ impl ImageBuild {
             }
         };
 
-        if let Some(pattern_index) = search.leaked {
+        if let Some(pattern_index) = search.leaked_index {
             let id = sanitize(image_id);
             let name = patterns[pattern_index].target;
             return Err(Report::failure(format!("the image {id} contains the value of {name}: do not push it")).hint(
@@ -174,7 +174,7 @@ impl ImageBuild {
                  rotate the secret",
             ));
         }
-        if let Some(first) = search.missed.first() {
+        if let Some(first) = search.failures.first() {
             let reason = format!("parts of the image were not searched, starting with {}", sanitize(first));
             let advice = "no secret value was found in the other parts; list the unsearched parts with `wardroom scan` \
                           and check them";
@@ -183,7 +183,7 @@ impl ImageBuild {
 
         let mut targets: Vec<&str> = patterns.iter().map(|pattern| pattern.target).collect();
         targets.dedup();
-        let megabytes = search.bytes / 1_000_000;
+        let megabytes = search.bytes_searched / 1_000_000;
         note(&format!("no layer contains a value of {}; searched {megabytes} MB", targets.join(", ")));
         Ok(())
     }
@@ -201,7 +201,7 @@ fn search_patterns<'a>(grants: &'a [v1::Grant], files: &SecretFiles) -> Vec<Sear
     for grant in grants {
         let target = grant.target.as_str();
         let value = std::fs::read(files.path(target)).map(Zeroizing::new);
-        let pieces = pieces(&value.unwrap_or_default());
+        let pieces = extract_pieces(&value.unwrap_or_default());
         if pieces.is_empty() {
             note(&format!(
                 "{target} cannot be searched for in the image: the value is too short, too simple or not readable"

@@ -12,11 +12,11 @@ use wardroom_agent::one_off::{Attachment, OneOff, OneOffError, PortBinding, fetc
 use wardroom_api::v1::{self, MountKind};
 use wardroom_commands::arguments::{ContainerOptions, Run};
 use wardroom_commands::nouns::service::requests::parse_options;
-use wardroom_report::sanitize::clean_lines;
+use wardroom_report::sanitize::sanitize_lines;
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_spec::compose::absolute;
-use wardroom_spec::mounts::short_mount;
-use wardroom_spec::ports::short_bindings;
+use wardroom_spec::compose::absolute_path;
+use wardroom_spec::mounts::parse_short_mount;
+use wardroom_spec::ports::parse_short_bindings;
 
 use super::grants::{EnvVariable, PLAIN_VARIABLE_HINT};
 use super::signals::{Signals, Termination};
@@ -97,7 +97,7 @@ impl Container {
             Err(OneOffError::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
                 Ok(Termination::Signalled(SIGPIPE))
             }
-            Err(OneOffError::Output(error)) => Err(Report::from(error).after("the container was removed")),
+            Err(OneOffError::Output(error)) => Err(Report::from(error).with_context("the container was removed")),
             Err(OneOffError::Engine(error)) => Err(container_error(&error)),
             Err(error @ OneOffError::Remover(_)) => {
                 Err(Report::new(Exit::CannotRun, error.to_string())
@@ -192,10 +192,10 @@ fn parse_network(options: &ContainerOptions) -> Result<Option<String>, Report> {
 /// Parses the argument of `--publish`, either in the long form with `key=value` fields or in the form `8080:80`.
 fn parse_port_bindings(text: &str) -> Result<Vec<PortBinding>, Report> {
     if text.contains('=') {
-        return Ok(parse_options::ports(text)?.into_iter().map(PortBinding::from).collect());
+        return Ok(parse_options::parse_ports(text)?.into_iter().map(PortBinding::from).collect());
     }
 
-    let bindings = short_bindings(text).map_err(|error| invalid_publish(text, &error.to_string()))?;
+    let bindings = parse_short_bindings(text).map_err(|error| invalid_publish(text, &error.to_string()))?;
     for binding in &bindings {
         let address = &binding.port.address;
         if !address.is_empty() && address.parse::<IpAddr>().is_err() {
@@ -211,7 +211,8 @@ fn invalid_publish(text: &str, cause: &str) -> Report {
 
 /// Parses and validates the argument of `--volume`, and makes a relative source path absolute.
 fn parse_mount(text: &str) -> Result<v1::Mount, Report> {
-    let (mut mount, unknown_options) = short_mount(text).map_err(|error| invalid_volume(text, &error.to_string()))?;
+    let (mut mount, unknown_options) =
+        parse_short_mount(text).map_err(|error| invalid_volume(text, &error.to_string()))?;
     if let Some(option) = unknown_options.first() {
         let cause = format!("unknown option '{}'", sanitize(option));
         return Err(invalid_volume(text, &cause).hint("write :ro for a read-only mount"));
@@ -227,7 +228,7 @@ fn parse_mount(text: &str) -> Result<v1::Mount, Report> {
             invalid_volume(text, "the path in the container must be absolute").hint("for example: -v ./data:/data")
         );
     }
-    if hides_secrets(Path::new(&absolute(&mount.target, "/"))) {
+    if hides_secrets(Path::new(&absolute_path(&mount.target, "/"))) {
         return Err(invalid_volume(text, "it would hide the secrets in /run/secrets").hint("mount it at another path"));
     }
     if mount.source.starts_with('~') {
@@ -240,7 +241,7 @@ fn parse_mount(text: &str) -> Result<v1::Mount, Report> {
     if mount.source.starts_with('.') {
         let current_dir = std::env::current_dir()
             .map_err(|error| invalid_volume(text, &format!("cannot find the current directory: {error}")))?;
-        mount.source = absolute(&mount.source, &current_dir.to_string_lossy());
+        mount.source = absolute_path(&mount.source, &current_dir.to_string_lossy());
     }
     Ok(mount)
 }
@@ -276,7 +277,7 @@ fn container_error(error: &dyn Display) -> Report {
     } else {
         (Exit::CannotRun, "check `docker images`, or select another engine with DOCKER_HOST")
     };
-    Report::new(exit, clean_lines(&message)).hint(hint)
+    Report::new(exit, sanitize_lines(&message)).hint(hint)
 }
 
 fn contains_any(message: &str, phrases: &[&str]) -> bool {

@@ -67,7 +67,7 @@ pub fn required_secrets(arguments: &Run, user: &User, secret_names: &[String]) -
     let mut required = RequiredSecrets::default();
     for text in &arguments.secrets {
         let grant = parse_grant(text, user)?;
-        grant::check_target(&required.grants, &grant)?;
+        grant::check_can_add(&required.grants, &grant)?;
         required.grants.push(grant);
     }
 
@@ -200,7 +200,7 @@ fn to_variable_name(name: &str) -> String {
 /// Parses a grant in Docker's `--secret` format. Unless the text says otherwise, only `user` can read the file.
 fn parse_grant(text: &str, user: &User) -> Result<v1::Grant, Report> {
     let defaults = v1::Grant { uid: user.uid, gid: user.gid, mode: DEFAULT_MODE, ..v1::Grant::default() };
-    let mut grant = grant::parse_with(text, defaults)?;
+    let mut grant = grant::parse_with_defaults(text, defaults)?;
     if grant.on_change() != v1::OnChange::Unspecified {
         return Err(Report::usage("on-change applies only to services")
             .hint("use --on-change, which applies to all secrets of the run"));
@@ -227,9 +227,9 @@ fn parse_variable(option: &VariableOption, user: &User, grants: &mut Vec<v1::Gra
 
     let mut grant = parse_grant(&format!("source={secret_name}"), user)?;
     // The default file name is that of the secret. If another grant already uses it, name the file after the variable.
-    if grant::check_target(grants, &grant).is_err() {
+    if grant::check_can_add(grants, &grant).is_err() {
         grant.target = format!("env-{name}");
-        grant::check_target(grants, &grant)?;
+        grant::check_can_add(grants, &grant)?;
     }
     let target = grant.target.clone();
     grants.push(grant);

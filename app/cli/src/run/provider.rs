@@ -10,10 +10,10 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CallError, CallKind, Cause, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL, RESTARTS_LABEL};
 use wardroom_ca::RunnerToken;
 use wardroom_commands::arguments::{OnChange, RenderedFile, Run, Selection};
-use wardroom_commands::connection::endpoint::Variable;
+use wardroom_commands::connection::endpoint::EnvLookup;
 use wardroom_commands::session::Session;
-use wardroom_keys::{SecretBytes, saved_text};
-use wardroom_report::sanitize::clean_lines;
+use wardroom_keys::{SecretBytes, normalize_to_utf8};
+use wardroom_report::sanitize::sanitize_lines;
 use wardroom_report::{Exit, Report, sanitize};
 
 use super::grants::{self, RequiredSecrets};
@@ -57,7 +57,7 @@ pub enum ProvidedSecrets<'a> {
 pub fn find_runner_token(
     token_file: Option<&Path>,
     selection: &Selection,
-    read_variable: Variable<'_>,
+    read_variable: EnvLookup<'_>,
 ) -> Result<Option<RunnerToken>, Report> {
     if let Some(path) = token_file {
         return read_token_file(path).map(Some);
@@ -80,7 +80,7 @@ fn read_token_file(path: &Path) -> Result<RunnerToken, Report> {
     let display_path = sanitize(&path.display().to_string()).into_owned();
     let bytes = wardroom_commands::limited_read::read(path, TOKEN_BYTES_MAX)
         .map_err(|error| Report::usage(format!("cannot read the token in {display_path}: {error}")))?;
-    let text = saved_text(&bytes).unwrap_or_else(|| SecretBytes::new(bytes.to_vec()));
+    let text = normalize_to_utf8(&bytes).unwrap_or_else(|| SecretBytes::new(bytes.to_vec()));
     parse_token(&text, &display_path)
 }
 
@@ -171,7 +171,7 @@ async fn job_identity_token() -> Result<SecretBytes, Report> {
     }
 
     let audience = non_empty_variable(AUDIENCE_VARIABLE).unwrap_or_else(|| "wardroom".to_owned());
-    match wardroom_sources::job_identity::own_token(&audience, &non_empty_variable).await {
+    match wardroom_sources::job_identity::request_job_token(&audience, &non_empty_variable).await {
         Ok(Some(token)) => Ok(token),
         Ok(None) => {
             Err(Report::new(Exit::Permission, "this job has no identity token, which the runner token requires").hint(
@@ -227,7 +227,7 @@ async fn wait_for_runner_files(runner: &mut Runner) -> Result<SecretFiles, Repor
     let removal = runner.removed();
     let files = tokio::select! {
         files = runner.files() => files.map_err(|reason| {
-            Report::failure(format!("cannot provide the secrets: {}", clean_lines(&reason.to_string())))
+            Report::failure(format!("cannot provide the secrets: {}", sanitize_lines(&reason.to_string())))
         })?,
         () = removal => return Err(Report::failure("the cluster has stopped this runner").hint(NEW_TOKEN_HINT)),
         () = tokio::time::sleep(DELIVERY_TIMEOUT) => {
@@ -304,7 +304,7 @@ fn call_failure(failure: CallFailure) -> Report {
              or the root was rotated",
         )
         .hint(format!("nothing was sent; {NEW_TOKEN_HINT}")),
-        CallFailure::Unanswered(Obstacle::Unproven, reason) => Report::new(Exit::Permission, reason),
+        CallFailure::Unanswered(Obstacle::Unverified, reason) => Report::new(Exit::Permission, reason),
         CallFailure::Unanswered(Obstacle::NoLeader, _) => CallError::NoQuorum(NO_LEADER.to_owned()).into(),
         failure => Report::failure(format!("no manager could be reached: {failure}"))
             .hint("check the addresses in the list, and that this machine may connect to them"),
@@ -312,7 +312,7 @@ fn call_failure(failure: CallFailure) -> Report {
 }
 
 fn refused_by_manager(error: CallError) -> Report {
-    let message = clean_lines(&error.to_string());
+    let message = sanitize_lines(&error.to_string());
     match error.cause() {
         Some(Cause::UnknownJoinToken) => Report::new(
             Exit::Permission,

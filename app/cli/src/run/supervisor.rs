@@ -92,7 +92,7 @@ impl<'a> Supervisor<'a> {
     pub async fn run(mut self, start: impl Fn() -> Result<Child, Report>) -> Result<Termination, Report> {
         self.changes.mark_seen();
         let mut start_result: Result<Child, Report> = Ok(start()?);
-        self.report_outcome(Outcome::Taken);
+        self.report_outcome(Outcome::Accepted);
         loop {
             let failure = match start_result {
                 Ok(child) => match self.supervise(child).await? {
@@ -153,7 +153,7 @@ impl<'a> Supervisor<'a> {
     /// Ends the monitoring period, and tells the worker whether the program works with its latest files.
     fn report_outcome(&mut self, outcome: Outcome) {
         self.monitor_until = None;
-        if outcome == Outcome::Taken {
+        if outcome == Outcome::Accepted {
             self.working_file_count = self.count_files();
         }
         self.outcomes.report(self.changes.last_seen(), outcome);
@@ -203,7 +203,7 @@ impl<'a> Supervisor<'a> {
                     self.descendants.kill();
                     is_killed = true;
                 }
-                () = sleep_until_deadline(self.monitor_until) => self.report_outcome(Outcome::Taken),
+                () = sleep_until_deadline(self.monitor_until) => self.report_outcome(Outcome::Accepted),
                 () = self.descendants.next_exit() => self.descendants.reap_orphans(child.pid()),
             }
         };

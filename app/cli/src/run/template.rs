@@ -60,8 +60,7 @@ fn split_string_literal(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the names of the secrets that a template uses.
-// RENAME: secret_names
-pub fn names(template: &str) -> Vec<String> {
+pub fn secret_names(template: &str) -> Vec<String> {
     actions(template).flat_map(secret_calls).map(|call| call.secret_name.to_owned()).collect()
 }
 
@@ -70,7 +69,7 @@ pub fn names(template: &str) -> Vec<String> {
 pub fn find_mistyped_call(template: &str) -> Option<&'static str> {
     let arguments = actions(template).flat_map(|action| action.split(SECRET).skip(1));
     let mut first_characters = arguments.filter_map(|argument| argument.trim_ascii_start().chars().next());
-    first_characters.find_map(lookalike::name)
+    first_characters.find_map(lookalike::describe)
 }
 
 /// Renames the calls of `secret` and `split` that are written for consul-template to `secret_fields` and `split_by`.
@@ -166,8 +165,7 @@ fn first_line(error: &TemplateError) -> String {
 }
 
 /// Expands the template `source` with the secret files in `secrets_dir`.
-// RENAME: expand
-pub fn expanded(source: &str, secrets_dir: &Path) -> Result<Zeroizing<Vec<u8>>, ExpandError> {
+pub fn expand(source: &str, secrets_dir: &Path) -> Result<Zeroizing<Vec<u8>>, ExpandError> {
     let mut output = TemplateOutput::default();
     // As in consul-template, a condition may test a field that does not exist. Only printing such a field is an error.
     let result = execute(source, secrets_dir, MissingKey::ZeroValue, &mut output);
@@ -221,7 +219,7 @@ fn template_functions(source: &str, secrets_dir: &Path, budget: &Budget) -> Temp
     let raw_for_compact = raw_json.clone();
     let raw_for_pretty = raw_json.clone();
 
-    let template = go_template::prepared(budget)
+    let template = go_template::engine_with_docker_functions(budget)
         .func(SECRET, move |args| Ok(text_reader.read(args)?.as_str().to_value()))
         .func(&format!("{SECRET}{FIELDS_SUFFIX}"), move |args| {
             Ok(to_vault_object(&fields_reader.read(args)?, &raw_json))
@@ -271,7 +269,7 @@ fn add_text_functions(template: Template, budget: &Budget) -> Template {
         .func("base64Decode", base64_decode)
         .func("replaceAll", move |args| {
             let [from, to, text] = text_arguments("replaceAll", args)?;
-            replace_budget.check_room(text.matches(&from).count(), to.len())?;
+            replace_budget.check_can_afford(text.matches(&from).count(), to.len())?;
             Ok(text.replace(&from, &to).to_value())
         })
         .func("indent", move |args| indent(args, &indent_budget))
@@ -300,7 +298,7 @@ fn indent(args: &[Value], budget: &Budget) -> Result<Value, TemplateError> {
     let Ok(spaces @ 0..=1_000) = spaces.parse::<usize>() else {
         return Err(TemplateError::Exec("indent requires a number of spaces and a string".to_owned()));
     };
-    budget.check_room(text.lines().count(), spaces)?;
+    budget.check_can_afford(text.lines().count(), spaces)?;
 
     let indented_lines = text.split_inclusive('\n').map(|line| match line {
         "\n" => line.to_owned(),
@@ -395,7 +393,7 @@ impl RawJsonTexts {
                 let fields = fields.iter().map(|(name, field)| (name.to_string(), self.to_json(field)));
                 Json::Object(fields.collect())
             }
-            other => go_template::json(other),
+            other => go_template::to_json(other),
         }
     }
 }
@@ -435,7 +433,7 @@ mod tests {
     use super::*;
 
     fn expanded(source: &str, dir: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
-        super::expanded(source, dir).map_err(|error| error.to_string())
+        super::expand(source, dir).map_err(|error| error.to_string())
     }
 
     /// Expands a template with the secret `app`.
@@ -462,13 +460,13 @@ mod tests {
         let ctmpl =
             "{{ with secret \"kv/data/app\" }}{{ .Data.data.pw }} {{ .Data.ttl }} {{ .Data.data.ratio }}{{ end }}";
         assert_eq!(expand_text(ctmpl), Ok("x 2592000 1.10".into()));
-        assert_eq!(names(ctmpl), ["kv/data/app"]);
+        assert_eq!(secret_names(ctmpl), ["kv/data/app"]);
         // Both variants in one template, next to text that looks like them.
         let mixed = "a.Database: secret \"x\" \"{{ secret \"db\" }}\" {{- with secret \"kv/data/app\" }} {{ .Data.pw \
                      }}{{ end }}";
         assert_eq!(expand_text(mixed), Ok("a.Database: secret \"x\" \"it's\"s3cret\" x".into()));
-        assert_eq!(names(mixed), ["db", "kv/data/app"]);
-        assert_eq!(names("{{ secret \"client_secret\" | json }} \"x\""), ["client_secret"]);
+        assert_eq!(secret_names(mixed), ["db", "kv/data/app"]);
+        assert_eq!(secret_names("{{ secret \"client_secret\" | json }} \"x\""), ["client_secret"]);
         let missing = expand_text("{{ with secret \"kv/data/app\" }}{{ .Data.data.gone }}{{ end }}").unwrap_err();
         assert!(!missing.contains("2592000"), "{missing}");
         for name in ["gone", "../db", "/etc/passwd"] {

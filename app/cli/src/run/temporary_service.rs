@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use wardroom_agent::reads::started_at;
+use wardroom_agent::reads::process_start_time;
 use wardroom_api::v1::{self, Executor, FileRecordState, Kind, LocalState, RestartCondition, TaskState};
-use wardroom_api::{CallError, CallKind, Client, ClusterView, Word};
+use wardroom_api::{CallError, CallKind, Client, ClusterView, Labeled};
 use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::daemon_paths::DAEMON_SOCKET;
 use wardroom_commands::follow::wait::{self, Observation};
@@ -53,14 +53,14 @@ pub fn service_spec(program: &str, grants: Vec<v1::Grant>, node_id: Option<&str>
 fn random_suffix() -> Result<String, Report> {
     const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
     let mut bytes = [0u8; 10];
-    create_spec::random(&mut bytes)?;
+    create_spec::fill_random(&mut bytes)?;
     Ok(bytes.iter().map(|byte| char::from(ALPHABET[usize::from(byte & 31)])).collect())
 }
 
 /// Identifies this process as `PID:START_TIME`. The start time, in kernel ticks, is needed because pids are reused.
 pub fn process_identity() -> Result<String, Report> {
     let pid = std::process::id();
-    let start_time = started_at(pid)
+    let start_time = process_start_time(pid)
         .ok_or_else(|| Report::failure("cannot read /proc/self/stat").hint("check that /proc is mounted"))?;
     Ok(format!("{pid}:{start_time}"))
 }
@@ -171,7 +171,7 @@ fn delivery_state(view: &ClusterView, service_id: &str) -> Delivery {
         return pending_delivery("the service has no task yet".to_owned());
     };
 
-    let failed_file = secrets::file_records_of(view, task).find(|file| file.state() == FileRecordState::Failed);
+    let failed_file = secrets::file_records_of_task(view, task).find(|file| file.state() == FileRecordState::Failed);
     if let Some(file) = failed_file {
         let error = DeliveryError::FileFailed { secret: file.secret_name.clone(), message: file.message.clone() };
         return Observation::Done(Err(error));
@@ -211,7 +211,7 @@ fn are_files_verified(view: &ClusterView, task: &v1::Task) -> bool {
 /// node will do because all of them run on this machine.
 pub async fn local_node_id(session: &Session) -> Result<Option<String>, Report> {
     // Managers that are reached over the network do not know this machine's node, so ask the local daemon instead.
-    let is_remote = matches!(session.target.place, EndpointKind::Managers { .. });
+    let is_remote = matches!(session.target.kind, EndpointKind::Managers { .. });
     let daemon = if is_remote { &Client::unix(DAEMON_SOCKET) } else { &session.client };
     let response = daemon.call_within(LONG_DEADLINE, v1::InfoRequest {}).await;
     node_id_from_response(response, is_remote)
@@ -237,7 +237,7 @@ fn node_id_from_response(
 fn active_node_id(info: &v1::InfoResponse) -> Result<String, Report> {
     match info.state() {
         LocalState::Active if !info.node_id.is_empty() => Ok(info.node_id.clone()),
-        state => Err(Report::failure(format!("this machine is not an active node of a cluster ({})", state.word()))
+        state => Err(Report::failure(format!("this machine is not an active node of a cluster ({})", state.label()))
             .hint("a worker on this machine must provide the secrets: see `wardroom swarm info`")),
     }
 }

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use uzers::Group;
-use wardroom_agent::executor::user::{UserError, look_up, number};
+use wardroom_agent::executor::user::{UserError, look_up, parse_id};
 use wardroom_report::Report;
 
 /// The user that runs the program and owns its secret files.
@@ -60,7 +60,7 @@ fn lookup_error(error: &UserError) -> Report {
 pub fn resolve_for_container(text: Option<&str>) -> User {
     let Some(text) = text else { return current_user() };
     let (user, group) = text.split_once(':').unwrap_or((text, text));
-    match (number(user), number(group)) {
+    match (parse_id(user), parse_id(group)) {
         (Some(uid), Some(gid)) => User { uid, gid, ..User::default() },
         _ => current_user(),
     }

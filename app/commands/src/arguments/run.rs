@@ -31,7 +31,7 @@ pub struct Run {
     pub renders: Vec<RenderedFile>,
     /// Set if the program builds an image: see [`Build`].
     #[arg(skip)]
-    pub builds: Option<Ssh>,
+    pub builds: Option<SshKeyTarget>,
     /// See [`Build`].
     #[arg(skip)]
     pub allow_unsearched: bool,
@@ -93,8 +93,7 @@ pub struct ContainerOptions {
 }
 
 /// The file name (target) of the secret that a build uses as its SSH key, if it uses one.
-// RENAME: SshKeyTarget
-pub type Ssh = Option<String>;
+pub type SshKeyTarget = Option<String>;
 
 #[derive(Debug, Args)]
 pub struct Build {

@@ -17,7 +17,7 @@ use wardroom_ca::{Bundle, durable_file};
 use wardroom_report::private_file::{self, cannot_write};
 use wardroom_report::{Exit, Report, sanitize};
 
-use crate::obstacle::{Surroundings, next_step};
+use crate::obstacle::{HintContext, next_step};
 
 /// The reserved context name that selects the cluster of this machine.
 pub const DEFAULT: &str = "default";
@@ -56,8 +56,7 @@ pub struct Contexts {
 
 /// Returns the configuration directory, `$XDG_CONFIG_HOME/wardroom` or `~/.config/wardroom`, or `None` if neither
 /// variable is set. `variable` reads the environment.
-// RENAME: config_dir
-pub fn folder(variable: &dyn Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
+pub fn config_dir(variable: &dyn Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
     let config_home = match absolute_path(variable("XDG_CONFIG_HOME")) {
         Some(config_home) => config_home,
         None => absolute_path(variable("HOME"))?.join(".config"),
@@ -92,7 +91,7 @@ impl Contexts {
         let path = dir.join(FILE);
         let document = match private_file::read(&path)? {
             Some(bytes) => {
-                private_file::check_folder(dir)?;
+                private_file::check_directory(dir)?;
                 parse(&path, &bytes)?
             }
             None => Document::default(),
@@ -146,7 +145,7 @@ impl Contexts {
     fn next_step(&self, name: &str, condition: Condition) -> String {
         let names = self.names().into_iter().map(str::to_owned).collect();
         let obstacle = Obstacle { kind: ObjectKind::Context, name: sanitize(name).into_owned(), condition };
-        next_step(&obstacle, &Surroundings { names, ..Surroundings::default() })
+        next_step(&obstacle, &HintContext { names, ..HintContext::default() })
     }
 
     /// Adds a context. The bundle is copied to a file that only its owner can read.
@@ -192,8 +191,8 @@ impl Contexts {
 /// `change` fails.
 pub fn change<T>(dir: &Path, change: impl FnOnce(&mut Contexts) -> Result<T, Report>) -> Result<T, Report> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| cannot_write(dir, &error))?;
-    private_file::close_if_empty(dir).map_err(|error| cannot_write(dir, &error))?;
-    private_file::check_folder(dir)?;
+    private_file::make_private_if_empty(dir).map_err(|error| cannot_write(dir, &error))?;
+    private_file::check_directory(dir)?;
 
     let lock = File::open(dir).map_err(|error| cannot_write(dir, &error))?;
     flock(&lock, FlockOperation::LockExclusive).map_err(|error| cannot_write(dir, &error.into()))?;

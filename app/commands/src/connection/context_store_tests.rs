@@ -164,7 +164,7 @@ fn the_error_for_an_unknown_context_suggests_the_nearest_name() {
 #[test]
 fn the_folder_follows_xdg() {
     let with = |pairs: &'static [(&str, &str)]| {
-        folder(&move |name| pairs.iter().find(|(key, _)| *key == name).map(|(_, value)| OsString::from(value)))
+        config_dir(&move |name| pairs.iter().find(|(key, _)| *key == name).map(|(_, value)| OsString::from(value)))
     };
     assert_eq!(with(&[("XDG_CONFIG_HOME", "/c"), ("HOME", "/h")]), Some("/c/wardroom".into()));
     assert_eq!(with(&[("XDG_CONFIG_HOME", "c"), ("HOME", "/h")]), Some("/h/.config/wardroom".into()));

@@ -28,8 +28,7 @@ const CONTEXT: &str = "WARDROOM_CONTEXT";
 const BUNDLE: &str = "WARDROOM_BUNDLE";
 
 /// A function that reads an environment variable. Tests pass their own instead of [`environment`].
-// RENAME: EnvLookup
-pub type Variable<'a> = &'a dyn Fn(&str) -> Option<OsString>;
+pub type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 pub fn environment(name: &str) -> Option<OsString> {
     std::env::var_os(name)
@@ -38,8 +37,7 @@ pub fn environment(name: &str) -> Option<OsString> {
 /// The address of a cluster, and how it was selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterEndpoint {
-    // RENAME: kind
-    pub place: EndpointKind,
+    pub kind: EndpointKind,
     /// The name of the context that selected the cluster, if any.
     pub context: Option<String>,
 }
@@ -51,8 +49,7 @@ pub enum EndpointKind {
     /// Managers on other machines, and the operator bundle that authenticates this user.
     Managers { addresses: Vec<String>, bundle: PathBuf },
     /// The embedded cluster of this user in this directory. It may not be running.
-    // RENAME: Embedded
-    Own(PathBuf),
+    Embedded(PathBuf),
     /// A Docker Swarm, reached through the engine of one of its managers.
     Swarm(EngineHost),
 }
@@ -60,10 +57,10 @@ pub enum EndpointKind {
 /// Formats the endpoint as a URL with its context, such as `wardroom://a:2377 (context prod)`.
 impl fmt::Display for ClusterEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.place {
+        match &self.kind {
             EndpointKind::Socket(path) => write!(f, "unix://{}", path.display())?,
             EndpointKind::Managers { addresses, .. } => write!(f, "wardroom://{}", addresses.join(","))?,
-            EndpointKind::Own(dir) => write!(f, "unix://{}", dir.join(SOCKET).display())?,
+            EndpointKind::Embedded(dir) => write!(f, "unix://{}", dir.join(SOCKET).display())?,
             EndpointKind::Swarm(engine) => write!(f, "{engine}")?,
         }
         match &self.context {
@@ -75,21 +72,21 @@ impl fmt::Display for ClusterEndpoint {
 
 impl ClusterEndpoint {
     /// Chooses the cluster for a command, in the order that the module's documentation describes.
-    pub fn choose(selection: &Selection, variable: Variable<'_>) -> Result<Self, Report> {
+    pub fn choose(selection: &Selection, variable: EnvLookup<'_>) -> Result<Self, Report> {
         Self::choose_with_daemon(selection, variable, Path::new(DAEMON_SOCKET), Path::new(DAEMON_STATE))
     }
 
     /// Like [`Self::choose`], for a daemon with this socket and this state directory.
     fn choose_with_daemon(
         selection: &Selection,
-        variable: Variable<'_>,
+        variable: EnvLookup<'_>,
         daemon_socket: &Path,
         state_dir: &Path,
     ) -> Result<Self, Report> {
         if let Some(target) = Self::selected(selection, variable)? {
             return Ok(target);
         }
-        let embedded_dir = own_cluster_dir(variable);
+        let embedded_dir = embedded_cluster_dir(variable);
         let daemon = Self::at(EndpointKind::Socket(daemon_socket.to_owned()));
         if is_listening(daemon_socket) {
             return Ok(daemon);
@@ -100,15 +97,15 @@ impl ClusterEndpoint {
                 return Ok(daemon);
             }
         }
-        Ok(Self::at(EndpointKind::Own(embedded_dir?)))
+        Ok(Self::at(EndpointKind::Embedded(embedded_dir?)))
     }
 
     /// Chooses the daemon for a command that only the daemon of a machine can execute.
-    pub fn daemon(selection: &Selection, variable: Variable<'_>) -> Result<Self, Report> {
+    pub fn daemon(selection: &Selection, variable: EnvLookup<'_>) -> Result<Self, Report> {
         let Some(target) = Self::selected(selection, variable)? else {
             return Ok(Self::at(EndpointKind::Socket(PathBuf::from(DAEMON_SOCKET))));
         };
-        match target.place {
+        match target.kind {
             EndpointKind::Socket(_) => Ok(target),
             _ => Err(Report::usage(format!(
                 "this command works only on this machine's daemon, but {target} is selected"
@@ -119,10 +116,10 @@ impl ClusterEndpoint {
 
     /// Chooses the cluster for `swarm lock` and `swarm unlock`. Remote clusters are refused, because an unlock key is
     /// sent only over a manager's local socket.
-    pub fn local(selection: &Selection, variable: Variable<'_>) -> Result<Self, Report> {
+    pub fn local(selection: &Selection, variable: EnvLookup<'_>) -> Result<Self, Report> {
         let target = Self::choose(selection, variable)?;
-        match target.place {
-            EndpointKind::Socket(_) | EndpointKind::Own(_) => Ok(target),
+        match target.kind {
+            EndpointKind::Socket(_) | EndpointKind::Embedded(_) => Ok(target),
             EndpointKind::Swarm(_) => Err(Report::usage(format!("{target} is a Docker Swarm, which has its own lock"))
                 .hint("use `docker swarm unlock`")),
             EndpointKind::Managers { .. } => Err(Report::usage(format!(
@@ -135,7 +132,7 @@ impl ClusterEndpoint {
 
     /// Returns a client that connects on first use. Must be called within a runtime.
     pub fn client(&self) -> Result<Client, Report> {
-        match &self.place {
+        match &self.kind {
             EndpointKind::Socket(path)
                 if path == Path::new(DAEMON_SOCKET) && is_daemon_down(path, Path::new(DAEMON_STATE)) =>
             {
@@ -152,7 +149,7 @@ impl ClusterEndpoint {
                 tokio::spawn(wardroom_docker::serve(engine, incoming));
                 Ok(client.with_deadline(wardroom_docker::CALL_TIMEOUT))
             }
-            EndpointKind::Own(dir) => embedded_client(dir),
+            EndpointKind::Embedded(dir) => embedded_client(dir),
         }
     }
 
@@ -161,7 +158,7 @@ impl ClusterEndpoint {
         if self.context.is_some() {
             return Selection { context: self.context.clone(), ..Selection::default() };
         }
-        let bundle = match &self.place {
+        let bundle = match &self.kind {
             EndpointKind::Managers { bundle, .. } => Some(bundle.clone()),
             _ => None,
         };
@@ -170,7 +167,7 @@ impl ClusterEndpoint {
 
     /// What the cluster at this endpoint can do. This is known without connecting to it.
     pub fn capabilities(&self) -> Capabilities {
-        match self.place {
+        match self.kind {
             EndpointKind::Swarm(_) => Capabilities::DOCKER_SWARM,
             _ => Capabilities::WARDROOM,
         }
@@ -178,7 +175,7 @@ impl ClusterEndpoint {
 
     /// Returns a client of the Docker Engine at this endpoint. Fails unless the endpoint is a Docker Swarm.
     pub fn engine(&self) -> Result<wardroom_engine::Engine, Report> {
-        let EndpointKind::Swarm(host) = &self.place else {
+        let EndpointKind::Swarm(host) = &self.kind else {
             return Err(Report::usage(format!("{self} is not a Docker Swarm"))
                 .hint("select a Docker Swarm with --host or --context"));
         };
@@ -188,8 +185,7 @@ impl ClusterEndpoint {
     }
 
     /// Returns the cluster of the context with this name. For `default`, it chooses as if no option were given.
-    // RENAME: from_context_name
-    pub fn of_name(name: &str, variable: Variable<'_>) -> Result<Self, Report> {
+    pub fn from_context_name(name: &str, variable: EnvLookup<'_>) -> Result<Self, Report> {
         match context_endpoint(name, variable)? {
             Some(endpoint) => Ok(endpoint),
             None => Self::choose(&Selection::default(), variable),
@@ -199,20 +195,20 @@ impl ClusterEndpoint {
     /// Returns the operator's id and role from the certificate in the bundle. Returns `None` if the endpoint needs no
     /// bundle, or if the bundle cannot be read, which [`Self::client`] reports.
     pub fn operator(&self) -> Option<(String, Role)> {
-        let EndpointKind::Managers { bundle, .. } = &self.place else {
+        let EndpointKind::Managers { bundle, .. } = &self.kind else {
             return None;
         };
-        let contents = remote::read(bundle).ok()?;
-        let identity = remote::identity(&contents, bundle).ok()?.identity();
+        let contents = remote::read_bundle(bundle).ok()?;
+        let identity = remote::tls_identity(&contents, bundle).ok()?.identity();
         Some((identity.node_id, identity.role))
     }
 
     fn at(kind: EndpointKind) -> Self {
-        Self { place: kind, context: None }
+        Self { kind, context: None }
     }
 
     /// The cluster that options, environment or the current context select, if any does.
-    fn selected(selection: &Selection, variable: Variable<'_>) -> Result<Option<Self>, Report> {
+    fn selected(selection: &Selection, variable: EnvLookup<'_>) -> Result<Option<Self>, Report> {
         let bundle = match &selection.bundle {
             Some(bundle) => Some(bundle.clone()),
             None => non_empty(variable(BUNDLE)).map(PathBuf::from),
@@ -235,7 +231,7 @@ impl ClusterEndpoint {
             return context_endpoint(&name.to_string_lossy(), variable);
         }
 
-        let Some(dir) = context_store::folder(variable) else {
+        let Some(dir) = context_store::config_dir(variable) else {
             return Ok(None);
         };
         match Contexts::load(&dir)?.current() {
@@ -298,18 +294,17 @@ fn host_endpoint(host: &str, bundle: Option<PathBuf>) -> Result<ClusterEndpoint,
 }
 
 /// Returns the endpoint of a saved context, or `None` for the name `default`, which means this machine's cluster.
-fn context_endpoint(name: &str, variable: Variable<'_>) -> Result<Option<ClusterEndpoint>, Report> {
+fn context_endpoint(name: &str, variable: EnvLookup<'_>) -> Result<Option<ClusterEndpoint>, Report> {
     if name == context_store::DEFAULT {
         return Ok(None);
     }
-    let dir = context_store::folder(variable).ok_or_else(no_config_dir)?;
+    let dir = context_store::config_dir(variable).ok_or_else(no_config_dir_error)?;
     let context = Contexts::load(&dir)?.get(name)?;
     let cluster = host_endpoint(&context.host.to_string(), context.bundle)?;
     Ok(Some(ClusterEndpoint { context: Some(context.name), ..cluster }))
 }
 
-// RENAME: no_config_dir_error
-pub fn no_config_dir() -> Report {
+pub fn no_config_dir_error() -> Report {
     Report::failure("neither XDG_CONFIG_HOME nor HOME is set, so there is no directory for contexts")
         .hint("set one of these variables")
 }
@@ -358,8 +353,7 @@ fn is_daemon_down(socket: &Path, state_dir: &Path) -> bool {
 }
 
 /// The directory of the user's embedded cluster: `$XDG_STATE_HOME/wardroom`, or `~/.local/state/wardroom`.
-// RENAME: embedded_cluster_dir
-pub fn own_cluster_dir(variable: Variable<'_>) -> Result<PathBuf, Report> {
+pub fn embedded_cluster_dir(variable: EnvLookup<'_>) -> Result<PathBuf, Report> {
     if let Some(state_home) = absolute_path(variable("XDG_STATE_HOME")) {
         return Ok(state_home.join("wardroom"));
     }

@@ -25,7 +25,7 @@ fn host(text: &str) -> Selection {
 #[test]
 fn the_state_directory_follows_xdg() {
     let with = |pairs: &'static [(&str, &str)]| {
-        own_cluster_dir(&move |name| {
+        embedded_cluster_dir(&move |name| {
             let found = pairs.iter().find(|(key, _)| *key == name);
             found.map(|(_, value)| OsString::from(value))
         })
@@ -77,7 +77,7 @@ fn managers_on_other_machines_require_a_bundle() {
     assert!(report.hint.unwrap().contains("--bundle"));
     let target = choose(&host("wardroom://a"), &[("WARDROOM_BUNDLE", "/b")]).unwrap();
     let expected = EndpointKind::Managers { addresses: vec!["a:2377".into()], bundle: "/b".into() };
-    assert_eq!(target.place, expected);
+    assert_eq!(target.kind, expected);
     let alone = Selection { bundle: Some("/b".into()), ..Selection::default() };
     assert_eq!(choose(&alone, &[]).unwrap_err().exit, Exit::Usage);
 }
@@ -86,7 +86,7 @@ fn managers_on_other_machines_require_a_bundle() {
 fn daemon_commands_are_refused_for_clusters_on_other_machines() {
     let variable = |_: &str| None;
     assert_eq!(
-        ClusterEndpoint::daemon(&Selection::default(), &variable).unwrap().place,
+        ClusterEndpoint::daemon(&Selection::default(), &variable).unwrap().kind,
         EndpointKind::Socket(DAEMON_SOCKET.into())
     );
     let elsewhere = Selection { bundle: Some("/b".into()), ..host("wardroom://a") };
@@ -110,7 +110,7 @@ fn a_daemon_that_has_left_its_socket_or_its_state_is_down() {
     assert!(is_daemon_down(&socket, &state), "after a restart of the machine only the state is left");
     let home = dir.path().to_str().unwrap();
     let chosen = choose_in(dir.path(), &Selection::default(), &[("HOME", home)]).unwrap();
-    assert_eq!(chosen.place, EndpointKind::Socket(socket), "no new cluster takes its place");
+    assert_eq!(chosen.kind, EndpointKind::Socket(socket), "no new cluster takes its place");
 }
 
 #[test]

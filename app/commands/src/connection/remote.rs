@@ -25,11 +25,11 @@ const DEADLINE: Duration = Duration::from_millis(4500);
 
 /// Returns a client of the first manager that answers. Connects on first use; must be called within a runtime.
 pub fn client(managers: &[String], bundle: &Path) -> Result<Client, Report> {
-    let tls = identity(&read(bundle)?, bundle)?;
+    let tls = tls_identity(&read_bundle(bundle)?, bundle)?;
     let managers: Arc<[String]> = managers.into();
     let address = format!("wardroom://{}", managers.join(","));
     let name: Arc<str> = address.as_str().into();
-    Ok(Client::over(address, move || {
+    Ok(Client::with_connector(address, move || {
         let tls = tls.clone();
         let managers = Arc::clone(&managers);
         let name = Arc::clone(&name);
@@ -41,8 +41,7 @@ pub fn client(managers: &[String], bundle: &Path) -> Result<Client, Report> {
 }
 
 /// Reads a bundle from a file that only its owner can read.
-// RENAME: read_bundle
-pub fn read(path: &Path) -> Result<Bundle, Report> {
+pub fn read_bundle(path: &Path) -> Result<Bundle, Report> {
     Bundle::read(path).map_err(|error| {
         let message = match std::error::Error::source(&error) {
             Some(cause) => format!("{error} ({cause})"),
@@ -53,8 +52,7 @@ pub fn read(path: &Path) -> Result<Bundle, Report> {
 }
 
 /// Builds the operator's TLS configuration from a bundle. `path` is only used in the error.
-// RENAME: tls_identity
-pub fn identity(bundle: &Bundle, path: &Path) -> Result<NodeTls, Report> {
+pub fn tls_identity(bundle: &Bundle, path: &Path) -> Result<NodeTls, Report> {
     NodeTls::new(&bundle.roots_pem, &bundle.certificate_pem, &bundle.key, Arc::new(SystemClock)).map_err(|error| {
         Report::failure(format!("{} cannot be used: {error}", path.display()))
             .hint("ask an administrator to renew the operator, which creates a new bundle")
@@ -109,7 +107,7 @@ async fn connect(tls: &NodeTls, manager: &str) -> Result<BufReader<BoxStream>, H
 
 /// Combines the causes of all failures into one error, with the hint for the most serious failure.
 fn combine_failures(address: &str, tls: &NodeTls, failures: &[Failure]) -> ConnectFailure {
-    let not_after_ms = tls.facts().not_after_ms;
+    let not_after_ms = tls.certificate_info().not_after_ms;
     let cause = match failures {
         // An expired certificate fails with all managers alike, so it is reported only once.
         [only] | [only @ Failure { error: HandshakeError::OwnExpired, .. }, ..] => {
@@ -129,7 +127,7 @@ fn combine_failures(address: &str, tls: &NodeTls, failures: &[Failure]) -> Conne
         Some(most_serious) => most_serious.hint.to_owned(),
         None => "specify the address of a manager".to_owned(),
     };
-    let is_denied = failures.iter().any(|failure| matches!(failure.error, HandshakeError::ToldRefused));
+    let is_denied = failures.iter().any(|failure| matches!(failure.error, HandshakeError::RefusedByPeer));
     ConnectFailure { address: address.to_owned(), cause, hint, is_denied }
 }
 
@@ -167,7 +165,7 @@ fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
             hint: "compare this machine's clock with the manager's; if both are correct, ask an administrator for a \
                  new bundle",
         },
-        HandshakeError::ToldRefused => Diagnosis {
+        HandshakeError::RefusedByPeer => Diagnosis {
             stage: Stage::NotAccepted,
             cause: "the manager does not accept this certificate: this operator was removed, or belongs to another \
                     cluster"

@@ -106,7 +106,7 @@ async fn the_managers_reason_for_refusing_a_certificate_is_reported() {
 
 #[test]
 fn a_refused_operator_gets_its_own_error() {
-    let refused = Failure { manager: "m1".into(), error: HandshakeError::ToldRefused };
+    let refused = Failure { manager: "m1".into(), error: HandshakeError::RefusedByPeer };
     let failure = combine_failures("m1", &Cluster::new(1).operator(), &[refused]);
     assert!(failure.cause.contains("does not accept this certificate: this operator was removed"), "{failure}");
     assert_eq!(Report::from(wardroom_api::CallError::from(failure)).exit, wardroom_report::Exit::Permission);

@@ -10,37 +10,40 @@ use super::wait::{self, Observation};
 use crate::output::Change;
 use crate::session::Session;
 use crate::time;
-use crate::verdict::{self, Facts, State, Verdict};
+use crate::verdict::{self, State, Verdict, VerdictInputs};
 
 /// The state of the cluster at the end of a wait.
-// RENAME: FinalState
-pub struct Ending {
+pub struct FinalState {
     pub view: Box<ClusterView>,
     /// The audit records if the verdict needs them, or the reason why they cannot be read.
     records: Result<Vec<AuditRecord>, String>,
     has_stalled: bool,
 }
 
-impl Ending {
+impl FinalState {
     /// Calls `judge` with this state, in the form that the functions of [`verdict`] take.
-    // RENAME: with_inputs
-    pub fn with_facts<T>(&self, judge: impl FnOnce(&Facts<'_>) -> T) -> T {
+    pub fn with_inputs<T>(&self, judge: impl FnOnce(&VerdictInputs<'_>) -> T) -> T {
         let record_refs: Vec<&AuditRecord> = self.records.as_deref().unwrap_or_default().iter().collect();
         let records = match &self.records {
             Ok(_) => Ok(record_refs.as_slice()),
             Err(cause) => Err(cause.as_str()),
         };
-        judge(&Facts { view: &self.view, records, now_ms: time::now_ms(), has_stalled: self.has_stalled })
+        judge(&VerdictInputs { view: &self.view, records, now_ms: time::now_ms(), has_stalled: self.has_stalled })
     }
 }
 
 /// Shows the progress of a change until it has finished or stalled, and returns the verdict on it. `index` is the Raft
 /// index of the change. Fails only if the user interrupts; the error then suggests `command` to follow the change.
-pub async fn wait(change: &Change, index: u64, command: &str, session: &Session) -> Result<(Verdict, Ending), Report> {
+pub async fn wait(
+    change: &Change,
+    index: u64,
+    command: &str,
+    session: &Session,
+) -> Result<(Verdict, FinalState), Report> {
     let output = &session.output;
     let mut seen_texts: Vec<String> = Vec::new();
     let observe = |view: &ClusterView| {
-        let inputs = Facts { view, records: Ok(&[]), now_ms: time::now_ms(), has_stalled: false };
+        let inputs = VerdictInputs { view, records: Ok(&[]), now_ms: time::now_ms(), has_stalled: false };
         let Verdict { state: State::UnderWay { patience }, text, notes } = Verdict::of(change, index, &inputs) else {
             return Observation::Done(Box::new(view.clone()));
         };
@@ -71,8 +74,8 @@ pub async fn wait(change: &Change, index: u64, command: &str, session: &Session)
     } else {
         Ok(Vec::new())
     };
-    let ending = Ending { view, records, has_stalled };
-    let verdict = ending.with_facts(|inputs| Verdict::of(change, index, inputs));
+    let ending = FinalState { view, records, has_stalled };
+    let verdict = ending.with_inputs(|inputs| Verdict::of(change, index, inputs));
     Ok((verdict, ending))
 }
 

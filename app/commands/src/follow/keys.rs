@@ -7,7 +7,7 @@ use wardroom_report::Report;
 
 use super::wait::{self, Observation};
 use crate::session::Session;
-use crate::verdict::keys::{KeyProgress, KeyTarget, incomplete_error, parts};
+use crate::verdict::keys::{KeyProgress, KeyTarget, incomplete_error, key_progress};
 
 const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node];
 
@@ -20,7 +20,7 @@ pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyP
     }
 
     let observe = |view: &ClusterView| {
-        let progress = parts(view, target);
+        let progress = key_progress(view, target);
         if progress.is_complete() {
             Observation::Done(progress)
         } else {
@@ -37,7 +37,7 @@ pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyP
     })
     .await;
 
-    let final_progress = result.unwrap_or_else(|last_view| parts(&last_view, target));
+    let final_progress = result.unwrap_or_else(|last_view| key_progress(&last_view, target));
     if !quiet {
         report_progress(&previous, &final_progress, session);
     }
@@ -50,7 +50,7 @@ fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Sessio
     for manager in now.done() {
         let was_done = before.done().any(|earlier| earlier.node_id == manager.node_id);
         if !was_done {
-            session.output.info(&manager.arrived());
+            session.output.info(&manager.finished_text());
         }
     }
     if session.output.is_live() && !now.is_complete() {
@@ -65,7 +65,7 @@ pub fn check(change_text: &str, progress: &KeyProgress, session: &mut Session) -
         return Ok(());
     }
     if progress.only_down_managers_left() {
-        let managers = progress.owing_text();
+        let managers = progress.pending_text();
         session.output.note(&format!("these managers will apply the change when they are back online: {managers}"));
         return Ok(());
     }

@@ -81,8 +81,7 @@ pub async fn wait(
 }
 
 /// Tells the user that a change continues in the background, and that `command` shows its progress.
-// RENAME: note_accepted
-pub fn accepted(session: &mut Session, command: &str, quiet: bool) {
+pub fn note_accepted(session: &mut Session, command: &str, quiet: bool) {
     if !quiet {
         let text = format!("the change was accepted and continues in the background; `{command}` shows its progress");
         session.output.info(&text);
@@ -91,8 +90,7 @@ pub fn accepted(session: &mut Session, command: &str, quiet: bool) {
 
 /// Adds the fields `converged` and `reason` (the error message) to a JSON document. `outcome` is `None` if the command
 /// did not wait, and both fields are then null.
-// RENAME: with_outcome
-pub fn document(mut document: Value, outcome: Option<&Result<(), Report>>) -> Value {
+pub fn with_outcome(mut document: Value, outcome: Option<&Result<(), Report>>) -> Value {
     document["converged"] = outcome.map(Result::is_ok).into();
     document["reason"] = match outcome {
         Some(Err(report)) => json!(report.message),
@@ -115,7 +113,7 @@ async fn wait_for_final_status(
         };
         let tasks: Vec<&v1::Task> = view.tasks_of_service(&service.id).collect();
         let now_ms = clock.now_ms(service_status::last_event_ms(service, &tasks));
-        match service_status::verdict(view, service, &tasks, change.before.as_ref(), now_ms) {
+        match service_status::evaluate(view, service, &tasks, change.before.as_ref(), now_ms) {
             ServiceStatus::Waiting(wait) => {
                 let remaining_ms = u64::try_from(wait.until_ms.saturating_sub(now_ms)).unwrap_or(0);
                 // Wait one millisecond longer, because both times are rounded down.

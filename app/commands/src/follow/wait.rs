@@ -104,11 +104,11 @@ impl LiveView {
         let mut stalled_at = Instant::now() + DEADLINE;
         let mut wake_at = if *is_current { Instant::now() } else { stalled_at };
         loop {
-            match timeout_at(wake_at, feed.event()).await {
+            match timeout_at(wake_at, feed.next_event()).await {
                 Ok(FeedEvent::Message(message)) => {
                     // Messages about the status of managers can arrive before the snapshot.
                     *has_objects |= matches!(message.body, Some(watch_message::Body::Snapshot(_)));
-                    *is_current |= view.take(message) && *has_objects && view.index >= index;
+                    *is_current |= view.apply_owned(message) && *has_objects && view.index >= index;
                 }
                 // After a reconnect, let the missed events arrive before the view is checked again.
                 Ok(FeedEvent::Connected) if !*is_current && view.index > 0 && view.index >= index => {
@@ -147,7 +147,7 @@ impl LiveView {
 /// Waits without a deadline for the next message of a feed. A lost connection is reported in a note and then restored.
 pub async fn next_message(feed: &mut WatchFeed, output: &Output) -> Result<WatchMessage, Report> {
     loop {
-        match feed.event().await {
+        match feed.next_event().await {
             FeedEvent::Message(message) => return Ok(message),
             FeedEvent::Connected => {}
             // Retrying is pointless if the operator was removed or has lost the required role.

@@ -28,7 +28,7 @@ impl Input {
     /// Reads a file, or this input for `-`. Reads at most `limit + 1` bytes, so that the caller can detect an excess.
     pub fn read(&self, path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
         match self {
-            Self::Form(Some(typed)) if is_dash(path) => limited_read::take(typed.bytes.as_slice(), limit),
+            Self::Form(Some(typed)) if is_dash(path) => limited_read::read_from(typed.bytes.as_slice(), limit),
             Self::Form(None) if is_dash(path) => Err(io::Error::other("nothing was typed or pasted")),
             // A pipe might never end, and a device might be the console's terminal.
             Self::Form(_) if path.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir()) => {

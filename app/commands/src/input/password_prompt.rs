@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
-use wardroom_keys::{SecretBytes, saved_text};
+use wardroom_keys::{SecretBytes, normalize_to_utf8};
 use wardroom_report::Report;
 use zeroize::{Zeroize, Zeroizing};
 
@@ -31,9 +31,9 @@ pub fn from_file(path: &Path, limit: usize, input: &Input) -> Result<SecretBytes
             Report::usage(format!("{origin} contains more than {limit} bytes")).hint("check that it is the right file")
         );
     }
-    let text = saved_text(&bytes)
+    let text = normalize_to_utf8(&bytes)
         .ok_or_else(|| Report::failure(format!("{origin} contains invalid UTF-16")).hint("save it as UTF-8"))?;
-    Ok(wardroom_sources::trimmed(&text))
+    Ok(wardroom_sources::trim_value(&text))
 }
 
 /// Prompts for one line on the terminal, without echo. `hint` is added to any error. Pasted text with several lines,

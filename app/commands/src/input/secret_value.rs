@@ -6,9 +6,9 @@ use std::path::Path;
 
 use wardroom_api::v1;
 use wardroom_ca::ForeignCertificate;
-use wardroom_keys::saved_text;
+use wardroom_keys::normalize_to_utf8;
 use wardroom_report::{Report, sanitize};
-use wardroom_sources::trimmed;
+use wardroom_sources::trim_value;
 use wardroom_view::Capabilities;
 use zeroize::Zeroizing;
 
@@ -16,7 +16,9 @@ use super::Input;
 use super::password_prompt;
 use crate::arguments::Source;
 use crate::output::Output;
-use crate::secret_value::{Addition, TOO_LONG, additions, certificate_warnings, checked, date_note, placeholder_note};
+use crate::secret_value::{
+    Addition, TOO_LONG, additions, certificate_warnings, expiry_note, placeholder_note, validate,
+};
 use crate::time;
 
 const NO_ARGUMENT: &str =
@@ -42,7 +44,7 @@ pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value
     }
 
     let (bytes, origin) = read_file(path, input)?;
-    let value = checked(bytes, &origin)?;
+    let value = validate(bytes, &origin)?;
     // A console form has already shown these notes while the value was typed.
     let is_from_form = matches!(input, Input::Form(_)) && path.as_os_str() == "-";
     if !is_from_form {
@@ -53,7 +55,7 @@ pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value
             output.note(&note);
         }
     }
-    let value = if source.trim { trimmed(&value) } else { value };
+    let value = if source.trim { trim_value(&value) } else { value };
     Ok(v1::Value::from_bytes(value.expose().to_vec()))
 }
 
@@ -64,25 +66,23 @@ pub fn note_certificate(value: &v1::Value, capabilities: Capabilities, output: &
         output.warn(&sanitize(&warning));
     }
     if capabilities.has_expiry_dates {
-        if let Some(note) = date_note(bytes) {
+        if let Some(note) = expiry_note(bytes) {
             output.note(&sanitize(&note));
         }
-    } else if ForeignCertificate::of(bytes).is_some() {
+    } else if ForeignCertificate::from_value(bytes).is_some() {
         let reason = wardroom_api::not_on_docker_swarm("expiry dates");
         output.note(&format!("you will not be warned before this certificate expires: {reason}"));
     }
 }
 
 /// Reads a file unchanged. Also returns what [`additions`] finds in it.
-// RENAME: from_file
-pub fn of_file(path: &Path, input: &Input) -> Result<(v1::Value, Vec<Addition>), Report> {
+pub fn from_file(path: &Path, input: &Input) -> Result<(v1::Value, Vec<Addition>), Report> {
     let (bytes, origin) = read_file(path, input)?;
     value_with_additions(bytes, &origin)
 }
 
 /// Reads an environment variable that a compose file names.
-// RENAME: from_variable
-pub fn of_variable(name: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
+pub fn from_variable(name: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
     let value = std::env::var_os(name).ok_or_else(|| {
         Report::failure(format!("the variable {name} is not set"))
             .hint("export the variable, or put the value in a file")
@@ -92,7 +92,7 @@ pub fn of_variable(name: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
 
 /// Checks the bytes and returns them unchanged as a value, with what [`additions`] finds in them.
 fn value_with_additions(bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
-    let value = checked(bytes, origin)?;
+    let value = validate(bytes, origin)?;
     Ok((v1::Value::from_bytes(value.expose().to_vec()), additions(value.expose())))
 }
 
@@ -139,7 +139,7 @@ fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
         match addition {
             Addition::Newline if trim => {}
             Addition::Newline => notes.push(format!("{addition} {trim_advice} strip it")),
-            _ if trim && saved_text(value).is_some() => {
+            _ if trim && normalize_to_utf8(value).is_some() => {
                 notes.push(format!("{addition}; it was converted to plain UTF-8"));
             }
             _ => notes.push(format!("{addition} {trim_advice} convert it to plain UTF-8")),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use wardroom_keys::saved_text;
+use wardroom_keys::normalize_to_utf8;
 use wardroom_report::Report;
 use zeroize::Zeroizing;
 
@@ -19,7 +19,7 @@ pub fn read(path: &Path, input: &Input) -> Result<Zeroizing<String>, Report> {
     if bytes.len() > FILE_BYTES_MAX {
         return Err(read_error(path, "it is larger than 1 MiB"));
     }
-    let text = saved_text(&bytes).ok_or_else(|| read_error(path, "the file is not text"))?;
+    let text = normalize_to_utf8(&bytes).ok_or_else(|| read_error(path, "the file is not text"))?;
     let text = std::str::from_utf8(text.expose()).map_err(|_| read_error(path, "save it as UTF-8"))?;
     if text.trim().is_empty() {
         return Err(read_error(path, "the file is empty"));

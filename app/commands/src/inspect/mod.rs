@@ -6,18 +6,17 @@ pub mod service;
 pub mod why;
 
 use serde_json::{Value, json};
-use wardroom_api::{Word, v1};
+use wardroom_api::{Labeled, v1};
 use wardroom_spec::compose::{self, Problems};
 use wardroom_spec::enum_names;
 
 use crate::time;
 
 /// Formats a document as YAML, or as JSON if it exceeds the size limit of the YAML parser.
-// RENAME: to_readable_text
-pub fn readable(document: &Value) -> String {
+pub fn to_readable_text(document: &Value) -> String {
     // JSON is a subset of YAML, so the parser of compose files can read it.
-    match compose::read("", document.to_string().as_bytes(), &mut Problems::default()) {
-        Some(tree) => compose::emit_as_it_is(&tree),
+    match compose::parse_file("", document.to_string().as_bytes(), &mut Problems::default()) {
+        Some(tree) => compose::to_yaml(&tree),
         None => format!("{document:#}\n"),
     }
 }
@@ -97,7 +96,7 @@ fn version_json(version: &v1::Version) -> Value {
         "Number": version.number,
         "ID": version.id,
         "Name": version.name,
-        "State": version.state().word(),
+        "State": version.state().label(),
         "StateSince": time::rfc3339(version.state_since_ms),
         "Size": version.size,
         "CreatedAt": time::rfc3339(version.created_at_ms),
@@ -121,14 +120,14 @@ pub fn node(node: &v1::Node, leader: &str) -> Value {
         "CreatedAt": time::rfc3339(node.created_at_ms),
         "Spec": {
             "Labels": node.labels,
-            "Role": desired_role(node).word(),
-            "Availability": enum_names::availability(node.availability).to_lowercase(),
+            "Role": desired_role(node).label(),
+            "Availability": enum_names::availability_name(node.availability).to_lowercase(),
         },
         "Description": { "Hostname": node.hostname, "Engine": { "EngineVersion": node.version } },
-        "Role": node.role().word(),
+        "Role": node.role().label(),
         "RunsTasks": node.runs_tasks,
         "Status": {
-            "State": enum_names::node_state(node.state).to_lowercase(),
+            "State": enum_names::node_state_name(node.state).to_lowercase(),
             "Message": node.message,
             "Since": time::rfc3339(node.state_since_ms),
         },
@@ -168,9 +167,9 @@ mod tests {
 
     #[test]
     fn a_document_that_is_too_large_for_yaml_is_readable_as_json() {
-        assert_eq!(readable(&json!({ "Name": "db" })), "Name: db\n");
+        assert_eq!(to_readable_text(&json!({ "Name": "db" })), "Name: db\n");
         let large = json!({ "Name": "x".repeat(1 << 20) });
-        assert_eq!(serde_json::from_str(&readable(&large)).ok(), Some(large));
+        assert_eq!(serde_json::from_str(&to_readable_text(&large)).ok(), Some(large));
     }
 
     #[test]

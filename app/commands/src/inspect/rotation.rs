@@ -1,7 +1,7 @@
 //! Builds the JSON of `rotation inspect`.
 
 use serde_json::Value;
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, RotationPhase};
 
 use crate::{object, time};
@@ -15,9 +15,9 @@ pub fn document(rotation: &v1::Rotation) -> Value {
         id,
         secret: rotation.secret_name,
         secret_id, from, to,
-        phase: rotation.phase().word(),
+        phase: rotation.phase().label(),
         paused: rotation.paused && !is_over(rotation),
-        cause: rotation.cause().word(),
+        cause: rotation.cause().label(),
         by: rotation.actor,
         message,
         started: time::rfc3339(rotation.started_at_ms),

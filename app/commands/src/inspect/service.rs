@@ -2,11 +2,11 @@
 //! defaults filled in, and of the fields that only wardroom has.
 
 use serde_json::{Value, json};
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor};
 use wardroom_engine::settings::{SETTINGS, without_empty};
 use wardroom_spec::enum_names;
-use wardroom_spec::setting_text::texts;
+use wardroom_spec::setting_text::format_unless_default;
 
 /// The fields of Docker's `ContainerSpec` that are copied to `TaskTemplate`, because they also apply to a process.
 const COMMON_TASK_FIELDS: &str = "Image Env User Groups Dir Hostname Init ReadOnly Mounts Labels StopSignal \
@@ -14,7 +14,7 @@ const COMMON_TASK_FIELDS: &str = "Image Env User Groups Dir Hostname Init ReadOn
 
 /// Builds the JSON of a service, with its current and its previous spec.
 pub fn service(service: &v1::Service) -> Value {
-    let mut value = wardroom_docker::api::service(service);
+    let mut value = wardroom_docker::api::service_json(service);
     value["Version"]["Index"] = service.version_index.into();
     value["Generation"] = service.generation.into();
     value["Spec"] = service.spec.as_ref().map(spec).into();
@@ -27,7 +27,7 @@ pub fn service(service: &v1::Service) -> Value {
 
 /// Builds the JSON of a service spec: Docker's fields, followed by wardroom's own.
 pub fn spec(spec: &v1::ServiceSpec) -> Value {
-    let mut value = wardroom_docker::api::service_spec(spec);
+    let mut value = wardroom_docker::api::service_spec_json(spec);
     add_missing(value.get_mut("EndpointSpec"), json!({ "Ports": [] }));
     for port in elements(value["EndpointSpec"].get_mut("Ports")) {
         port["Target"] = port["TargetPort"].clone();
@@ -35,7 +35,7 @@ pub fn spec(spec: &v1::ServiceSpec) -> Value {
     let mut template = value["TaskTemplate"].take();
     add_missing(template.get_mut("Placement"), json!({ "Constraints": [], "MaxReplicas": 0 }));
     let wardroom_fields = json!({
-        "Executor": spec.executor().word(),
+        "Executor": spec.executor().label(),
         "Command": spec.command(),
         "Secrets": spec.grants.iter().map(grant_json).collect::<Value>(),
         "Placement": template["Placement"],
@@ -98,7 +98,8 @@ fn container_options_json(run: &v1::RunSpec) -> Value {
         ..v1::ServiceSpec::default()
     };
     let settings = SETTINGS.iter().filter(|setting| !setting.key.contains('.'));
-    let options = settings.map(|setting| (setting.key.to_owned(), texts(&setting.form, &mut only_options).into()));
+    let options = settings
+        .map(|setting| (setting.key.to_owned(), format_unless_default(&setting.form, &mut only_options).into()));
     without_empty(Value::Object(options.collect()))
 }
 
@@ -137,14 +138,14 @@ fn reload_json(reload: &v1::Reload) -> Value {
 
 /// Describes a grant in the form of Docker's secret reference, even if it grants a config.
 fn grant_json(grant: &v1::Grant) -> Value {
-    let mut reference = wardroom_docker::reference("Secret", &grant.secret_id, &grant.secret_name, grant);
+    let mut reference = wardroom_docker::reference_json("Secret", &grant.secret_id, &grant.secret_name, grant);
     extend(&mut reference, grant_settings_json(grant));
     reference
 }
 
 /// Returns the settings of a grant that Docker does not have.
 fn grant_settings_json(grant: &v1::Grant) -> Value {
-    json!({ "Pinned": grant.pinned, "OnChange": enum_names::on_change(grant) })
+    json!({ "Pinned": grant.pinned, "OnChange": enum_names::format_on_change(grant) })
 }
 
 /// Finds the grant that belongs to one of Docker's secret or config references, and adds its settings to the reference.

@@ -24,7 +24,7 @@ pub fn page(why: &Why, now_ms: i64, advice: &Advice) -> String {
 }
 
 fn step_line(indent: &str, link: &Link, now_ms: i64) -> String {
-    let result = link.holds.name();
+    let result = link.result.name();
     let step = link.step.name();
     let age = time::ago(link.since_ms, now_ms);
     let since = if age.is_empty() { String::new() } else { format!(" ({})", age.to_lowercase()) };
@@ -34,7 +34,7 @@ fn step_line(indent: &str, link: &Link, now_ms: i64) -> String {
 fn success_line(why: &Why) -> String {
     let files = wardroom_spec::enum_names::count(why.tasks.len(), "file");
     let mut links = why.tasks.iter().flat_map(|chain| &chain.links);
-    let has_unverified_file = links.any(|link| link.step == Step::Digest && link.holds == StepResult::Open);
+    let has_unverified_file = links.any(|link| link.step == Step::Digest && link.result == StepResult::Inconclusive);
     let verified = if has_unverified_file { "" } else { " and verified" };
     format!("complete: {files} in place{verified}, at index {}\n", why.index)
 }
@@ -42,12 +42,12 @@ fn success_line(why: &Why) -> String {
 /// Describes a step that has not succeeded, and what to do next. `chain` is set if the step belongs to one task.
 fn problem_lines(chain: Option<&TaskChain>, link: &Link, advice: &Advice) -> String {
     let in_task = match chain {
-        Some(chain) => format!(" in {}", sanitize(&chain.task)),
+        Some(chain) => format!(" in {}", sanitize(&chain.task_name)),
         None => String::new(),
     };
-    let status = if link.holds == StepResult::No { "broken" } else { "not complete yet" };
+    let status = if link.result == StepResult::Failed { "broken" } else { "not complete yet" };
     let problem = format!("{status} at the {} step{in_task}: {}", link.step.name(), sanitize(&link.text));
-    format!("{problem}\nNext: {}\n", advice.complete(&sanitize(&link.next)))
+    format!("{problem}\nNext: {}\n", advice.add_options(&sanitize(&link.advice)))
 }
 
 /// Builds the JSON of `wardroom why`.
@@ -55,13 +55,13 @@ pub fn document(why: &Why, advice: &Advice) -> Value {
     let mut breaks_at = Value::Null;
     if let Some((chain, link)) = why.first_problem() {
         breaks_at = link_json(link, advice);
-        breaks_at["task"] = json!(chain.map(|chain| &chain.task));
+        breaks_at["task"] = json!(chain.map(|chain| &chain.task_name));
     }
     json!({
         "index": why.index,
         "service": why.service,
         "secret": why.secret,
-        "whole": why.is_whole(),
+        "whole": why.has_no_problem(),
         "breaks_at": breaks_at,
         "links": why.links.iter().map(|link| link_json(link, advice)).collect::<Value>(),
         "tasks": why.tasks.iter().map(|chain| task_json(chain, advice)).collect::<Value>(),
@@ -70,7 +70,10 @@ pub fn document(why: &Why, advice: &Advice) -> Value {
 
 fn task_json(chain: &TaskChain, advice: &Advice) -> Value {
     object!(chain =>
-        task, task_id, node, target,
+        task: chain.task_name,
+        task_id,
+        node: chain.hostname,
+        target,
         links: chain.links.iter().map(|link| link_json(link, advice)).collect::<Value>(),
     )
 }
@@ -78,10 +81,10 @@ fn task_json(chain: &TaskChain, advice: &Advice) -> Value {
 fn link_json(link: &Link, advice: &Advice) -> Value {
     json!({
         "step": link.step.name(),
-        "holds": link.holds.name(),
+        "holds": link.result.name(),
         "text": link.text,
-        "next": link.next,
-        "command": advice.complete(&link.command),
+        "next": link.advice,
+        "command": advice.add_options(&link.command),
         "since": time::rfc3339(link.since_ms),
     })
 }
@@ -91,13 +94,13 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use wardroom_api::ClusterView;
-    use wardroom_view::why::why;
+    use wardroom_view::why::explain;
 
     use super::*;
 
     #[test]
     fn page_and_json_show_the_step_that_failed() {
-        let why = why(&ClusterView::default(), "w", "s", None);
+        let why = explain(&ClusterView::default(), "w", "s", None);
         assert_eq!(
             page(&why, 0, &Advice::default()),
             "broken   grant       service w no longer exists\n\

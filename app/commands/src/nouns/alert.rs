@@ -9,7 +9,7 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, ReceiverKind};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_keys::SecretBytes;
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::duration;
@@ -29,7 +29,7 @@ use crate::output::Plan;
 use crate::output::columns::receiver::{HEARTBEAT, KIND, LAST_MESSAGE, NAME, STATE, TO};
 use crate::output::{Table, natural_order};
 use crate::session::{Calls, Session};
-use crate::time::{self, End};
+use crate::time::{self, Expiry};
 
 #[derive(Debug, Subcommand)]
 pub enum Alert {
@@ -120,8 +120,8 @@ pub struct AlertMute {
     #[arg(value_name = "FINDING")]
     pub name: String,
     /// Mute until this date or for this duration, e.g. 7d
-    #[arg(long, alias = "for", value_name = "DATE|DURATION", value_parser = End::parse)]
-    pub until: End,
+    #[arg(long, alias = "for", value_name = "DATE|DURATION", value_parser = Expiry::parse)]
+    pub until: Expiry,
     /// Show this reason to other operators and record it in the audit log
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
@@ -174,7 +174,7 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
 
 fn add_plan(add: &AlertAdd, existing: Option<&v1::Receiver>) -> Plan {
     let name = &add.name;
-    let kind = add.kind.word();
+    let kind = add.kind.label();
     if existing.is_some() {
         Plan::new(format!("Edit receiver {name}"), "test and save it", name).with_step(
             PlanAction::Swap,
@@ -285,7 +285,7 @@ pub async fn test(names: &[String], session: &mut Session) -> Result<(), Report>
     if names.is_empty() {
         return Err(Report::failure("no alert receiver is configured").hint("add one with `wardroom alert add`"));
     }
-    batch::each(&names, session, async |session, name| {
+    batch::for_each(&names, session, async |session, name| {
         session.call(v1::TestReceiverRequest { name: name.to_owned() }).await?;
         session.output.line_or_json(&format!("{name} accepted a test message"), &json!({ "name": name }))
     })
@@ -325,14 +325,14 @@ fn removal_plan(name: &str, all_removed: &[String], receivers: &[v1::Receiver]) 
 pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report> {
     // This fails if the cluster does not support alerts.
     session.monitoring(FEATURE).await?;
-    if mute.until == End::Never {
+    if mute.until == Expiry::Never {
         return Err(Report::usage("a mute must have an expiry date, so that it is not forgotten")
             .hint("specify one, for example --until 90d"));
     }
 
     let name = &mute.name;
     let until_ms = mute.until.at_ms();
-    let date = wardroom_view::time::date(until_ms);
+    let date = wardroom_view::time::date_and_time(until_ms);
     let effect = format!("is hidden from the overview, the metrics and the alerts until {date} UTC");
     let plan = Plan::new(format!("Mute {name}"), "mute it", name).with_step(PlanAction::Swap, name, effect);
     let request = v1::MuteFindingRequest { name: name.clone(), reason: mute.reason.clone(), until_ms };
@@ -401,14 +401,18 @@ fn empty_if_any(text: &str) -> String {
 /// Adds a step for a setting to the plan, unless the setting keeps its value.
 fn plan_setting(plan: &mut Plan, setting: &str, before: &str, after: &str) {
     if after != before {
-        plan.step(PlanAction::Swap, setting, format!("{} (was {})", alerts::or_any(after), alerts::or_any(before)));
+        plan.step(
+            PlanAction::Swap,
+            setting,
+            format!("{} (was {})", alerts::setting_or_any(after), alerts::setting_or_any(before)),
+        );
     }
 }
 
 fn update_plan(before: &v1::Monitoring, request: &v1::UpdateMonitoringRequest) -> Plan {
     let mut plan = Plan::new("Alert settings", "change them", "");
     if let Some(delay_ms) = request.delay_ms {
-        plan_setting(&mut plan, "delay", &duration::text(before.delay_ms), &duration::text(delay_ms));
+        plan_setting(&mut plan, "delay", &duration::format(before.delay_ms), &duration::format(delay_ms));
     }
     if let Some(hours) = &request.hours {
         plan_setting(&mut plan, "hours", &before.hours, hours);
@@ -452,15 +456,15 @@ fn footer_lines(view: &ClusterView, monitoring: &v1::Monitoring) -> Vec<String> 
     }
     lines.push(format!(
         "delay: {}; hours: {}; networks: {}",
-        duration::text(monitoring.delay_ms),
-        alerts::or_any(&monitoring.hours),
-        alerts::or_any(&monitoring.networks.join(","))
+        duration::format(monitoring.delay_ms),
+        alerts::setting_or_any(&monitoring.hours),
+        alerts::setting_or_any(&monitoring.networks.join(","))
     ));
     for forwarder in &monitoring.forwarders {
-        lines.push(format!("audit forwarder: {} {}", forwarder.name, alerts::progress(view, forwarder)));
+        lines.push(format!("audit forwarder: {} {}", forwarder.name, alerts::forwarder_status(view, forwarder)));
     }
     for mute in &monitoring.mutes {
-        lines.push(format!("muted: {} {}", mute.name, alerts::mute(view, mute)));
+        lines.push(format!("muted: {} {}", mute.name, alerts::describe_mute(view, mute)));
     }
     lines
 }
@@ -476,7 +480,7 @@ fn monitoring_json(monitoring: &v1::Monitoring) -> Value {
 
 fn receiver_json(receiver: &v1::Receiver) -> Value {
     object!(receiver =>
-        name, kind: receiver.kind().word(), target, signs, heartbeat_ms, waiting, dropped, delivered, error,
+        name, kind: receiver.kind().label(), target, signs, heartbeat_ms, waiting, dropped, delivered, error,
         delivered_at: time::rfc3339(receiver.delivered_at_ms),
         failing_since: time::rfc3339(receiver.failing_since_ms),
     )

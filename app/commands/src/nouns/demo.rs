@@ -123,7 +123,7 @@ async fn fault_plan(option: &FaultOption, name: &str, session: &Session) -> Resu
     let Some(manager) = view.nodes.values().find(|node| node.hostname == name && node.role() == Role::Manager) else {
         return Ok(plan);
     };
-    if Quorum::of(&view).tolerates() == 0 {
+    if Quorum::of(&view).tolerated_failures() == 0 {
         plan.warn("the cluster will lose its quorum: nothing can be changed until enough managers are back");
     } else if view.leader().is_some_and(|leader| leader.node_id == manager.id) {
         plan.warn("this manager is the leader: changes will wait until another manager is elected");
@@ -140,7 +140,7 @@ pub fn target(arguments: &Arguments) -> Result<ClusterEndpoint, Report> {
         return Ok(chosen);
     }
     match endpoint::running_demos(&std::env::temp_dir()).as_slice() {
-        [only] => Ok(ClusterEndpoint { place: EndpointKind::Socket(only.clone()), context: None }),
+        [only] => Ok(ClusterEndpoint { kind: EndpointKind::Socket(only.clone()), context: None }),
         _ => Ok(chosen),
     }
 }

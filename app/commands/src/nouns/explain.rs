@@ -5,7 +5,7 @@ use std::path::Path;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CONFIG, Condition, ObjectKind, Obstacle, SOURCE};
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_spec::compose::NAMESPACE;
+use wardroom_spec::compose::NAMESPACE_LABEL;
 use wardroom_view::format::service_name;
 
 use crate::advice::quoted;
@@ -14,7 +14,7 @@ use crate::nouns::env::Env;
 use crate::nouns::grammar::Noun;
 use crate::nouns::secret::Secret;
 use crate::nouns::service::Service;
-use crate::obstacle::{Surroundings, next_step};
+use crate::obstacle::{HintContext, next_step};
 use crate::output::PlanRefusal;
 use crate::session::{self, Pages, Session};
 
@@ -36,7 +36,7 @@ pub async fn with_next_step(report: Report, command: &Noun, session: &Session) -
 
 /// Returns the first obstacle that an error message reports, whether it comes from a manager or from a plan.
 fn find_obstacle(message: &str, command: &Noun) -> Option<Obstacle> {
-    message.lines().find_map(|line| match Obstacle::of(line) {
+    message.lines().find_map(|line| match Obstacle::parse(line) {
         Some(obstacle) => Some(obstacle),
         None => plan_obstacle(line, command),
     })
@@ -71,7 +71,7 @@ async fn obstacle_hint(obstacle: &Obstacle, has_hint: bool, command: &Noun, sess
     match obstacle.condition {
         Condition::Missing => missing_object_hint(obstacle, has_hint, command, session).await,
         Condition::Exists => Some(existing_object_hint(obstacle, command, session).await),
-        _ => Some(next_step(obstacle, &Surroundings::default())),
+        _ => Some(next_step(obstacle, &HintContext::default())),
     }
 }
 
@@ -94,7 +94,7 @@ async fn missing_object_hint(obstacle: &Obstacle, has_hint: bool, command: &Noun
     {
         return Some(hint);
     }
-    Some(next_step(obstacle, &Surroundings { names, namesake, value: None }))
+    Some(next_step(obstacle, &HintContext { names, namesake, value: None }))
 }
 
 /// Returns the hint for a `service` command that names an object of `actual_kind` where it expects another kind.
@@ -107,7 +107,7 @@ fn wrong_kind_hint(obstacle: &Obstacle, actual_kind: ObjectKind, command: &Servi
         }
         (_, ObjectKind::Secret | ObjectKind::Config, ObjectKind::Secret | ObjectKind::Config) => {
             let suffix = if matches!(command, Service::Update(_)) { "-add" } else { "" };
-            let (actual, expected) = (actual_kind.word(), obstacle.kind.word());
+            let (actual, expected) = (actual_kind.label(), obstacle.kind.label());
             Some(format!("{name} is a {actual}: write --{actual}{suffix} instead of --{expected}{suffix}"))
         }
         _ => None,
@@ -132,7 +132,7 @@ async fn existing_object_hint(obstacle: &Obstacle, command: &Noun, session: &Ses
             return format!("choose another name, or sync the existing secret with `{update}`");
         }
     }
-    next_step(obstacle, &Surroundings { value: value_arguments(command, session), ..Surroundings::default() })
+    next_step(obstacle, &HintContext { value: value_arguments(command, session), ..HintContext::default() })
 }
 
 /// Returns the hint for a reference of the form `NAME@N` in a command that accepts only a whole secret or config.
@@ -159,7 +159,7 @@ async fn is_found_for_reading(kind: ObjectKind, reference: &str, session: &Sessi
         ObjectKind::Node => session.find::<v1::Node>(reference).await.is_ok(),
         ObjectKind::Operator => session.find::<v1::Operator>(reference).await.is_ok(),
         ObjectKind::Config => {
-            let configs = session.secrets_below(CONFIG).await.unwrap_or_default();
+            let configs = session.secrets_with_prefix(CONFIG).await.unwrap_or_default();
             configs.iter().any(|config| config.id.starts_with(reference))
         }
         _ => false,
@@ -181,7 +181,7 @@ async fn object_names(kind: ObjectKind, session: &Session) -> Result<Vec<String>
         ObjectKind::Operator => list_names(Kind::Operator, session).await,
         ObjectKind::Stack => {
             let services = session.services().await?.into_iter();
-            Ok(services.filter_map(|service| service.spec?.labels.remove(NAMESPACE)).collect())
+            Ok(services.filter_map(|service| service.spec?.labels.remove(NAMESPACE_LABEL)).collect())
         }
         ObjectKind::Team => {
             let view = session.view(&[Kind::Cluster, Kind::Teams]).await?;
@@ -196,7 +196,7 @@ async fn object_names(kind: ObjectKind, session: &Session) -> Result<Vec<String>
 
 /// Returns the names of the secrets that start with `prefix`, without it. Configs and sources are stored this way.
 async fn names_after_prefix(prefix: &str, session: &Session) -> Result<Vec<String>, Report> {
-    let secrets = session.secrets_below(prefix).await?;
+    let secrets = session.secrets_with_prefix(prefix).await?;
     Ok(secrets.iter().filter_map(|secret| secret.name.strip_prefix(prefix)).map(str::to_owned).collect())
 }
 
@@ -204,7 +204,7 @@ async fn list_names(kind: Kind, session: &Session) -> Result<Vec<String>, Report
     let mut pages = Pages::new(v1::ListRequest { kind: kind.into(), ..Default::default() });
     let mut names = Vec::new();
     while let Some(page) = pages.next(session).await? {
-        names.extend(page.objects.into_iter().filter_map(session::name));
+        names.extend(page.objects.into_iter().filter_map(session::object_name));
     }
     Ok(names)
 }

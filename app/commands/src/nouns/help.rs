@@ -48,7 +48,7 @@ fn suggest_topics(args: &[String], topic: &str) -> Vec<String> {
         return vec![path.clone()];
     }
 
-    let commands_with_verb = grammar::with_verb(topic);
+    let commands_with_verb = grammar::commands_with_verb(topic);
     if !commands_with_verb.is_empty() {
         return commands_with_verb.into_iter().map(Command::path).collect();
     }

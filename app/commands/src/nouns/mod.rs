@@ -79,9 +79,9 @@ pub fn target(command: &Noun, arguments: &Arguments) -> Result<ClusterEndpoint, 
 /// Decides the result of a command after [`ClusterEndpoint::client`] has failed with `error`. Only `scan --staged` can
 /// still succeed, so that a stopped local cluster does not block a commit.
 pub fn not_connected(command: &Noun, target: &ClusterEndpoint, error: Report, output: &Output) -> Result<(), Report> {
-    match (command, &target.place) {
+    match (command, &target.kind) {
         // For a remote cluster, the error is a mistake in the user's settings, such as a missing bundle.
-        (Noun::Scan { staged: true, .. }, EndpointKind::Socket(_) | EndpointKind::Own(_)) => {
+        (Noun::Scan { staged: true, .. }, EndpointKind::Socket(_) | EndpointKind::Embedded(_)) => {
             scan::skip(&error.message, output)
         }
         _ => Err(error),

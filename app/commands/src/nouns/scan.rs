@@ -12,9 +12,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use wardroom_api::scan::NOT_SENSITIVE;
-use wardroom_api::{CallError, CallKind, Cause, Word, v1};
+use wardroom_api::{CallError, CallKind, Cause, Labeled, v1};
 use wardroom_report::Report;
-use wardroom_scan::{Marks, PassagePlaces, Place, StagedFile};
+use wardroom_scan::{Location, Marks, PassageSearch, StagedFile};
 use wardroom_view::{copies, format};
 use zeroize::Zeroizing;
 
@@ -125,7 +125,7 @@ async fn search(
     targets: &[String],
     staged: Option<Vec<StagedFile>>,
     session: &mut Session,
-) -> Result<(BTreeSet<Leak>, PassagePlaces), Report> {
+) -> Result<(BTreeSet<Leak>, PassageSearch), Report> {
     let (sender, passages) = mpsc::channel(2);
     let bytes_searched = Arc::new(AtomicU64::new(0));
     let search = spawn_search(Marks::new(marks), targets.to_vec(), staged, &session.input, &bytes_searched, sender);
@@ -138,7 +138,7 @@ async fn search(
     let search_result = search.await.map_err(|error| Report::failure(error.to_string()))?;
     let coverage = search_result.map_err(|error| Report::failure(format!("the search failed: {error}")))?;
 
-    let leaks = locate_leaks(&confirmed, &coverage.places);
+    let leaks = locate_leaks(&confirmed, &coverage.locations);
     let leaked_versions = leaks.iter().map(|leak| (leak.secret.clone(), leak.version)).collect();
     session.output.frontend.report(Outcome::Leaks(leaked_versions));
     print_result(&leaks, &coverage, marks, &session.output)?;
@@ -153,7 +153,7 @@ fn spawn_search(
     input: &Input,
     bytes_searched: &Arc<AtomicU64>,
     sender: mpsc::Sender<Vec<Vec<u8>>>,
-) -> tokio::task::JoinHandle<io::Result<PassagePlaces>> {
+) -> tokio::task::JoinHandle<io::Result<PassageSearch>> {
     let counter = Arc::clone(bytes_searched);
     let form_input = match input {
         Input::Standard => None,
@@ -203,8 +203,8 @@ async fn show_progress(bytes_searched: &AtomicU64, output: &Output) -> Infallibl
 ///
 /// Decoding the text around a value finds the value again, so in each place only the matches that needed the fewest
 /// decoding steps are reported.
-fn locate_leaks(confirmed: &[(usize, v1::Leak)], places: &[Vec<Place>]) -> BTreeSet<Leak> {
-    let mut matches_by_value_and_place: BTreeMap<_, Vec<(&v1::Leak, &Place)>> = BTreeMap::new();
+fn locate_leaks(confirmed: &[(usize, v1::Leak)], places: &[Vec<Location>]) -> BTreeSet<Leak> {
+    let mut matches_by_value_and_place: BTreeMap<_, Vec<(&v1::Leak, &Location)>> = BTreeMap::new();
     for (passage_index, leak) in confirmed {
         let Some(passage_places) = places.get(*passage_index) else { continue };
         for place in passage_places {
@@ -218,15 +218,15 @@ fn locate_leaks(confirmed: &[(usize, v1::Leak)], places: &[Vec<Place>]) -> BTree
     let mut history_names = HashMap::new();
     for matches in matches_by_value_and_place.values() {
         let fewest_encodings = matches.iter().map(|(_, place)| place.encodings.len()).min().unwrap_or(0);
-        for (leak, Place { name, encodings }) in matches {
+        for (leak, Location { name, encodings }) in matches {
             if encodings.len() > fewest_encodings {
                 continue;
             }
-            let history_name = history_names.entry(name).or_insert_with(|| wardroom_scan::in_history(name));
+            let history_name = history_names.entry(name).or_insert_with(|| wardroom_scan::describe_blob_location(name));
             let name = history_name.as_ref().unwrap_or(name);
             let location =
                 if encodings.is_empty() { name.clone() } else { format!("{name} ({})", encodings.join(", then ")) };
-            let state = leak.state().word();
+            let state = leak.state().label();
             leaks.insert(Leak { secret: leak.secret.clone(), version: leak.version, state, location });
         }
     }
@@ -245,7 +245,7 @@ async fn check_passages(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1:
 /// Prints the leaks, the locations that were not searched, and the secrets that were not searched for.
 fn print_result(
     leaks: &BTreeSet<Leak>,
-    coverage: &PassagePlaces,
+    coverage: &PassageSearch,
     marks: &v1::ScanResponse,
     output: &Output,
 ) -> Result<(), Report> {
@@ -254,9 +254,9 @@ fn print_result(
         let leaks = leaks.iter().map(|leak| object!(leak => secret, version, state, place: leak.location));
         return output.json(&json!({
             "leaks": leaks.collect::<Value>(),
-            "bytes": coverage.bytes,
-            "not_opened": coverage.missed,
-            "left_out": coverage.left_out,
+            "bytes": coverage.bytes_searched,
+            "not_opened": coverage.failures,
+            "left_out": coverage.omissions,
             "not_looked_for": too_plain,
             "not_sensitive": not_sensitive,
         }));
@@ -269,7 +269,7 @@ fn print_result(
         }
         output.table(&table)?;
     }
-    for missed in coverage.missed.iter().chain(&coverage.left_out) {
+    for missed in coverage.failures.iter().chain(&coverage.omissions) {
         output.note(&format!("not searched: {missed}"));
     }
     if !too_plain.is_empty() {
@@ -278,14 +278,14 @@ fn print_result(
     }
     if !not_sensitive.is_empty() {
         let count = format::count(not_sensitive.len(), "secret");
-        let names = copies::list(not_sensitive);
+        let names = copies::abbreviated_list(not_sensitive);
         output.note(&format!("skipped {count} with the label {NOT_SENSITIVE}: {names}"));
     }
     Ok(())
 }
 
 /// Returns the summary of a clean scan, or an error if a value was found or a location was not searched completely.
-fn verdict(leaks: &BTreeSet<Leak>, coverage: &PassagePlaces) -> Result<String, Report> {
+fn verdict(leaks: &BTreeSet<Leak>, coverage: &PassageSearch) -> Result<String, Report> {
     let secrets: BTreeSet<&str> = leaks.iter().map(|leak| leak.secret.as_str()).collect();
     if !secrets.is_empty() {
         let names: Vec<&str> = secrets.into_iter().collect();
@@ -295,10 +295,10 @@ fn verdict(leaks: &BTreeSet<Leak>, coverage: &PassagePlaces) -> Result<String, R
         )));
     }
 
-    let megabytes = coverage.bytes.div_ceil(1_000_000);
-    match coverage.missed.as_slice() {
-        [] => Ok(format!("no secret value found in {megabytes} MB: {}", coverage.named.join(", "))),
-        [missed] if coverage.has_unknown_name => Err(Report::failure(format!("cannot search {missed}"))
+    let megabytes = coverage.bytes_searched.div_ceil(1_000_000);
+    match coverage.failures.as_slice() {
+        [] => Ok(format!("no secret value found in {megabytes} MB: {}", coverage.target_labels.join(", "))),
+        [missed] if coverage.has_missing_target => Err(Report::failure(format!("cannot search {missed}"))
             .hint("check the name; to search a remote repository, clone it first")),
         [missed] => Err(Report::failure(format!("cannot search {missed}"))
             .hint("unpack the file or make it readable, then search again; no secret value was found elsewhere")),
@@ -319,13 +319,13 @@ mod tests {
     fn the_result_is_clean_only_if_every_place_was_searched() {
         let verdict = |missed: &[&str]| {
             let missed = missed.iter().map(|&missed| missed.to_owned()).collect();
-            let seen = PassagePlaces {
-                places: Vec::new(),
-                bytes: 1,
-                missed,
-                has_unknown_name: false,
-                left_out: Vec::new(),
-                named: vec!["folder x".to_owned()],
+            let seen = PassageSearch {
+                locations: Vec::new(),
+                bytes_searched: 1,
+                failures: missed,
+                has_missing_target: false,
+                omissions: Vec::new(),
+                target_labels: vec!["folder x".to_owned()],
             };
             super::verdict(&BTreeSet::new(), &seen).map_err(|report| report.message)
         };

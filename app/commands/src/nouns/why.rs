@@ -6,7 +6,7 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::did_you_mean;
 use wardroom_view::copies::swarm;
 use wardroom_view::format::service_name;
-use wardroom_view::why::{Why, why, why_in_swarm};
+use wardroom_view::why::{Why, explain, explain_swarm_service};
 
 use crate::follow::wait;
 use crate::inspect::why::{document, page};
@@ -31,9 +31,9 @@ pub async fn run(service_ref: &str, secret_ref: &str, session: &mut Session) -> 
     let view = view.map_err(|_| Report::new(Exit::Timeout, "the manager did not send its state").hint("try again"))?;
 
     let why = match subject {
-        Ok(subject) => why(&view, &subject.service_id, &secret.id, subject.task_id.as_deref()),
+        Ok(subject) => explain(&view, &subject.service_id, &secret.id, subject.task_id.as_deref()),
         // The name may belong to a service of a synced Docker Swarm instead.
-        Err(error) => why_in_swarm(&view, service_ref, &secret.id)
+        Err(error) => explain_swarm_service(&view, service_ref, &secret.id)
             .ok_or_else(|| unknown_service_error(error, service_ref, &view))?,
     };
     print_result(&why, session)
@@ -47,7 +47,7 @@ async fn are_swapped(first: &str, second: &str, session: &Session) -> bool {
 /// Rewords the error for a missing service if the cluster syncs a Docker Swarm. A Swarm reports only the services that
 /// use a synced secret, so the service may exist there nevertheless.
 fn unknown_service_error(error: Report, name: &str, view: &ClusterView) -> Report {
-    if error.exit != Exit::NotFound || !view.services.values().any(swarm::syncs) {
+    if error.exit != Exit::NotFound || !view.services.values().any(swarm::is_sync_service) {
         return error;
     }
     let cluster_services = view.services.values().map(service_name);

@@ -34,26 +34,27 @@ pub mod team {
 
     pub const NAME: Column = Column::new("NAME", |team, _| team.name.clone());
     pub const PATTERNS: Column = Column::new("PATTERNS", |team, _| team.patterns.join(" "));
-    pub const MEMBERS: Column = Column::new("MEMBERS", |team, view| access::members(view, team).join(", "));
-    pub const SERVICES: Column = Column::new("SERVICES", |team, view| access::services(view, team).len().to_string())
-        .sorted_by(|team, view| super::number(access::services(view, team).len()));
-    pub const NODES: Column = Column::new("NODES", |team, view| access::nodes(view, team).join(", "));
+    pub const MEMBERS: Column = Column::new("MEMBERS", |team, view| access::team_members(view, team).join(", "));
+    pub const SERVICES: Column =
+        Column::new("SERVICES", |team, view| access::team_services(view, team).len().to_string())
+            .sorted_by(|team, view| super::number(access::team_services(view, team).len()));
+    pub const NODES: Column = Column::new("NODES", |team, view| access::team_hostnames(view, team).join(", "));
 }
 
 /// The columns of alert receivers. Their context is the current time in milliseconds.
 pub mod receiver {
-    use wardroom_api::Word;
+    use wardroom_api::Labeled;
     use wardroom_api::v1::Receiver;
     use wardroom_view::alerts;
 
     type Column = super::Column<Receiver, i64>;
 
     pub const NAME: Column = Column::new("NAME", |receiver, _| receiver.name.clone());
-    pub const KIND: Column = Column::new("KIND", |receiver, _| receiver.kind().word().to_owned());
+    pub const KIND: Column = Column::new("KIND", |receiver, _| receiver.kind().label().to_owned());
     pub const TO: Column = Column::new("TO", |receiver, _| receiver.target.clone());
-    pub const HEARTBEAT: Column = Column::new("HEARTBEAT", |receiver, _| alerts::heartbeat(receiver))
+    pub const HEARTBEAT: Column = Column::new("HEARTBEAT", |receiver, _| alerts::describe_heartbeat(receiver))
         .sorted_by(|receiver, _| super::number(receiver.heartbeat_ms));
-    pub const STATE: Column = Column::new("STATE", |receiver, now_ms| alerts::delivery(receiver, *now_ms));
+    pub const STATE: Column = Column::new("STATE", |receiver, now_ms| alerts::delivery_status(receiver, *now_ms));
     pub const LAST_MESSAGE: Column = Column::new("LAST MESSAGE", |receiver, _| receiver.delivered.clone());
 }
 
@@ -63,9 +64,10 @@ pub mod holder {
 
     type Column = super::Column<Holder, ()>;
 
-    pub const WHO: Column = Column::new("WHO", |holder, ()| holder.who());
-    pub const WHERE: Column = Column::new("WHERE", |holder, ()| holder.machines());
-    pub const WHEN: Column = Column::new("WHEN", |holder, ()| holder.period()).sorted_by(|holder, ()| holder.from_ms);
-    pub const NOW: Column =
-        Column::new("NOW", |holder, ()| holder.state()).sorted_by(|holder, ()| super::number(holder.remaining.len()));
+    pub const WHO: Column = Column::new("WHO", |holder, ()| holder.title());
+    pub const WHERE: Column = Column::new("WHERE", |holder, ()| holder.describe_machines());
+    pub const WHEN: Column =
+        Column::new("WHEN", |holder, ()| holder.describe_period()).sorted_by(|holder, ()| holder.from_ms);
+    pub const NOW: Column = Column::new("NOW", |holder, ()| holder.describe_state())
+        .sorted_by(|holder, ()| super::number(holder.remaining_file_hosts.len()));
 }

@@ -116,7 +116,7 @@ impl Output {
     }
 
     fn add_note(&self, level: NoteLevel, text: &str) {
-        let text = self.advice.complete(&sanitize(text));
+        let text = self.advice.add_options(&sanitize(text));
         self.frontend.note(Note { level, text: with_config_names(&text) });
     }
 

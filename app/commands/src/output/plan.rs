@@ -4,7 +4,7 @@ use serde_json::Value;
 use wardroom_api::v1::{self, CheckLevel, Kind, PlanAction, PlanCheck, PlanStep};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::exposure::remains::Remainder;
-use wardroom_view::plan_text::{GrantEdit, Revoked, Rotated};
+use wardroom_view::plan_text::{GrantEdit, PlannedRevocation, PlannedRotation};
 
 use super::Table;
 use crate::files_read::FilesRead;
@@ -33,8 +33,8 @@ pub struct Plan {
     /// A warning that applies to every change of this kind.
     pub caution: Option<String>,
     /// The secrets that get a new value.
-    pub rotated: Option<Rotated>,
-    pub revoked: Vec<Revoked>,
+    pub rotated: Option<PlannedRotation>,
+    pub revoked: Vec<PlannedRevocation>,
     /// Where a revoked value will remain.
     pub remains: Vec<Remainder>,
     pub grants: Vec<GrantEdit>,
@@ -75,7 +75,7 @@ impl Basis {
     /// Fails unless `plan` is the plan that was confirmed.
     pub fn check(&self, plan: &Plan) -> Result<(), Report> {
         let current = plan.basis();
-        if let Some(path) = self.files.edited_before(&current.files) {
+        if let Some(path) = self.files.find_changed(&current.files) {
             return Err(outdated_error(&sanitize(&path.to_string_lossy())));
         }
         let is_same = if self.leader.is_empty() { self.steps == current.steps } else { self.leader == current.leader };
@@ -120,13 +120,12 @@ impl Plan {
 
     /// Creates a plan that the user confirms by typing the name of the cluster.
     pub fn for_cluster(title: impl Into<String>, verb: &'static str) -> Self {
-        Self::new(title, verb, "").about(Kind::Cluster)
+        Self::new(title, verb, "").with_kind(Kind::Cluster)
     }
 
     /// Sets the kind of the object that the plan changes.
     #[must_use]
-    // RENAME: with_kind
-    pub fn about(self, kind: Kind) -> Self {
+    pub fn with_kind(self, kind: Kind) -> Self {
         Self { kind, ..self }
     }
 
@@ -158,8 +157,7 @@ impl Plan {
 
     /// Records that the managers have rehearsed the whole change successfully. Their check overrides the client's, so
     /// the client's refusals become warnings.
-    // RENAME: mark_rehearsed
-    pub fn accept(&mut self) {
+    pub fn mark_rehearsed(&mut self) {
         for check in self.effects.checks.iter_mut().filter(|check| check.level() == CheckLevel::Blocked) {
             check.set_level(CheckLevel::Warn);
         }

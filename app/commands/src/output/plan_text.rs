@@ -71,8 +71,8 @@ impl Plan {
     /// secrets, because a number is skipped if another secret has the name that the version would get.
     fn full_title(&self, view: &ClusterView) -> String {
         if let Some(rotated) = &self.rotated
-            && let [id] = rotated.secrets.as_slice()
-            && rotated.value_of.is_none()
+            && let [id] = rotated.secret_ids.as_slice()
+            && rotated.restored_version.is_none()
             && let Some(secret) = view.secrets.get(id)
         {
             return format!("{} to v{}", self.title, secrets::next_version(view, secret));
@@ -105,7 +105,7 @@ impl Plan {
     fn append_effects(&mut self, other: Self) {
         if let Some(other_rotated) = other.rotated {
             let rotated = self.rotated.get_or_insert_default();
-            rotated.secrets.extend(other_rotated.secrets);
+            rotated.secret_ids.extend(other_rotated.secret_ids);
             rotated.erases_old |= other_rotated.erases_old;
         }
         self.revoked.extend(other.revoked);

@@ -34,8 +34,7 @@ pub struct Transcript {
     /// The output as a shell would show it. It may contain a token.
     pub printed: Confidential,
     /// Whether the output was truncated because it was too long.
-    // RENAME: is_truncated
-    pub is_cut: bool,
+    pub is_truncated: bool,
     pub error: Option<Report>,
     /// Whether the cluster has accepted a change. This can be true even if the command has failed afterwards.
     pub has_changed: bool,
@@ -65,7 +64,7 @@ impl Frontend for Recorder {
     fn print(&self, bytes: &[u8]) -> io::Result<()> {
         let mut transcript = self.transcript.borrow_mut();
         let free_bytes = PRINTED_BYTES_MAX - transcript.printed.bytes.len();
-        transcript.is_cut |= bytes.len() > free_bytes;
+        transcript.is_truncated |= bytes.len() > free_bytes;
         transcript.printed.bytes.extend_from_slice(&bytes[..bytes.len().min(free_bytes)]);
         Ok(())
     }
@@ -102,7 +101,7 @@ impl Frontend for Recorder {
 
     fn review(&self, mut plan: Plan, _: &ReviewedCluster<'_>, _: &Output) -> Result<bool, Report> {
         let mut transcript = self.transcript.borrow_mut();
-        plan.files = files_read::so_far();
+        plan.files = files_read::recorded();
         if self.stage == Stage::Plan {
             transcript.plans.push(plan);
             return Ok(false);

@@ -23,8 +23,7 @@ pub struct PrintedPages {
 
 impl PrintedPages {
     /// Whether the next page is the whole list.
-    // RENAME: is_only_page
-    pub fn is_whole(&self) -> bool {
+    pub fn is_only_page(&self) -> bool {
         self.is_last && !self.has_started
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{CallError, ClusterView, Method, Written};
+use wardroom_api::{CallError, ChangeAnswer, ClusterView, Method};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies;
 
@@ -64,7 +64,7 @@ impl Session {
             Ok(is_fully_checked) => {
                 let mut plan = plan.await?;
                 if is_fully_checked {
-                    plan.accept();
+                    plan.mark_rehearsed();
                 }
                 plan
             }
@@ -89,7 +89,7 @@ impl Session {
     /// request, so that the leader refuses the request if the plan has become outdated.
     pub async fn approve_request<M>(&self, ask: Ask, request: &mut M, mut plan: Plan) -> Result<bool, Report>
     where
-        M: Method<Answer: Written>,
+        M: Method<Answer: ChangeAnswer>,
     {
         if !self.needs_plan(ask)? {
             return Ok(true);
@@ -106,7 +106,7 @@ impl Session {
     /// Asks the leader what the request would do to the object with this name.
     pub async fn leader_plan<M>(&self, request: &M, kind: Kind, reference: &str) -> Result<v1::Plan, Report>
     where
-        M: Method<Answer: Written>,
+        M: Method<Answer: ChangeAnswer>,
     {
         let mut request = request.clone();
         if let Some((plan_only, _)) = request.plan_fields() {
@@ -138,7 +138,7 @@ impl Session {
         Ok(view)
     }
 
-    /// Takes the evidence that [`Self::keep_evidence`] has cached, or else reads it from the cluster.
+    /// Takes the evidence that [`Self::cache_evidence`] has cached, or else reads it from the cluster.
     pub async fn take_evidence(&self) -> Result<Box<Evidence>, Report> {
         if let Some(cached) = self.evidence.take() {
             return Ok(cached);
@@ -149,8 +149,7 @@ impl Session {
     }
 
     /// Caches the evidence for the next object's plan. It does so only while planning, because a change outdates it.
-    // RENAME: cache_evidence
-    pub fn keep_evidence(&self, evidence: Box<Evidence>) {
+    pub fn cache_evidence(&self, evidence: Box<Evidence>) {
         if self.only_plans() {
             self.evidence.set(Some(evidence));
         }

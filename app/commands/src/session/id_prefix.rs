@@ -33,15 +33,13 @@ impl<'a> SelectedObject<'a> {
     }
 
     /// Returns the name for the output: the reference as the user typed it, or the object's name for an id prefix.
-    // RENAME: display_name
-    pub fn shown(&self) -> &'a str {
+    pub fn display_name(&self) -> &'a str {
         if is_id_prefix(self.reference, self.id, self.name) { self.name } else { self.reference }
     }
 }
 
 /// Whether the reference has the form of an id prefix that is long enough for a change.
-// RENAME: could_be_prefix
-pub fn is_possible(reference: &str) -> bool {
+pub fn could_be_prefix(reference: &str) -> bool {
     (ID_PREFIX_MIN..ID_LENGTH).contains(&reference.len())
         && reference.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
 }

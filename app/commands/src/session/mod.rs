@@ -52,7 +52,7 @@ pub struct Session {
     has_changed: Arc<AtomicBool>,
     /// The view that [`Self::view_for_plan`] has cached, with the kinds of objects that it contains.
     plan_view: Cell<Option<(Vec<Kind>, Rc<ClusterView>)>>,
-    /// The evidence that [`Self::keep_evidence`] has cached.
+    /// The evidence that [`Self::cache_evidence`] has cached.
     evidence: Cell<Option<Box<approve::Evidence>>>,
     /// Whether the manager can rehearse calls. `None` until it has been asked.
     rehearses: Cell<Option<bool>>,
@@ -108,13 +108,13 @@ impl Session {
     /// Makes one call about an object. If the reference matches nothing, the error suggests the most similar name.
     pub async fn call_about<M: Method>(&self, message: M, kind: Kind, reference: &str) -> Result<M::Answer, Report> {
         self.note_id_prefix(kind, reference).await;
-        self.explained(self.call(message).await, kind, reference).await
+        self.explain_result(self.call(message).await, kind, reference).await
     }
 
     /// If the reference is an id prefix, prints a note with the name of the object that it selects. Errors are ignored,
     /// because the change that follows reports them.
     pub async fn note_id_prefix(&self, kind: Kind, reference: &str) {
-        if kind == Kind::Cluster || !id_prefix::is_possible(reference) || self.prefixes.has(noun(kind), reference) {
+        if kind == Kind::Cluster || !id_prefix::could_be_prefix(reference) || self.prefixes.has(noun(kind), reference) {
             return;
         }
         let references = vec![reference.to_owned()];
@@ -137,7 +137,7 @@ impl Session {
 
     /// Makes a call that only a machine's daemon can serve, with a long deadline.
     pub async fn call_daemon<M: Method>(&self, message: M) -> Result<M::Answer, Report> {
-        self.client.call_within(LONG_DEADLINE, message).await.map_err(|error| self.no_daemon(error))
+        self.client.call_within(LONG_DEADLINE, message).await.map_err(|error| self.daemon_error(error))
     }
 
     /// Makes a call that locks or unlocks the managers on this machine, or reads their lock state.
@@ -153,8 +153,7 @@ impl Session {
 
     /// Converts the error of a call to the daemon. If the call is unknown, the socket belongs to an embedded cluster,
     /// which has no daemon.
-    // RENAME: daemon_error
-    pub fn no_daemon(&self, error: CallError) -> Report {
+    pub fn daemon_error(&self, error: CallError) -> Report {
         if !matches!(error, CallError::UnknownCall(_)) {
             return error.into();
         }
@@ -166,7 +165,7 @@ impl Session {
     pub async fn list<T: ClusterObject>(&self, mut request: v1::ListRequest) -> Result<(u64, Vec<T>), CallError> {
         request.kind = T::KIND.into();
         let response = self.objects(request).await?;
-        Ok((response.index, response.objects.into_iter().filter_map(T::of).collect()))
+        Ok((response.index, response.objects.into_iter().filter_map(T::from_object).collect()))
     }
 
     /// Requests all pages of a list, and combines them into one response.
@@ -200,9 +199,9 @@ impl Session {
     async fn resolve<T: ClusterObject>(&self, reference: &str, purpose: Purpose) -> Result<T, Report> {
         let references = vec![reference.to_owned()];
         let request = v1::ListRequest { kind: T::KIND.into(), references, ..Default::default() };
-        let response = self.explained(self.objects(request).await, T::KIND, reference).await?;
+        let response = self.explain_result(self.objects(request).await, T::KIND, reference).await?;
         if let Some(wire_object) = response.objects.into_iter().next()
-            && let Some(object) = T::of(wire_object.clone())
+            && let Some(object) = T::from_object(wire_object.clone())
         {
             let (id, name) = id_and_name(wire_object);
             let selected = SelectedObject { noun: noun(T::KIND), reference, id: &id, name: &name };
@@ -251,7 +250,7 @@ impl Session {
                 snapshot.left_out = response.left_out;
             }
         }
-        Ok(ClusterView::of(snapshot))
+        Ok(ClusterView::from_snapshot(snapshot))
     }
 
     pub async fn secret(&self, reference: &str) -> Result<v1::Secret, Report> {
@@ -276,7 +275,7 @@ impl Session {
 
     /// Returns the cluster's findings, alerts and backups. If the cluster has no monitoring, the error names `feature`.
     pub async fn monitoring(&self, feature: &str) -> Result<v1::Monitoring, Report> {
-        Ok(self.view_with(feature, &[Kind::Cluster, Kind::Monitoring]).await?.monitoring.unwrap_or_default())
+        Ok(self.view_requiring(feature, &[Kind::Cluster, Kind::Monitoring]).await?.monitoring.unwrap_or_default())
     }
 
     pub fn not_on_docker_swarm(feature: &str) -> Report {
@@ -285,8 +284,7 @@ impl Session {
 
     /// Like [`Self::view`], but fails unless the cluster supports monitoring and teams.
     /// The error names `feature`. `kinds` must start with `Kind::Cluster`.
-    // RENAME: view_requiring
-    pub async fn view_with(&self, feature: &str, kinds: &[Kind]) -> Result<ClusterView, Report> {
+    pub async fn view_requiring(&self, feature: &str, kinds: &[Kind]) -> Result<ClusterView, Report> {
         let capabilities = self.target.capabilities();
         if !capabilities.has_monitoring || !capabilities.has_operators {
             return Err(Self::not_on_docker_swarm(feature));
@@ -333,8 +331,7 @@ impl Session {
     }
 
     /// Returns the secrets whose names start with `prefix`, ignoring case. Configs, for example, share a prefix.
-    // RENAME: secrets_with_prefix
-    pub async fn secrets_below(&self, prefix: &str) -> Result<Vec<v1::Secret>, Report> {
+    pub async fn secrets_with_prefix(&self, prefix: &str) -> Result<Vec<v1::Secret>, Report> {
         let request = v1::ListRequest { name_prefix: prefix.to_owned(), ..Default::default() };
         let (_index, mut secrets) = self.list::<v1::Secret>(request).await?;
         // Earlier managers and a Docker Swarm ignore the prefix.
@@ -351,8 +348,12 @@ impl Session {
     }
 
     /// Passes a successful result through, and converts an error with [`Self::explain`].
-    // RENAME: explain_result
-    pub async fn explained<T>(&self, result: Result<T, CallError>, kind: Kind, reference: &str) -> Result<T, Report> {
+    pub async fn explain_result<T>(
+        &self,
+        result: Result<T, CallError>,
+        kind: Kind,
+        reference: &str,
+    ) -> Result<T, Report> {
         match result {
             Ok(response) => Ok(response),
             Err(error) => Err(self.explain(error, kind, reference).await),
@@ -373,7 +374,7 @@ impl Session {
         let mut pages = Pages::new(v1::ListRequest { kind: kind.into(), ..Default::default() });
         let mut names: Vec<String> = Vec::new();
         while let Ok(Some(page)) = pages.next(self).await {
-            names.extend(page.objects.into_iter().filter_map(name));
+            names.extend(page.objects.into_iter().filter_map(object_name));
         }
         // If the object exists, the error is about something else, such as one of its versions.
         if names.iter().any(|name| name == reference) {
@@ -428,12 +429,11 @@ fn noun(kind: Kind) -> &'static str {
 
 fn id_and_name(object: v1::Object) -> (String, String) {
     let id = object.key().map(|key| key.id).unwrap_or_default();
-    (id, name(object).unwrap_or_default())
+    (id, object_name(object).unwrap_or_default())
 }
 
 /// Returns the name of a secret, a service, a node or an operator, and `None` for other objects.
-// RENAME: object_name
-pub fn name(object: v1::Object) -> Option<String> {
+pub fn object_name(object: v1::Object) -> Option<String> {
     match object.kind? {
         object::Kind::Secret(secret) => Some(secret.name),
         object::Kind::Service(service) => service.spec.map(|spec| spec.name),

@@ -20,7 +20,7 @@ impl Calls {
     }
 
     pub fn push(&mut self, request: &impl RpcRequest) {
-        self.calls.push(v1::RehearsedCall::of(request));
+        self.calls.push(v1::RehearsedCall::from_request(request));
     }
 
     /// Marks the calls as incomplete: the command will do more, or will send data that is not known yet.

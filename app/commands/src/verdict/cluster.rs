@@ -9,19 +9,23 @@ use wardroom_view::members::{self, RaftStatus};
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{Capabilities, format, key_changes, keys, secrets, time};
 
-use super::keys::{KeyTarget, incomplete_error, parts};
-use super::{Facts, State, Verdict};
+use super::keys::{KeyTarget, incomplete_error, key_progress};
+use super::{State, Verdict, VerdictInputs};
 
 /// How long a node may take for one step, such as copying the log or stopping a task.
 const NODE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Judges a change of the leader, which is complete as soon as it is accepted.
 pub(super) fn leader(view: &ClusterView, id: &str, gap_ms: u64) -> Verdict {
-    Verdict::done(format!("{} is the leader; changes were delayed by {}", view.hostname(id), time::precise(gap_ms)))
+    Verdict::done(format!(
+        "{} is the leader; changes were delayed by {}",
+        view.hostname(id),
+        time::precise_duration(gap_ms)
+    ))
 }
 
 /// Judges a change of a service by its current status.
-pub(super) fn service(inputs: &Facts<'_>, id: &str) -> Verdict {
+pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str) -> Verdict {
     let Some(service) = inputs.view.services.get(id) else {
         return Verdict::failed(Report::new(Exit::Conflict, "the service has been removed"));
     };
@@ -39,36 +43,36 @@ pub fn of_service_status(name: &str, status: ServiceStatus) -> Verdict {
             text: format!("{name}: {}", wait.what),
             notes: Vec::new(),
         },
-        ServiceStatus::Failed(failure) if failure.is_late => {
+        ServiceStatus::Failed(failure) if failure.is_timeout => {
             let text = format!("service {name}: {}", failure.reason);
-            let error = Report::new(Exit::Timeout, &text).hint(failure.next);
+            let error = Report::new(Exit::Timeout, &text).hint(failure.advice);
             Verdict { state: State::Stalled(error), text, notes: Vec::new() }
         }
         ServiceStatus::Failed(failure) => {
-            Verdict::failed(Report::failure(format!("service {name}: {}", failure.reason)).hint(failure.next))
+            Verdict::failed(Report::failure(format!("service {name}: {}", failure.reason)).hint(failure.advice))
         }
         ServiceStatus::Paused(failure) | ServiceStatus::RolledBack(failure) => {
-            Verdict::failed(Report::failure(format!("service {}", failure.reason)).hint(failure.next))
+            Verdict::failed(Report::failure(format!("service {}", failure.reason)).hint(failure.advice))
         }
     }
 }
 
 /// Judges a change of a node's role or availability. It is done once the node has that role and, if it is being
 /// drained, has no tasks or files left.
-pub(super) fn node(inputs: &Facts<'_>, id: &str) -> Verdict {
+pub(super) fn node(inputs: &VerdictInputs<'_>, id: &str) -> Verdict {
     let view = inputs.view;
     let Some(node) = view.nodes.get(id) else {
         return Verdict::failed(Report::new(Exit::Conflict, "the node has been removed"));
     };
     let name = &node.hostname;
     let tasks = view.tasks_on_node(id).filter(|task| format::is_active(task)).count();
-    let files = secrets::file_records_on(view, id).filter(|file| secrets::is_in_memory(file)).count();
-    let is_voter = matches!(members::manager_status(view, node), RaftStatus::Leader | RaftStatus::Voter);
+    let files = secrets::file_records_of_node(view, id).filter(|file| secrets::may_be_in_memory(file)).count();
+    let is_voter = matches!(members::raft_status(view, node), RaftStatus::Leader | RaftStatus::Voter);
     match (node.desired_role(), node.availability()) {
         (Role::Manager, _) if !is_voter => {
             waiting_for_nodes(inputs, &format!("{name} is becoming a manager and is copying the log"))
         }
-        (Role::Worker, _) if members::is_changing(node) => {
+        (Role::Worker, _) if members::is_changing_role(node) => {
             waiting_for_nodes(inputs, &format!("{name} is becoming a worker"))
         }
         (_, Availability::Drain) if tasks + files > 0 => {
@@ -84,19 +88,19 @@ pub(super) fn node(inputs: &Facts<'_>, id: &str) -> Verdict {
     }
 }
 
-fn waiting_for_nodes(inputs: &Facts<'_>, text: &str) -> Verdict {
+fn waiting_for_nodes(inputs: &VerdictInputs<'_>, text: &str) -> Verdict {
     Verdict::waiting(inputs, text, NODE_PATIENCE, || Report::new(Exit::Timeout, text))
 }
 
 /// Judges a rotation of the root CA. It is done once every node has a new certificate.
-pub(super) fn root(inputs: &Facts<'_>) -> Verdict {
-    let change = key_changes::root(inputs.view);
+pub(super) fn root(inputs: &VerdictInputs<'_>) -> Verdict {
+    let change = key_changes::root_rotation(inputs.view);
     if change.is_done() {
         return Verdict::done("every node has a certificate from the new root CA");
     }
-    let (done, total) = change.share();
-    let (_, down_nodes) = change.owing();
-    let mut text = format!("{}: {done} of {total} done", change.what);
+    let (done, total) = change.done_and_total();
+    let (_, down_nodes) = change.pending_hostnames();
+    let mut text = format!("{}: {done} of {total} done", change.description);
     if !down_nodes.is_empty() {
         text = format!("{text}; waiting for {} to come back", down_nodes.join(", "));
     }
@@ -104,7 +108,7 @@ pub(super) fn root(inputs: &Facts<'_>) -> Verdict {
 }
 
 /// Judges a change of the unlock key. The user must confirm the new key, and every manager must then switch to it.
-pub(super) fn unlock_key(inputs: &Facts<'_>) -> Verdict {
+pub(super) fn unlock_key(inputs: &VerdictInputs<'_>) -> Verdict {
     let view = inputs.view;
     if !Capabilities::of(view).confirms_unlock_key {
         return Verdict::done("managers now require the new unlock key");
@@ -113,15 +117,15 @@ pub(super) fn unlock_key(inputs: &Facts<'_>) -> Verdict {
         return waiting_for_nodes(inputs, "a new unlock key was created: show it, store it safely, and confirm it");
     }
     let success_text = "every manager uses the new unlock key";
-    match key_changes::of_unlock_key(view) {
+    match key_changes::latest_unlock_key_rotation(view) {
         Some(order) => disk_keys(inputs, order, success_text),
         None => Verdict::done(success_text),
     }
 }
 
 /// Judges the DEK rotation with the number `order`. It is done once every manager has applied it.
-pub(super) fn disk_keys(inputs: &Facts<'_>, order: u64, success_text: &str) -> Verdict {
-    let managers = parts(inputs.view, KeyTarget { order, ..KeyTarget::default() });
+pub(super) fn disk_keys(inputs: &VerdictInputs<'_>, order: u64, success_text: &str) -> Verdict {
+    let managers = key_progress(inputs.view, KeyTarget { dek_order: order, ..KeyTarget::default() });
     if managers.is_complete() {
         return Verdict::done(success_text);
     }

@@ -13,8 +13,7 @@ const NAMED_HOSTS_MAX: usize = 6;
 
 /// The delivery status of one version. Each task is named with its node, such as `web.1 on worker-1`.
 #[derive(Debug, Default, PartialEq, Eq)]
-// RENAME: DeliveryStatus
-pub struct Proof {
+pub struct DeliveryStatus {
     pub verified: Vec<String>,
     pub waiting: Vec<String>,
     /// The tasks on nodes that are down, for which a rotation does not wait.
@@ -29,32 +28,33 @@ pub struct Proof {
     swarm_services: Option<BTreeMap<String, u32>>,
 }
 
-impl Proof {
+impl DeliveryStatus {
     /// Collects the delivery status of a version from the file records in the view.
     pub fn of_version(view: &ClusterView, secret_id: &str, version: u32) -> Self {
         let mut status = Self::default();
         for file in view.file_records_of_secret(secret_id).filter(|file| file.version == version) {
-            if secrets::is_proof(file) {
+            if secrets::is_verified_delivery(file) {
                 status.add_verified(view, file);
             } else if !is_erased_or_erasing(file) {
-                status.waiting.push(copies::place(view, file));
+                status.waiting.push(copies::location(view, file));
             }
         }
         let files = view.file_records_of_secret(secret_id);
-        status.unreachable = copies::places(view, files.filter(|file| is_outdated_on_down_node(view, file, version)));
+        status.unreachable =
+            copies::locations(view, files.filter(|file| is_outdated_on_down_node(view, file, version)));
         status.swarm_services = swarm_services(view, secret_id, version);
         status
     }
 
     fn add_verified(&mut self, view: &ClusterView, file: &FileRecord) {
         let service = view.service_named(wardroom_api::service_of(&file.task_name));
-        if service.is_some_and(swarm::syncs) {
+        if service.is_some_and(swarm::is_sync_service) {
             self.sync_tasks += 1;
         } else {
             self.hosts.insert(view.hostname(&file.node_id).to_owned());
         }
-        self.is_unverified |= file.told;
-        self.verified.push(copies::place(view, file));
+        self.is_unverified |= file.assumed;
+        self.verified.push(copies::location(view, file));
     }
 
     /// Describes where the version has arrived, such as `verified in 4 tasks on worker-1, worker-2`.
@@ -82,7 +82,7 @@ impl Proof {
             }
             Some(services) => {
                 let tasks = enum_names::count(services.values().sum::<u32>() as usize, "task");
-                let names = copies::list(&services.keys().cloned().collect::<Vec<_>>());
+                let names = copies::abbreviated_list(&services.keys().cloned().collect::<Vec<_>>());
                 clauses.push(format!("the Docker Swarm runs {names} with it, in {tasks} (as reported by Docker)"));
             }
         }
@@ -97,7 +97,7 @@ impl Proof {
         Some(format!(
             "the rotation did not wait for {}; an offline node is updated when it reconnects, and a failure at that \
              point is not rolled back",
-            copies::list(&self.unreachable)
+            copies::abbreviated_list(&self.unreachable)
         ))
     }
 
@@ -116,7 +116,7 @@ fn is_erased_or_erasing(file: &FileRecord) -> bool {
 
 /// Whether the file is still in use on a node that is down, and is not verified to contain this version.
 fn is_outdated_on_down_node(view: &ClusterView, file: &FileRecord, version: u32) -> bool {
-    let has_version = file.version == version && secrets::is_proof(file);
+    let has_version = file.version == version && secrets::is_verified_delivery(file);
     !is_erased_or_erasing(file) && !has_version && view.nodes.get(&file.node_id).is_some_and(members::is_down)
 }
 
@@ -125,7 +125,7 @@ fn is_outdated_on_down_node(view: &ClusterView, file: &FileRecord, version: u32)
 fn swarm_services(view: &ClusterView, secret_id: &str, version: u32) -> Option<BTreeMap<String, u32>> {
     let swarm_copies: Vec<&FileRecord> = view
         .unconfirmed_copies
-        .of(secret_id)
+        .owned_by(secret_id)
         .filter(|copy| copy.version == version && swarm::copy_of(copy).is_some())
         .collect();
     if swarm_copies.is_empty() {

@@ -7,11 +7,11 @@ use wardroom_api::ClusterView;
 use wardroom_api::audit::{DOCKER_SWARM, Event};
 use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, FileRecordState, VersionState};
 use wardroom_report::{Exit, Report};
-use wardroom_view::copies::{self, Copies, Erasure, swarm};
+use wardroom_view::copies::{self, Copies, ErasureStatus, swarm};
 use wardroom_view::{Backend, Capabilities, credentials, format};
 
 use super::keys::{self, KeyProgress, KeyTarget};
-use super::{Facts, PATIENCE, Verdict, leftovers};
+use super::{PATIENCE, Verdict, VerdictInputs, leftovers};
 use crate::output::NoteLevel;
 
 /// The time in which a container of a Docker Swarm must stop.
@@ -24,8 +24,7 @@ pub struct Revocation<'a> {
     /// The revoked version, or 0 for all versions.
     version: u32,
     /// The versions and copies in which the value still exists.
-    // RENAME: remaining
-    pub left: Erasure,
+    pub remaining: ErasureStatus,
     /// The files that have or had the value.
     pub files: Vec<&'a FileRecord>,
     /// Whether the managers have yet to destroy the value.
@@ -46,18 +45,18 @@ pub struct History {
 impl<'a> Revocation<'a> {
     /// Reads the progress of a revocation from the view. `version` is 0 for all versions, and `order` is the number of
     /// the DEK rotation that shreds the value, or 0 for none.
-    pub fn of(inputs: &Facts<'a>, secret_id: &'a str, name: &'a str, version: u32, order: u64) -> Self {
+    pub fn of(inputs: &VerdictInputs<'a>, secret_id: &'a str, name: &'a str, version: u32, order: u64) -> Self {
         let view = inputs.view;
         let files = view
             .file_records
-            .of(secret_id)
-            .chain(view.insertions.of(secret_id))
-            .chain(view.unconfirmed_copies.of(secret_id));
+            .owned_by(secret_id)
+            .chain(view.insertions.owned_by(secret_id))
+            .chain(view.unconfirmed_copies.owned_by(secret_id));
         Self {
             secret_id,
             name,
             version,
-            left: Erasure::after_revoke(view, secret_id, version),
+            remaining: ErasureStatus::after_revoke(view, secret_id, version),
             files: files.filter(|file| version == 0 || file.version == version).collect(),
             is_stored: is_stored(view, secret_id, version),
             shredding: shredding_progress(view, secret_id, order),
@@ -66,12 +65,13 @@ impl<'a> Revocation<'a> {
 
     /// Whether the value is erased everywhere and its credentials no longer work. A shredding may still be running.
     pub fn is_complete(&self, view: &ClusterView) -> bool {
-        let has_working_credentials = !credentials::unfinished_in(view, self.secret_id, self.version).is_empty();
-        !self.is_stored && self.left.is_complete() && !has_working_credentials
+        let has_working_credentials =
+            !credentials::pending_withdrawals_of_version(view, self.secret_id, self.version).is_empty();
+        !self.is_stored && self.remaining.is_complete() && !has_working_credentials
     }
 
     /// Searches the audit records for copies that were written off, and for deliveries to a Docker Swarm.
-    pub fn history(&self, inputs: &Facts<'_>) -> History {
+    pub fn history(&self, inputs: &VerdictInputs<'_>) -> History {
         // Older records belong to an earlier secret of the same name.
         let since_ms = match inputs.view.secrets.get(self.secret_id) {
             Some(secret) => secret.created_at_ms,
@@ -79,7 +79,7 @@ impl<'a> Revocation<'a> {
         };
         let filter = AuditFilter { object: self.name.to_owned(), since_ms, ..AuditFilter::default() };
         let records = inputs.records.unwrap_or_default().iter().copied();
-        let events = records.filter(|record| filter.takes(record, |_| None)).filter_map(AuditRecord::event);
+        let events = records.filter(|record| filter.matches(record, |_| None)).filter_map(AuditRecord::event);
 
         let all_versions = self.version == 0;
         let mut history = History::default();
@@ -98,7 +98,7 @@ impl<'a> Revocation<'a> {
     }
 
     /// Judges the three parts of a revocation together: the shredding, the withdrawal of credentials and the erasure.
-    pub(super) fn verdict(&self, inputs: &Facts<'_>) -> Verdict {
+    pub(super) fn verdict(&self, inputs: &VerdictInputs<'_>) -> Verdict {
         let revoked = format!("{} is revoked", self.reference());
         let mut unfinished_parts = Vec::new();
         if let Some(shredding) = self.unfinished_shredding(inputs) {
@@ -133,7 +133,7 @@ impl<'a> Revocation<'a> {
     }
 
     /// Returns the verdict on a complete revocation, with a warning if any copy was written off instead of erased.
-    fn success(&self, inputs: &Facts<'_>) -> Verdict {
+    fn success(&self, inputs: &VerdictInputs<'_>) -> Verdict {
         let shredded = if self.shredding.is_some() { "; the managers' old records are unreadable" } else { "" };
         let mut verdict = Verdict::done(self.erased_text(inputs) + shredded);
         let written_off = self.history(inputs).written_off;
@@ -145,7 +145,7 @@ impl<'a> Revocation<'a> {
     }
 
     /// Describes a complete erasure, claiming only as much as the cluster can confirm.
-    pub fn erased_text(&self, inputs: &Facts<'_>) -> String {
+    pub fn erased_text(&self, inputs: &VerdictInputs<'_>) -> String {
         let reference = self.reference();
         let History { written_off, was_in_swarm } = self.history(inputs);
         if !Capabilities::of(inputs.view).destroys_revoked_values {
@@ -169,7 +169,7 @@ impl<'a> Revocation<'a> {
     }
 
     /// Judges the DEK rotation of a shredding. Returns `None` if there is none, or if every manager has finished it.
-    fn unfinished_shredding(&self, inputs: &Facts<'_>) -> Option<Verdict> {
+    fn unfinished_shredding(&self, inputs: &VerdictInputs<'_>) -> Option<Verdict> {
         let (order, managers) = self.shredding.as_ref()?;
         if managers.is_complete() {
             return None;
@@ -183,19 +183,19 @@ impl<'a> Revocation<'a> {
     }
 
     /// Judges the erasure of the value on the managers and in all files. Returns `None` if it is complete.
-    fn unfinished_erasure(&self, inputs: &Facts<'_>) -> Option<Verdict> {
+    fn unfinished_erasure(&self, inputs: &VerdictInputs<'_>) -> Option<Verdict> {
         let view = inputs.view;
         let capabilities = Capabilities::of(view);
-        let is_in_progress = self.is_stored || !self.left.pending.is_empty();
+        let is_in_progress = self.is_stored || !self.remaining.pending_locations.is_empty();
         if !is_in_progress {
             // Anything that is still left will not go away by waiting.
-            return if self.left.is_complete() { None } else { Some(Verdict::failed(self.error(capabilities))) };
+            return if self.remaining.is_complete() { None } else { Some(Verdict::failed(self.error(capabilities))) };
         }
 
-        let mut awaited_copies = Copies::of(view, self.secret_id, self.version).awaited.into_iter();
+        let mut awaited_copies = Copies::find(view, self.secret_id, self.version).pending.into_iter();
         let waits_for_docker =
             !capabilities.confirms_erasures || awaited_copies.any(|copy| swarm::copy_of(copy).is_some());
-        let text = match self.left.pending.len() {
+        let text = match self.remaining.pending_locations.len() {
             0 => "the managers are destroying it".to_owned(),
             count if waits_for_docker => format!("it is being removed from {}", format::count(count, "place")),
             count => format!("waiting for {} of its erasure", format::count(count, "confirmation")),
@@ -218,9 +218,10 @@ impl<'a> Revocation<'a> {
 
     /// Returns the error for an incomplete erasure, which lists everywhere that the value may still exist.
     fn error(&self, capabilities: Capabilities) -> Report {
-        let Erasure { stored, pending, lost, .. } = &self.left;
+        let ErasureStatus { stored_versions: stored, pending_locations: pending, lost_locations: lost, .. } =
+            &self.remaining;
         let reference = self.reference();
-        let locations = copies::list(&Vec::from_iter(pending.clone()));
+        let locations = copies::abbreviated_list(&Vec::from_iter(pending.clone()));
         let reason = self.docker_reason_suffix(capabilities);
         if !capabilities.confirms_erasures && !pending.is_empty() {
             let text = format!("{reference} is revoked, but containers still have it: {locations}{reason}");
@@ -233,19 +234,19 @@ impl<'a> Revocation<'a> {
         let revoked = format!("{reference} is revoked{receipts}");
         let mut reports = Vec::new();
         // If no copy is left, the erasure is incomplete only because the managers have yet to destroy the value.
-        if !pending.is_empty() || self.left.is_complete() {
+        if !pending.is_empty() || self.remaining.is_complete() {
             let text = format!("{revoked}, but the erasure is not confirmed yet: {locations}{reason}");
             let hint = format!("the erasure continues; follow it with `wardroom secret holders {}`", self.name);
             reports.push(Report::new(Exit::Timeout, text).hint(hint));
         }
         if !lost.is_empty() {
-            reports.push(leftovers::lost(&revoked, &reference, lost));
+            reports.push(leftovers::lost_copies_error(&revoked, &reference, lost));
         }
         if !stored.is_empty() {
             let lead_in = format!("{revoked}, but the same value is still stored in");
-            reports.push(leftovers::stored(&lead_in, self.name, stored));
+            reports.push(leftovers::still_stored_error(&lead_in, self.name, stored));
         }
-        Report::joined(reports)
+        Report::combine(reports)
     }
 }
 
@@ -258,7 +259,7 @@ fn is_stored(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     if !Capabilities::of(view).destroys_revoked_values {
         return false;
     }
-    let credentials = credentials::unfinished(secret);
+    let credentials = credentials::pending_withdrawals(secret);
     let mut revoked_versions = secret.versions.iter().filter(|candidate| version == 0 || candidate.number == version);
     revoked_versions.any(|revoked| {
         let is_kept_for_hook =
@@ -278,5 +279,5 @@ fn shredding_progress(view: &ClusterView, secret_id: &str, mut order: u64) -> Op
     if has_retire_hook && let Some(cluster_keys) = keys::cluster_keys(view) {
         order = cluster_keys.orders.iter().map(|dek_order| dek_order.number).fold(order, u64::max);
     }
-    Some((order, keys::parts(view, KeyTarget { order, ..KeyTarget::default() })))
+    Some((order, keys::key_progress(view, KeyTarget { dek_order: order, ..KeyTarget::default() })))
 }

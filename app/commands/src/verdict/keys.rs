@@ -22,8 +22,7 @@ pub struct KeyTarget {
     /// Raft index of the change. Older views are ignored.
     pub index: u64,
     /// The DEK rotation to finish; 0 for none.
-    // RENAME: dek_order
-    pub order: u64,
+    pub dek_order: u64,
     /// The oldest accepted epoch of the unlock key; 0 for any.
     pub unlock_key_epoch: u32,
     /// Whether the manager's disk should need the unlock key.
@@ -58,8 +57,7 @@ pub struct ManagerProgress {
 pub struct KeyProgress(pub Vec<ManagerProgress>);
 
 /// Returns how far each manager has got towards the keys of `target`.
-// RENAME: key_progress
-pub fn parts(view: &ClusterView, target: KeyTarget) -> KeyProgress {
+pub fn key_progress(view: &ClusterView, target: KeyTarget) -> KeyProgress {
     let mut managers: Vec<ManagerProgress> = view
         .nodes
         .values()
@@ -78,7 +76,7 @@ fn manager_progress(view: &ClusterView, node: &v1::Node, target: KeyTarget) -> M
     let (keys, dek_order) = match cluster_keys(view) {
         Some(cluster) => (
             cluster.managers.iter().find(|keys| keys.node_id == node.id),
-            cluster.orders.iter().find(|dek_order| dek_order.number == target.order),
+            cluster.orders.iter().find(|dek_order| dek_order.number == target.dek_order),
         ),
         None => (None, None),
     };
@@ -126,7 +124,7 @@ fn has_target_unlock_key(keys: Option<&v1::ManagerKeys>, target: KeyTarget) -> b
 
 /// Returns the stage of a manager that has not finished the change, from the status that it has last reported.
 fn unfinished_stage(view: &ClusterView, node: &v1::Node) -> Stage {
-    if view.lost_managers.contains_key(&node.id) || node.state() == NodeState::Down {
+    if view.unreachable_managers.contains_key(&node.id) || node.state() == NodeState::Down {
         return Stage::Down;
     }
     let Some(status) = view.managers.get(&node.id) else { return Stage::NotStarted };
@@ -144,18 +142,17 @@ impl KeyProgress {
     }
 
     /// Returns the managers that have not finished, whether they are up or down.
-    // RENAME: pending
-    pub fn owing(&self) -> impl Iterator<Item = &ManagerProgress> {
+    pub fn pending(&self) -> impl Iterator<Item = &ManagerProgress> {
         self.0.iter().filter(|manager| !matches!(manager.stage, Stage::Done(_)))
     }
 
     /// Whether every manager has finished. This is false while no manager is known.
     pub fn is_complete(&self) -> bool {
-        !self.0.is_empty() && self.owing().next().is_none()
+        !self.0.is_empty() && self.pending().next().is_none()
     }
 
     pub fn only_down_managers_left(&self) -> bool {
-        !self.0.is_empty() && self.owing().all(|manager| manager.stage == Stage::Down)
+        !self.0.is_empty() && self.pending().all(|manager| manager.stage == Stage::Down)
     }
 
     /// Returns how long to wait for more progress.
@@ -167,14 +164,13 @@ impl KeyProgress {
     pub fn text(&self) -> String {
         let total = enum_names::count(self.0.len(), "manager");
         let mut clauses = vec![format!("{} of {total} done", self.done().count())];
-        clauses.extend(self.owing().map(ManagerProgress::stage_text));
+        clauses.extend(self.pending().map(ManagerProgress::stage_text));
         clauses.join(", ")
     }
 
     /// Describes the stage and the keys of every manager that has not finished.
-    // RENAME: pending_text
-    pub fn owing_text(&self) -> String {
-        self.owing().map(ManagerProgress::detailed_text).collect::<Vec<_>>().join("; ")
+    pub fn pending_text(&self) -> String {
+        self.pending().map(ManagerProgress::detailed_text).collect::<Vec<_>>().join("; ")
     }
 
     pub fn json(&self) -> Value {
@@ -195,12 +191,11 @@ impl ManagerProgress {
     }
 
     /// Describes a manager that has finished, with the keys that it now has.
-    // RENAME: finished_text
-    pub fn arrived(&self) -> String {
+    pub fn finished_text(&self) -> String {
         let hostname = &self.hostname;
         match &self.keys {
             None => format!("{hostname}: done"),
-            Some(keys) => format!("{hostname}: DEK epoch {}, {}", keys.dek_epoch, opens_with(keys)),
+            Some(keys) => format!("{hostname}: DEK epoch {}, {}", keys.dek_epoch, unlock_requirement(keys)),
         }
     }
 
@@ -215,7 +210,9 @@ impl ManagerProgress {
         };
         match &self.keys {
             None => format!("{} {stage}", self.hostname),
-            Some(keys) => format!("{} {stage}: DEK epoch {}, {}", self.hostname, keys.dek_epoch, opens_with(keys)),
+            Some(keys) => {
+                format!("{} {stage}: DEK epoch {}, {}", self.hostname, keys.dek_epoch, unlock_requirement(keys))
+            }
         }
     }
 
@@ -247,8 +244,7 @@ impl ManagerProgress {
 }
 
 /// Says whether the manager's disk requires an unlock key, and which one.
-// RENAME: unlock_requirement
-pub fn opens_with(keys: &v1::ManagerKeys) -> String {
+pub fn unlock_requirement(keys: &v1::ManagerKeys) -> String {
     if keys.locks {
         format!("requires the unlock key of epoch {}", keys.unlock_key_epoch)
     } else {
@@ -259,7 +255,7 @@ pub fn opens_with(keys: &v1::ManagerKeys) -> String {
 /// Returns the error for a key change that has stalled: `summary`, followed by the managers that have not finished.
 pub fn incomplete_error(summary: &str, progress: &KeyProgress) -> Report {
     let details =
-        if progress.0.is_empty() { "no manager has reported its progress".to_owned() } else { progress.owing_text() };
+        if progress.0.is_empty() { "no manager has reported its progress".to_owned() } else { progress.pending_text() };
     Report::new(Exit::Timeout, format!("{summary}: {details}"))
         .hint("the change continues; `wardroom swarm dek` shows the progress of each manager")
 }

@@ -5,7 +5,7 @@ use wardroom_view::testing;
 
 use super::*;
 
-const TARGET: KeyTarget = KeyTarget { index: 10, order: 4, unlock_key_epoch: 3, locks: Some(true) };
+const TARGET: KeyTarget = KeyTarget { index: 10, dek_order: 4, unlock_key_epoch: 3, locks: Some(true) };
 
 /// Three managers and a worker during a DEK rotation that m1 has finished.
 fn view() -> ClusterView {
@@ -58,16 +58,16 @@ fn keys(view: &mut ClusterView) -> &mut v1::ClusterKeys {
 fn the_progress_of_each_manager_comes_from_the_cluster() {
     let mut view = view();
     says(&mut view, "m2", "snapshot", "");
-    view.lost_managers.insert("m10".into(), "connection refused".into());
-    let parts = parts(&view, TARGET);
+    view.unreachable_managers.insert("m10".into(), "connection refused".into());
+    let parts = key_progress(&view, TARGET);
     assert_eq!(parts.text(), "1 of 3 managers done, host-m2: snapshot, host-m10: down");
     assert_eq!(
-        parts.owing_text(),
+        parts.pending_text(),
         "host-m2 is at step snapshot: DEK epoch 3, requires no unlock key; \
          host-m10 is down: DEK epoch 4, requires the unlock key of epoch 2"
     );
     assert_eq!(parts.0[0].stage, Stage::Done(60), "the time at which the cluster recorded it");
-    assert_eq!(parts.0[0].arrived(), "host-m1: DEK epoch 5, requires the unlock key of epoch 3");
+    assert_eq!(parts.0[0].finished_text(), "host-m1: DEK epoch 5, requires the unlock key of epoch 3");
     assert!(!parts.is_complete() && !parts.only_down_managers_left());
 }
 
@@ -76,7 +76,7 @@ fn managers_that_are_down_are_named_and_not_waited_for() {
     let mut view = view();
     view.nodes.remove("m2");
     view.nodes.get_mut("m10").unwrap().state = NodeState::Down.into();
-    let parts = parts(&view, TARGET);
+    let parts = key_progress(&view, TARGET);
     assert!(parts.only_down_managers_left() && !parts.is_complete());
     let report = incomplete_error("the order 4 is given", &parts);
     assert_eq!(report.exit, Exit::Timeout);
@@ -90,8 +90,8 @@ fn managers_that_are_down_are_named_and_not_waited_for() {
 fn a_manager_that_cannot_continue_reports_its_error() {
     let mut view = view();
     says(&mut view, "m2", "purge", "the disk is full");
-    assert!(parts(&view, TARGET).text().contains("host-m2: the disk is full"));
-    assert!(parts(&view, TARGET).owing_text().contains("host-m2 cannot continue (the disk is full)"));
+    assert!(key_progress(&view, TARGET).text().contains("host-m2: the disk is full"));
+    assert!(key_progress(&view, TARGET).pending_text().contains("host-m2 cannot continue (the disk is full)"));
 }
 
 #[test]
@@ -99,32 +99,32 @@ fn a_dek_rotation_alone_requires_no_new_unlock_key() {
     let target = KeyTarget { unlock_key_epoch: 0, locks: None, ..TARGET };
     let mut view = view();
     keys(&mut view).orders[0].owing.clear();
-    assert!(parts(&view, target).is_complete());
-    assert!(!parts(&view, TARGET).is_complete(), "two managers need older unlock keys");
+    assert!(key_progress(&view, target).is_complete());
+    assert!(!key_progress(&view, TARGET).is_complete(), "two managers need older unlock keys");
     // A finished DEK rotation is removed from the list later.
     keys(&mut view).orders.clear();
-    let parts = parts(&view, target);
+    let parts = key_progress(&view, target);
     assert!(parts.is_complete());
     assert_eq!(parts.json()[0]["done"], "1970-01-01T00:00:00.070Z");
 }
 
 #[test]
 fn turning_autolock_off_waits_until_no_disk_needs_a_key() {
-    let target = KeyTarget { order: 0, unlock_key_epoch: 0, locks: Some(false), ..TARGET };
+    let target = KeyTarget { dek_order: 0, unlock_key_epoch: 0, locks: Some(false), ..TARGET };
     let mut view = view();
-    assert_eq!(parts(&view, target).owing().count(), 2);
+    assert_eq!(key_progress(&view, target).pending().count(), 2);
     for manager in &mut keys(&mut view).managers {
         manager.locks = false;
     }
-    assert!(parts(&view, target).is_complete());
+    assert!(key_progress(&view, target).is_complete());
     // A manager without recorded keys has not finished.
     keys(&mut view).managers.pop();
-    assert_eq!(parts(&view, target).owing().count(), 1);
+    assert_eq!(key_progress(&view, target).pending().count(), 1);
 }
 
 #[test]
 fn a_view_without_managers_is_not_a_success() {
-    let nothing = parts(&ClusterView::default(), TARGET);
+    let nothing = key_progress(&ClusterView::default(), TARGET);
     assert!(!nothing.is_complete() && !nothing.only_down_managers_left());
     assert!(incomplete_error("it is done", &nothing).message.contains("no manager has reported"));
 }

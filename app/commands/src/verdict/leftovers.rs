@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use wardroom_report::{Exit, Report};
-use wardroom_view::backups::{self, Containing};
+use wardroom_view::backups::{self, BackupWithValue};
 use wardroom_view::exposure::remains;
 use wardroom_view::{Capabilities, copies, credentials, format, secrets};
 
-use super::{Facts, Verdict};
+use super::{Verdict, VerdictInputs};
 use crate::output::NoteLevel;
 
 /// How long to wait for one step of a withdrawal. It is longer than the time limits of hooks and databases.
@@ -19,9 +19,8 @@ const USE_PATIENCE: Duration = Duration::from_secs(4);
 
 /// Returns the error for copies whose erasure nobody will confirm. `achieved` says what has succeeded, and `reference`
 /// names the secret or version.
-// RENAME: lost_copies_error
-pub fn lost(achieved: &str, reference: &str, locations: &BTreeSet<String>) -> Report {
-    let locations = copies::list(&Vec::from_iter(locations.clone()));
+pub fn lost_copies_error(achieved: &str, reference: &str, locations: &BTreeSet<String>) -> Report {
+    let locations = copies::abbreviated_list(&Vec::from_iter(locations.clone()));
     Report::failure(format!(
         "{achieved}, but the value may still exist in these places, where its erasure was never confirmed: {locations}"
     ))
@@ -33,8 +32,7 @@ pub fn lost(achieved: &str, reference: &str, locations: &BTreeSet<String>) -> Re
 
 /// Returns the error for versions of the secret `name` that still store a value which should be gone. The message is
 /// `lead_in` followed by the versions.
-// RENAME: still_stored_error
-pub fn stored(lead_in: &str, name: &str, versions: &BTreeSet<u32>) -> Report {
+pub fn still_stored_error(lead_in: &str, name: &str, versions: &BTreeSet<u32>) -> Report {
     let commands: Vec<String> =
         versions.iter().map(|number| format!("`wardroom secret revoke {name}@{number}`")).collect();
     Report::failure(format!("{lead_in} {}", secrets::version_names(versions.iter().copied())))
@@ -44,26 +42,26 @@ pub fn stored(lead_in: &str, name: &str, versions: &BTreeSet<u32>) -> Report {
 /// Judges the withdrawal of the database accounts or keys of a version, or of all versions if `version` is 0. Returns
 /// `None` once none of them works any more. `achieved` says what has succeeded so far.
 pub(super) fn unfinished_withdrawal(
-    inputs: &Facts<'_>,
+    inputs: &VerdictInputs<'_>,
     secret_id: &str,
     version: u32,
     achieved: &str,
 ) -> Option<Verdict> {
-    let unfinished = credentials::unfinished_in(inputs.view, secret_id, version);
+    let unfinished = credentials::pending_withdrawals_of_version(inputs.view, secret_id, version);
     let newest = unfinished.last()?;
     let patience = if unfinished.iter().all(|credential| credential.failure.is_some()) {
         Duration::ZERO
-    } else if unfinished.iter().all(credentials::is_held_up) {
+    } else if unfinished.iter().all(credentials::is_blocked) {
         USE_PATIENCE
     } else {
         STEP_PATIENCE
     };
-    Some(Verdict::waiting(inputs, credentials::problem(newest), patience, || {
-        let mut text = format!("{achieved}, but {}", credentials::problem(newest));
+    Some(Verdict::waiting(inputs, credentials::describe_problem(newest), patience, || {
+        let mut text = format!("{achieved}, but {}", credentials::describe_problem(newest));
         let mut hint = credentials::next_steps(newest);
         if let Some(other) = unfinished.iter().rfind(|other| other.accounts != newest.accounts) {
             text = format!("{text}; also, {}", credentials::summary(other));
-            hint = format!("{hint} {}", credentials::sql(other));
+            hint = format!("{hint} {}", credentials::manual_sql(other));
         }
         Report::new(Exit::Timeout, text).hint(hint.trim_end())
     }))
@@ -71,12 +69,15 @@ pub(super) fn unfinished_withdrawal(
 
 /// Returns the backups that contain the value of a version, or of any version if `version` is 0. Fails with the reason
 /// if the audit records cannot be read.
-// RENAME: affected_backups
-pub fn backups<'a>(inputs: &Facts<'a>, secret_id: &str, version: u32) -> Result<Vec<Containing>, &'a str> {
+pub fn affected_backups<'a>(
+    inputs: &VerdictInputs<'a>,
+    secret_id: &str,
+    version: u32,
+) -> Result<Vec<BackupWithValue>, &'a str> {
     match inputs.view.secrets.get(secret_id) {
         Some(secret) if Capabilities::of(inputs.view).has_backups => {
-            let versions = remains::with_value_of(secret, version);
-            Ok(backups::containing(inputs.view, secret, &versions, inputs.records?))
+            let versions = remains::versions_with_same_value(secret, version);
+            Ok(backups::containing_versions(inputs.view, secret, &versions, inputs.records?))
         }
         _ => Ok(Vec::new()),
     }
@@ -84,19 +85,19 @@ pub fn backups<'a>(inputs: &Facts<'a>, secret_id: &str, version: u32) -> Result<
 
 /// Adds warnings about the places from which wardroom cannot erase a value: running programs and backups. `version` is
 /// 0 for all versions.
-pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &Facts<'_>, secret_id: &str, version: u32) {
-    let read_files = remains::readers(inputs.view, secret_id, |number| version == 0 || number == version);
+pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, secret_id: &str, version: u32) {
+    let read_files = remains::files_in_use(inputs.view, secret_id, |number| version == 0 || number == version);
     let tasks: BTreeSet<String> =
         read_files.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
     if !tasks.is_empty() {
-        let tasks = copies::list(&Vec::from_iter(tasks));
+        let tasks = copies::abbreviated_list(&Vec::from_iter(tasks));
         verdict.note(NoteLevel::Warning, format!("restart the running programs that have read the value: {tasks}"));
         verdict.note(NoteLevel::Info, "`wardroom service update --force SERVICE` restarts those of a service");
     }
 
-    match backups(inputs, secret_id, version) {
+    match affected_backups(inputs, secret_id, version) {
         Ok(affected_backups) => {
-            if let Some(sentence) = backups::sentence(&affected_backups) {
+            if let Some(sentence) = backups::describe_backups_with_value(&affected_backups) {
                 // A backup that the schedule has removed matters only if somebody has copied it.
                 let any_exists = affected_backups.iter().any(|backup| !backup.is_removed);
                 let level = if any_exists { NoteLevel::Warning } else { NoteLevel::Note };

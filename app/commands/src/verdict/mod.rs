@@ -28,8 +28,7 @@ const ACCEPTED: &str = "accepted";
 
 /// The state of the cluster from which a verdict is derived.
 #[derive(Clone, Copy)]
-// RENAME: VerdictInputs
-pub struct Facts<'a> {
+pub struct VerdictInputs<'a> {
     pub view: &'a ClusterView,
     /// All audit records, oldest first, or why they cannot be read. Only the notes about an erased value need them.
     pub records: Result<&'a [&'a AuditRecord], &'a str>,
@@ -62,7 +61,7 @@ pub enum State {
 
 impl Verdict {
     /// Judges a change that the cluster has accepted at the Raft index `index`.
-    pub fn of(change: &Change, index: u64, inputs: &Facts<'_>) -> Self {
+    pub fn of(change: &Change, index: u64, inputs: &VerdictInputs<'_>) -> Self {
         let view = inputs.view;
         match change {
             Change::Leader { id, gap_ms } => cluster::leader(view, id, *gap_ms),
@@ -100,7 +99,7 @@ impl Verdict {
     /// Returns the verdict on an incomplete change: in progress with `text`, or stalled with `error`. The error is
     /// built only when it is needed, because it may list every task.
     fn waiting(
-        inputs: &Facts<'_>,
+        inputs: &VerdictInputs<'_>,
         text: impl Into<String>,
         patience: Duration,
         error: impl FnOnce() -> Report,
@@ -141,7 +140,7 @@ impl Verdict {
         if errors.is_empty() {
             return None;
         }
-        let error = Report::joined(errors);
+        let error = Report::combine(errors);
         let text = error.message.clone();
         let state = if is_any_stalled { State::Stalled(error) } else { State::Failed(error) };
         Some(Self { state, text, notes: Vec::new() })

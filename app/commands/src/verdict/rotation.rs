@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use wardroom_api::v1::{self, RotationPhase};
-use wardroom_api::{ClusterView, RotationMessage, Word};
+use wardroom_api::{ClusterView, Labeled, RotationMessage};
 use wardroom_report::{Exit, Report};
-use wardroom_spec::config_name::shown;
-use wardroom_view::copies::{self, Erasure, swarm};
+use wardroom_spec::config_name::display_name;
+use wardroom_view::copies::{self, ErasureStatus, swarm};
 use wardroom_view::{Capabilities, credentials, format, old_values, rotations, secrets, service_status};
 
-use super::delivery::Proof;
-use super::{Facts, PATIENCE, Verdict, leftovers};
+use super::delivery::DeliveryStatus;
+use super::{PATIENCE, Verdict, VerdictInputs, leftovers};
 use crate::output::NoteLevel;
 
 /// How long to wait for a rotation in a Docker Swarm. This is practically unlimited, because the process that runs the
@@ -24,7 +24,7 @@ const ERASURE_PATIENCE: Duration = Duration::from_secs(30);
 const HELD_UP_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Judges the rotation with this id. If the user has cancelled it, a rollback is the successful result.
-pub(super) fn judge(inputs: &Facts<'_>, id: &str, is_cancelled: bool) -> Verdict {
+pub(super) fn judge(inputs: &VerdictInputs<'_>, id: &str, is_cancelled: bool) -> Verdict {
     let Some(rotation) = inputs.view.rotations.get(id) else {
         return Verdict::waiting(inputs, "the rotation is starting", PATIENCE, || {
             Report::new(Exit::Timeout, "the managers have not reported the rotation yet")
@@ -37,7 +37,9 @@ pub(super) fn judge(inputs: &Facts<'_>, id: &str, is_cancelled: bool) -> Verdict
     let v1::Rotation { secret_name: name, from, to, .. } = rotation;
     match (rotation.phase(), is_cancelled) {
         (RotationPhase::Done, false) => judge_delivered(inputs, rotation),
-        (RotationPhase::RolledBack, true) => Verdict::done(format!("{}: version {from} is current again", shown(name))),
+        (RotationPhase::RolledBack, true) => {
+            Verdict::done(format!("{}: version {from} is current again", display_name(name)))
+        }
         (RotationPhase::Done, true) => {
             let text = format!("the rotation of {name} to version {to} finished before it could be cancelled");
             Verdict::failed(Report::new(Exit::Conflict, text).hint(format!(
@@ -49,25 +51,25 @@ pub(super) fn judge(inputs: &Facts<'_>, id: &str, is_cancelled: bool) -> Verdict
 }
 
 /// Judges a rotation that has failed, or that was rolled back although nobody cancelled it.
-fn judge_failed(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
+fn judge_failed(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict {
     let v1::Rotation { id, secret_name: name, from, to, message, .. } = rotation;
-    let phase = rotation.phase().word();
+    let phase = rotation.phase().label();
     let text = format!("the rotation of {name} to version {to} did not complete ({phase}): {message}");
     let mut verdict = Verdict::failed(Report::failure(text).hint(format!(
         "find the cause with `wardroom rotation inspect {id}` and `wardroom secret holders {name}`, then \
          rotate again"
     )));
-    if let Some(rollback_note) = rotations::way_back(rotation) {
+    if let Some(rollback_note) = rotations::describe_rollback(rotation) {
         verdict.note(NoteLevel::Note, rollback_note);
     }
-    if rotation.erases_old && secrets::is_encrypted(inputs.view, &rotation.secret_id, *from) {
+    if rotation.erases_old && secrets::is_value_stored(inputs.view, &rotation.secret_id, *from) {
         verdict.note(NoteLevel::Warning, format!("v{from} was not erased"));
     }
     verdict
 }
 
 /// Judges a rotation that has not ended. If it is paused or blocked, it counts as stalled at once.
-fn judge_running(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
+fn judge_running(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict {
     let view = inputs.view;
     let v1::Rotation { secret_name: name, from, to, message, .. } = rotation;
     if rotation.paused {
@@ -95,7 +97,7 @@ fn judge_running(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
     let mut verdict =
         Verdict::waiting(inputs, running_text(view, rotation), patience, || stalled_error(view, rotation));
     // The command may now wait for minutes, and without a note that would look like a hang in a log.
-    if let Some(cause) = rotations::blocked_in_swarm(rotation)
+    if let Some(cause) = rotations::swarm_block_reason(rotation)
         && !leader_runs_it
     {
         verdict.note(NoteLevel::Note, format!("the rotation has to wait: {cause}"));
@@ -107,18 +109,18 @@ fn judge_running(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
 fn running_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     let v1::Rotation { secret_name: name, from, to, message, .. } = rotation;
     if rotation.phase() == RotationPhase::RollingBack {
-        return format!("rolling {} back to v{from}: {}", shown(name), rollback_text(view, rotation));
+        return format!("rolling {} back to v{from}: {}", display_name(name), rollback_text(view, rotation));
     }
     // If a Docker Swarm is involved, the rotation's message has the real progress. The count of tasks would include
     // only the one task that syncs the Swarm, which gets its file at once.
     let mut services = rotation.services.iter().filter_map(|progress| view.services.get(&progress.service_id));
-    let involves_swarm = !Capabilities::of(view).runs_rotations || services.any(swarm::syncs);
+    let involves_swarm = !Capabilities::of(view).runs_rotations || services.any(swarm::is_sync_service);
     let progress = if involves_swarm && !message.is_empty() { message.clone() } else { progress_text(view, rotation) };
-    format!("rotating {} to v{to}: {progress}", shown(name))
+    format!("rotating {} to v{to}: {progress}", display_name(name))
 }
 
 /// Judges a rotation whose tasks all have the new version. It may still have to erase the old value.
-fn judge_delivered(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
+fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict {
     let view = inputs.view;
     let v1::Rotation { secret_id, from, to, .. } = rotation;
     let achieved = current_version_text(view, rotation);
@@ -129,9 +131,9 @@ fn judge_delivered(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
         stalled_or_failed => stalled_or_failed,
     };
 
-    let delivery = Proof::of_version(view, secret_id, *to);
+    let delivery = DeliveryStatus::of_version(view, secret_id, *to);
     let mut verdict = cleanup_failure.unwrap_or_else(|| {
-        let is_erased = erases_old && Erasure::after_rotation(view, rotation).is_complete();
+        let is_erased = erases_old && ErasureStatus::after_rotation(view, rotation).is_complete();
         let erased = if is_erased { format!("; v{from} is erased") } else { String::new() };
         Verdict::done(format!("{achieved}, {}{erased}", delivery.verified_text()))
     });
@@ -152,7 +154,7 @@ fn judge_delivered(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
 
 /// Says that the new version is current, and gives the name of the version if the view has it.
 fn current_version_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
-    let text = format!("{}: version {} is current", shown(&rotation.secret_name), rotation.to);
+    let text = format!("{}: version {} is current", display_name(&rotation.secret_name), rotation.to);
     if let Some(secret) = view.secrets.get(&rotation.secret_id)
         && let Some(version) = secret.version(rotation.to)
     {
@@ -163,7 +165,7 @@ fn current_version_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
 
 /// Judges the withdrawal and then the erasure of the old value. Returns `None` once both are complete. `achieved` says
 /// what has succeeded so far.
-fn unfinished_cleanup(inputs: &Facts<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
+fn unfinished_cleanup(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
     // The old value is kept for as long as its credential works, so an unfinished withdrawal is the cause to report.
     let part = match leftovers::unfinished_withdrawal(inputs, &rotation.secret_id, rotation.from, achieved) {
         Some(withdrawal) => withdrawal,
@@ -174,29 +176,30 @@ fn unfinished_cleanup(inputs: &Facts<'_>, rotation: &v1::Rotation, achieved: &st
 
 /// Judges the erasure of the value that the rotation has replaced. Returns `None` once nothing is left to wait for or
 /// to report. `achieved` says what has succeeded so far.
-fn unfinished_erasure(inputs: &Facts<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
+fn unfinished_erasure(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
     let view = inputs.view;
     let name = &rotation.secret_name;
-    let remaining = Erasure::after_rotation(view, rotation);
+    let remaining = ErasureStatus::after_rotation(view, rotation);
     // A Docker Swarm confirms no erasures. There, the rotation itself has removed the old version.
     let confirms_erasures = Capabilities::of(view).confirms_erasures;
-    if remaining.stored.contains(&rotation.to) && confirms_erasures {
+    if remaining.stored_versions.contains(&rotation.to) && confirms_erasures {
         let text =
             format!("{achieved}, but this version has the same value as the old one, so that value was not erased");
         let hint = format!("rotate to a different value: wardroom secret rotate --erase-old {name}");
         return Some(Verdict::failed(Report::failure(text).hint(hint)));
     }
 
-    let oldest = remaining.versions.first()?;
-    let verb = if remaining.versions.len() == 1 { "is" } else { "are" };
+    let oldest = remaining.remaining_versions.first()?;
+    let verb = if remaining.remaining_versions.len() == 1 { "is" } else { "are" };
     let versions_are = format!("{} {verb}", remaining.version_names());
-    let lost_copies_error = if remaining.lost.is_empty() {
+    let lost_copies_error = if remaining.lost_locations.is_empty() {
         None
     } else {
         let replaced = format!("{achieved}, and {versions_are} replaced");
-        Some(leftovers::lost(&replaced, &format!("{name}@{oldest}"), &remaining.lost))
+        Some(leftovers::lost_copies_error(&replaced, &format!("{name}@{oldest}"), &remaining.lost_locations))
     };
-    let is_in_progress = confirms_erasures && (!remaining.stored.is_empty() || !remaining.pending.is_empty());
+    let is_in_progress =
+        confirms_erasures && (!remaining.stored_versions.is_empty() || !remaining.pending_locations.is_empty());
     if !is_in_progress {
         return lost_copies_error.map(Verdict::failed);
     }
@@ -209,25 +212,28 @@ fn unfinished_erasure(inputs: &Facts<'_>, rotation: &v1::Rotation, achieved: &st
         if let Some(error) = lost_copies_error {
             errors.push(error);
         }
-        Report::joined(errors)
+        Report::combine(errors)
     }))
 }
 
 /// Returns what must happen before an old value is erased, worded to follow "kept until", and how long to wait for it.
-fn erasure_condition(inputs: &Facts<'_>, secret_id: &str, remaining: &Erasure) -> (String, Duration) {
+fn erasure_condition(inputs: &VerdictInputs<'_>, secret_id: &str, remaining: &ErasureStatus) -> (String, Duration) {
     let secret = inputs.view.secrets.get(secret_id);
     let mut obstacles = BTreeSet::new();
     if let Some(secret) = secret {
-        for &version in &remaining.versions {
+        for &version in &remaining.remaining_versions {
             obstacles.extend(old_values::obstacles(inputs.view, secret, version, inputs.now_ms));
         }
     }
     if !obstacles.is_empty() {
-        return (old_values::all(&obstacles), HELD_UP_PATIENCE);
+        return (old_values::describe_obstacles(&obstacles), HELD_UP_PATIENCE);
     }
 
-    let condition = if !remaining.pending.is_empty() {
-        format!("its erasure is confirmed by {}", copies::list(&Vec::from_iter(remaining.pending.clone())))
+    let condition = if !remaining.pending_locations.is_empty() {
+        format!(
+            "its erasure is confirmed by {}",
+            copies::abbreviated_list(&Vec::from_iter(remaining.pending_locations.clone()))
+        )
     } else if secret.is_some_and(|secret| secret.retire_hook.is_some()) {
         "its retire hook has run, which happens only when no program can still use the value".to_owned()
     } else {
@@ -239,8 +245,8 @@ fn erasure_condition(inputs: &Facts<'_>, secret_id: &str, remaining: &Erasure) -
 /// Adds a note if earlier versions have other values, which the rotation does not erase and which allow a rollback.
 fn note_kept_versions(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::Rotation) {
     let Some(secret) = view.secrets.get(&rotation.secret_id) else { return };
-    let mut being_erased = Erasure::after_rotation(view, rotation).versions;
-    being_erased.extend(credentials::unfinished(secret).iter().map(|credential| credential.version));
+    let mut being_erased = ErasureStatus::after_rotation(view, rotation).remaining_versions;
+    being_erased.extend(credentials::pending_withdrawals(secret).iter().map(|credential| credential.version));
     let kept_versions: Vec<u32> = secret
         .versions
         .iter()
@@ -252,7 +258,7 @@ fn note_kept_versions(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::
         let text = format!(
             "other earlier values are kept for rollback ({}); to destroy them, run `wardroom secret prune --keep 0 {}`",
             secrets::version_names(kept_versions),
-            shown(&secret.name)
+            display_name(&secret.name)
         );
         verdict.note(NoteLevel::Note, text);
     }
@@ -283,19 +289,18 @@ fn progress_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     if monitored > 0 {
         return format!("{updated}, {} monitored with the new file", format::number(monitored));
     }
-    format!("{updated}, {} stable", format::number(rotations::count(rotation).settled.min(done)))
+    format!("{updated}, {} stable", format::number(rotations::task_counts(rotation).settled.min(done)))
 }
 
 /// Describes the cause of a rollback, and how many tasks still have the new version.
 fn rollback_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
-    let cause = format::with_hostnames(view, rotations::cause(rotation));
-    format!("{cause}; {} left", format::count(rotations::count(rotation).verified, "task"))
+    let cause = format::with_hostnames(view, rotations::failure_cause(rotation));
+    format!("{cause}; {} left", format::count(rotations::task_counts(rotation).verified, "task"))
 }
 
 /// Returns the name of the rotation's phase, followed by `, paused` if it is paused.
-// RENAME: phase_text
-pub fn phase(rotation: &v1::Rotation) -> String {
-    let phase = rotation.phase().word();
+pub fn phase_text(rotation: &v1::Rotation) -> String {
+    let phase = rotation.phase().label();
     if rotations::is_paused(rotation) { format!("{phase}, paused") } else { phase.to_owned() }
 }
 
@@ -326,7 +331,7 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
 
     let capabilities = Capabilities::of(view);
     let progress = progress_text(view, rotation);
-    let delivery = Proof::of_version(view, &rotation.secret_id, rotation.to);
+    let delivery = DeliveryStatus::of_version(view, &rotation.secret_id, rotation.to);
     let waiting = format!("{}{}", delivery.waiting_text(), reason_suffix(rotation));
     let verb = if capabilities.verifies_deliveries { "have confirmed it" } else { "have received it" };
     let hint = if capabilities.runs_rotations {

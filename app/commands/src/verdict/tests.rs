@@ -46,7 +46,7 @@ fn cluster(versions: &[VersionState], file: FileRecordState) -> ClusterView {
 }
 
 fn judged(change: &Change, view: &ClusterView, has_stalled: bool) -> Verdict {
-    Verdict::of(change, 9, &Facts { view, records: Ok(&[]), now_ms: 10_000, has_stalled })
+    Verdict::of(change, 9, &VerdictInputs { view, records: Ok(&[]), now_ms: 10_000, has_stalled })
 }
 
 fn revocation() -> Change {
@@ -90,7 +90,7 @@ fn a_revocation_warns_of_a_running_reader_and_of_a_backup() {
 #[test]
 fn unreadable_records_are_no_proof_that_no_backup_has_the_value() {
     let view = cluster(&[VersionState::Destroyed], FileRecordState::Erased);
-    let inputs = Facts { view: &view, records: Err("no leader"), now_ms: 10_000, has_stalled: false };
+    let inputs = VerdictInputs { view: &view, records: Err("no leader"), now_ms: 10_000, has_stalled: false };
     let verdict = Verdict::of(&revocation(), 9, &inputs);
     assert_eq!(verdict.notes[2].text, "cannot determine which backups contain the value: no leader");
 }

@@ -67,20 +67,18 @@ impl Bursts {
         } else if self.key_changes > 0 {
             self.deadline = Some(now + GAP);
         } else if self.deadline.is_none() {
-            let must_wait = may_confirm && key.text().is_some();
+            let must_wait = may_confirm && key.pasted_char().is_some();
             self.deadline = Some(if must_wait { now + GAP } else { now });
         }
     }
 
     /// Postpones the deadline, because more input is about to be read.
-    // RENAME: postpone_deadline
-    pub fn await_more(&mut self, now: Instant) {
+    pub fn postpone_deadline(&mut self, now: Instant) {
         self.deadline = self.deadline.map(|deadline| deadline.max(now + GAP));
     }
 
     /// Returns the time at which the collected keys are complete, unless another one arrives first.
-    // RENAME: deadline
-    pub fn due(&self) -> Option<Instant> {
+    pub fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
 
@@ -109,7 +107,7 @@ mod tests {
         for key in Key::script(script) {
             bursts.push(key, now, may_confirm);
             now += Duration::from_millis(apart_ms);
-            if bursts.due().is_some_and(|due| due < now) {
+            if bursts.deadline().is_some_and(|due| due < now) {
                 messages.extend(bursts.take());
             }
         }

@@ -48,8 +48,7 @@ const NAMES: [(Code, &str); 15] = [
 
 impl Key {
     /// The character that this key types into a field, if it types one.
-    // RENAME: typed_char
-    pub fn typed(self) -> Option<char> {
+    pub fn typed_char(self) -> Option<char> {
         match self.code {
             Code::Char(character) if !self.ctrl => Some(character),
             _ => None,
@@ -57,13 +56,12 @@ impl Key {
     }
 
     /// The character that this key stands for if it is part of pasted text. This includes line ends and tabs.
-    // RENAME: pasted_char
-    pub fn text(self) -> Option<char> {
+    pub fn pasted_char(self) -> Option<char> {
         match self.code {
             Code::Enter => Some('\r'),
             Code::Tab => Some('\t'),
             Code::Char('j') if self.ctrl => Some('\n'),
-            _ => self.typed(),
+            _ => self.typed_char(),
         }
     }
 
@@ -77,8 +75,7 @@ impl Key {
     }
 
     /// Parses the name of a key, such as `r`, `R`, `shift-r`, `ctrl-r` or `enter`.
-    // RENAME: from_name
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         if let Some(code) = special_key_code(name) {
             return Some(key(code));
         }
@@ -167,7 +164,7 @@ fn key_for_character(character: char) -> Key {
 /// Hides the typed character, which may be part of a secret.
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.typed() {
+        match self.typed_char() {
             Some(_) => f.write_str("Key(typed)"),
             None => write!(f, "Key({})", self.name()),
         }
@@ -185,7 +182,7 @@ mod tests {
             let mut rest = text;
             while let Some(first) = rest.chars().next() {
                 if let Some((name, after)) = rest.strip_prefix('<').and_then(|rest| rest.split_once('>'))
-                    && let Some(found) = Self::named(name)
+                    && let Some(found) = Self::from_name(name)
                 {
                     keys.push(found);
                     rest = after;

@@ -21,8 +21,7 @@ pub struct LineInput {
 
 impl LineInput {
     /// A line with this text, the cursor at its end, and nothing to undo.
-    // RENAME: with_text
-    pub fn with(text: &str) -> Self {
+    pub fn with_text(text: &str) -> Self {
         let mut line = Self { area: Box::new(TextArea::new(vec![one_line(text).take(LENGTH_MAX).collect()])) };
         line.area.move_cursor(CursorMove::End);
         line
@@ -33,8 +32,7 @@ impl LineInput {
     }
 
     /// The text, split at the cursor.
-    // RENAME: split_at_cursor
-    pub fn parts(&self) -> (&str, &str) {
+    pub fn split_at_cursor(&self) -> (&str, &str) {
         let text = self.text();
         let column = self.area.cursor().1;
         match text.char_indices().nth(column) {
@@ -45,14 +43,13 @@ impl LineInput {
 
     /// Handles a key: types, erases, moves or undoes. Other keys, and keys that would insert a line end, do
     /// nothing.
-    // RENAME: handle_key
-    pub fn input(&mut self, key: Key) {
+    pub fn handle_key(&mut self, key: Key) {
         // As in a shell, ctrl-y brings back what was erased.
         if key == ctrl('y') {
             self.area.undo();
             return;
         }
-        let would_overflow = key.typed().is_some() && self.remaining_capacity() == 0;
+        let would_overflow = key.typed_char().is_some() && self.remaining_capacity() == 0;
         if !would_overflow && let Some(input) = to_widget_input(key) {
             self.area.input(input);
         }
@@ -121,7 +118,7 @@ mod tests {
 
     fn press(line: &mut LineInput, script: &str) {
         for key in Key::script(script) {
-            line.input(key);
+            line.handle_key(key);
         }
     }
 
@@ -140,7 +137,7 @@ mod tests {
             press(&mut line, breaking);
             assert_eq!((line.text(), line.area.lines().len()), ("a  b[2J", 1), "{breaking:?}");
         }
-        assert_eq!(LineInput::with("a\nb").text(), "a b");
+        assert_eq!(LineInput::with_text("a\nb").text(), "a b");
     }
 
     #[test]
@@ -154,11 +151,11 @@ mod tests {
 
     #[test]
     fn the_cursor_moves_by_characters_and_words() {
-        assert_eq!(typed("déf<left><left>x").parts(), ("dx", "éf"));
-        assert_eq!(typed("one two<ctrl-left>x").parts(), ("one x", "two"));
-        assert_eq!(typed("one two<home><ctrl-right>x").parts(), ("one x", "two"));
-        assert_eq!(typed("one two<alt-bksp>x<end><bksp>").parts(), ("one ", ""));
-        assert_eq!(typed("ab<home><del>").parts(), ("", "b"));
+        assert_eq!(typed("déf<left><left>x").split_at_cursor(), ("dx", "éf"));
+        assert_eq!(typed("one two<ctrl-left>x").split_at_cursor(), ("one x", "two"));
+        assert_eq!(typed("one two<home><ctrl-right>x").split_at_cursor(), ("one x", "two"));
+        assert_eq!(typed("one two<alt-bksp>x<end><bksp>").split_at_cursor(), ("one ", ""));
+        assert_eq!(typed("ab<home><del>").split_at_cursor(), ("", "b"));
     }
 
     #[test]

@@ -34,14 +34,13 @@ pub struct SecretInput {
 
 impl Default for SecretInput {
     fn default() -> Self {
-        Self::up_to(CAPACITY)
+        Self::with_capacity(CAPACITY)
     }
 }
 
 impl SecretInput {
     /// Creates an input that accepts at most `capacity` bytes.
-    // RENAME: with_capacity
-    pub fn up_to(capacity: usize) -> Self {
+    pub fn with_capacity(capacity: usize) -> Self {
         Self { bytes: Vec::new(), capacity }
     }
 
@@ -61,8 +60,7 @@ impl SecretInput {
     }
 
     /// Removes and wipes the last character, which may consist of several bytes.
-    // RENAME: erase_last_char
-    pub fn erase(&mut self) {
+    pub fn erase_last_char(&mut self) {
         while let Some(last) = self.bytes.last_mut() {
             let is_continuation_byte = *last & 0b1100_0000 == 0b1000_0000;
             *last = 0;
@@ -125,8 +123,7 @@ impl SecretInput {
     }
 
     /// Whether the content starts with `prefix`. This is meant for the public prefix of a key.
-    // RENAME: starts_with
-    pub fn begins_with(&self, prefix: &[u8]) -> bool {
+    pub fn starts_with(&self, prefix: &[u8]) -> bool {
         self.bytes.starts_with(prefix)
     }
 
@@ -171,8 +168,7 @@ impl SecretInput {
     }
 
     /// Returns the text that the screen shows instead of the value: its kind, and its length or number of lines.
-    // RENAME: placeholder_text
-    pub fn shown(&self, now_ms: i64) -> String {
+    pub fn placeholder_text(&self, now_ms: i64) -> String {
         if self.is_empty() {
             String::new()
         } else {
@@ -203,13 +199,13 @@ mod tests {
         for character in "pä鍵".chars() {
             input.push(character).expect("there is room");
         }
-        assert_eq!((input.len(), input.shown(0).as_str()), (6, "(6 bytes, hidden)"));
-        input.erase();
-        input.erase();
+        assert_eq!((input.len(), input.placeholder_text(0).as_str()), (6, "(6 bytes, hidden)"));
+        input.erase_last_char();
+        input.erase_last_char();
         assert_eq!(input.copy(false), b"p");
-        input.erase();
-        input.erase();
-        assert_eq!(input.shown(0), "");
+        input.erase_last_char();
+        input.erase_last_char();
+        assert_eq!(input.placeholder_text(0), "");
     }
 
     #[test]
@@ -234,7 +230,7 @@ mod tests {
 
     #[test]
     fn a_pasted_word_is_taken_without_the_space_around_it() {
-        let mut input = SecretInput::up_to(16);
+        let mut input = SecretInput::with_capacity(16);
         assert_eq!(input.replace_trimmed(b" \r\nSWMKEY-1-ab \n".to_vec()), Ok(()));
         assert_eq!(input.copy(false), b"SWMKEY-1-ab");
         for rubbish in [&b"two words"[..], b"", b"\x1b[2J", "schl\u{fc}ssel".as_bytes(), &[b'x'; 17]] {

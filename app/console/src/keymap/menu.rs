@@ -34,19 +34,19 @@ pub fn menu_key(binding: &Binding) -> Option<Key> {
 
 /// Whether nearly every row offers the action. These share one line below the menu.
 fn is_common(binding: &Binding) -> bool {
-    matches!(binding.action, Action::Why | Action::AuditOf | Action::Details | Action::Copy)
+    matches!(binding.action, Action::Why | Action::ShowHistory | Action::Details | Action::Copy)
 }
 
 /// Whether the action only navigates, filters or marks. Such actions are listed in the help, but not in the menu.
 fn is_navigation(binding: &Binding) -> bool {
     use Action::{Filter, Help, Mark, Menu, Next, NextTab, SortByColumn};
-    binding.word == "open" || matches!(binding.action, Filter | Help | Mark | Menu | Next | NextTab | SortByColumn)
+    binding.label == "open" || matches!(binding.action, Filter | Help | Mark | Menu | Next | NextTab | SortByColumn)
 }
 
 /// Returns the menu entries for the selected row. Actions that change something come first.
 pub fn menu(model: &Model) -> Vec<Offer> {
     let mut entries = offers(model, list_context(model));
-    entries.retain(|Offer { binding, .. }| !binding.word.is_empty() && !is_navigation(binding) && !is_common(binding));
+    entries.retain(|Offer { binding, .. }| !binding.label.is_empty() && !is_navigation(binding) && !is_common(binding));
     entries.sort_by_key(|entry| !entry.binding.writes);
 
     // An entry without a key gets its menu letter, unless the user's settings have given that letter to another entry.

@@ -14,25 +14,22 @@ use crate::model::{ListId, Model, Overlay, ScreenId};
 pub use crate::rows::binding::{Action, Binding};
 use crate::rows::lists;
 pub use menu::{common_offers, menu, menu_key};
-pub use offers::{Offer, bar, offers};
+pub use offers::{Offer, key_bar_entries, offers};
 
 /// What receives the keys: a list of the screen, or an overlay or page in front of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     List(ListId),
     /// The page of an operation.
-    // RENAME: Operation
-    Change,
+    Operation,
     /// A page of text, such as the help.
     Text,
     Columns,
     Menu,
     /// The page that reveals a join token or an unlock key.
-    // RENAME: Reveal
     Reveal,
     /// A prompt for a command, a filter or a search.
-    // RENAME: Prompt
-    Line,
+    Prompt,
     /// The prompt for the unlock key of a locked manager.
     Lock,
 }
@@ -41,31 +38,30 @@ pub enum Context {
 const FIXED_KEYS: [(Key, Action); 3] =
     [(ctrl('c'), Action::Quit), (ctrl('l'), Action::Redraw), (ctrl('z'), Action::Suspend)];
 
-// RENAME: current_context
-pub fn context(model: &Model) -> Context {
+pub fn current_context(model: &Model) -> Context {
     match &model.overlay {
-        Some(Overlay::Command(_) | Overlay::Filter(..)) => Context::Line,
-        Some(Overlay::Page(page)) if page.typed.is_some() => Context::Line,
+        Some(Overlay::Command(_) | Overlay::Filter(..)) => Context::Prompt,
+        Some(Overlay::Page(page)) if page.search_input.is_some() => Context::Prompt,
         Some(Overlay::Page(_)) => Context::Text,
         Some(Overlay::Columns(_)) => Context::Columns,
         Some(Overlay::Menu(_)) => Context::Menu,
-        Some(Overlay::Shown(_)) => Context::Reveal,
+        Some(Overlay::Reveal(_)) => Context::Reveal,
         None if model.lock.is_some() => Context::Lock,
-        None if model.operation.is_some() => Context::Change,
+        None if model.operation.is_some() => Context::Operation,
         None => list_context(model),
     }
 }
 
 /// The context of the selected row, even while a page is in front of it.
 pub fn list_context(model: &Model) -> Context {
-    Context::List(lists::of_selected_row(model, movement_list(model)))
+    Context::List(lists::list_for_selected_row(model, movement_list(model)))
 }
 
 /// The list in which the movement keys move. In the matrix this is always the list of secrets.
 pub fn movement_list(model: &Model) -> ListId {
     match model.screen() {
         ScreenId::Grants => ListId::MatrixSecrets,
-        _ => model.focused(),
+        _ => model.focused_list(),
     }
 }
 
@@ -79,21 +75,20 @@ fn effective_keys<'a>(overrides: &'a KeyOverrides, binding: &'a Binding) -> &'a 
 
 /// Whether typed characters go into a field. No character is a command then.
 pub fn takes_text(model: &Model) -> bool {
-    match context(model) {
-        Context::Change => model.operation.as_ref().is_some_and(|page| page.takes_text()),
+    match current_context(model) {
+        Context::Operation => model.operation.as_ref().is_some_and(|page| page.takes_text()),
         context => always_takes_text(context),
     }
 }
 
 fn always_takes_text(context: Context) -> bool {
-    matches!(context, Context::Line | Context::Lock)
+    matches!(context, Context::Prompt | Context::Lock)
 }
 
 /// Finds the binding that a key triggers in a context.
-// RENAME: find_binding
-pub fn binding(overrides: &KeyOverrides, context: Context, key: Key) -> Option<&'static Binding> {
+pub fn find_binding(overrides: &KeyOverrides, context: Context, key: Key) -> Option<&'static Binding> {
     // In a prompt, a letter is always text, even if the settings bind it to an action, as in `back = "q"`.
-    if always_takes_text(context) && key.typed().is_some() {
+    if always_takes_text(context) && key.typed_char().is_some() {
         return None;
     }
     let candidates = table::for_context(context).filter(|binding| effective_keys(overrides, binding).contains(&key));
@@ -107,8 +102,7 @@ pub fn changes_somewhere(overrides: &KeyOverrides, key: Key) -> bool {
 }
 
 /// Returns the action of a key that works in every context, such as ctrl-c.
-// RENAME: fixed_action
-pub fn always(key: Key) -> Option<Action> {
+pub fn fixed_action(key: Key) -> Option<Action> {
     let (_, action) = FIXED_KEYS.iter().find(|(fixed_key, _)| *fixed_key == key)?;
     Some(*action)
 }
@@ -126,7 +120,7 @@ pub fn bindings(overrides: &KeyOverrides, context: Context, read_only: bool) -> 
         let is_replaced = result
             .iter()
             .any(|(_, earlier)| earlier.name == binding.name && (keys.is_empty() || earlier.action == binding.action));
-        let has_key_or_label = !keys.is_empty() || !binding.word.is_empty();
+        let has_key_or_label = !keys.is_empty() || !binding.label.is_empty();
         if !is_replaced && has_key_or_label {
             result.push((keys, binding));
         }
@@ -137,7 +131,8 @@ pub fn bindings(overrides: &KeyOverrides, context: Context, read_only: bool) -> 
 /// Returns the keys of `target`, except those that trigger another binding in this context.
 fn triggering_keys(overrides: &KeyOverrides, context: Context, target: &Binding) -> Vec<Key> {
     let keys = effective_keys(overrides, target).iter().copied();
-    keys.filter(|key| binding(overrides, context, *key).is_some_and(|winner| std::ptr::eq(winner, target))).collect()
+    keys.filter(|key| find_binding(overrides, context, *key).is_some_and(|winner| std::ptr::eq(winner, target)))
+        .collect()
 }
 
 /// Returns the names of the actions with their default keys, for the settings. A name may have different keys on

@@ -3,7 +3,7 @@
 use wardroom_api::v1::OperatorRole;
 use wardroom_view::{Capabilities, keys};
 
-use super::{Action, Binding, Context, bindings, context, rights, takes_text};
+use super::{Action, Binding, Context, bindings, current_context, rights, takes_text};
 use crate::input::Key;
 use crate::model::{ListId, Model, OperationPage, Overlay, RevealKind, RevealStage, ScreenId};
 use crate::operations::OperationId;
@@ -18,8 +18,8 @@ pub struct Offer {
 
 /// Returns the actions that are available in a context, given the selected row and the user's rights.
 pub fn offers(model: &Model, context: Context) -> Vec<Offer> {
-    let bindings = bindings(&model.options.keys, context, model.read_only());
-    let row = selection::of(model);
+    let bindings = bindings(&model.options.keys, context, model.is_read_only());
+    let row = selection::current(model);
     bindings
         .into_iter()
         .filter(|(_, binding)| is_offered(model, context, &row, binding))
@@ -47,16 +47,16 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
     }
 
     // A fold is a row that groups other rows. It is not an object itself, so it counts only if some rows are marked.
-    let list = model.list(model.focused());
+    let list = model.list(model.focused_list());
     let is_fold = list.is_some_and(|list| list.prefixes.contains_key(row.key));
     let has_row = list.is_some_and(|list| list.selected.is_some() && !(is_fold && list.marked.is_empty()));
     match binding.action {
         Action::Open | Action::Mark if is_fold => true,
-        Action::Next | Action::Previous => lists::shown(model).filter(|list| list.is_part).count() > 1,
+        Action::Next | Action::Previous => lists::on_current_screen(model).filter(|list| list.is_focusable).count() > 1,
         Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_row,
-        Action::Logs => row.service.is_some() && model.focused() != ListId::Logs,
+        Action::Logs => row.service.is_some() && model.focused_list() != ListId::Logs,
         Action::Why => selection::can_explain(model),
-        Action::AuditOf => selection::history_filter(model).is_some(),
+        Action::ShowHistory => selection::history_filter(model).is_some(),
         Action::Copy => selection::fix(model).is_some() || selection::name(model).is_some(),
         Action::Fix => selection::fix(model).is_some(),
         Action::Leak if matches!(model.screen(), ScreenId::Leak { .. }) => false,
@@ -65,13 +65,15 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         Action::NextTab | Action::PreviousTab => model.screen().list_tabs(view).len() > 1,
         Action::Plan | Action::Undo => !model.staged.is_empty(),
         Action::Start(_) => model.is_first_visit(),
-        Action::ShowUnlockKey => keys::autolock(view) || Capabilities::of(view).always_has_unlock_key,
+        Action::ShowUnlockKey => keys::is_autolock_on(view) || Capabilities::of(view).always_has_unlock_key,
         Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder | Action::Columns => {
-            lists::titles(model, model.focused()).len() > 1
+            lists::titles(model, model.focused_list()).len() > 1
         }
-        Action::Change(OperationId::PauseOrResumeRotation | OperationId::CancelRotation) => selection::rotates(model),
+        Action::Change(OperationId::PauseOrResumeRotation | OperationId::CancelRotation) => {
+            selection::is_rotating(model)
+        }
         Action::Change(OperationId::RollBackSecret) => {
-            selection::rotates(model) || row.secret.is_some_and(|secret| rollback::candidates(view, secret).is_ok())
+            selection::is_rotating(model) || row.secret.is_some_and(|secret| rollback::candidates(view, secret).is_ok())
         }
         Action::Change(OperationId::WriteOffCopies) => {
             row.secret.is_some_and(|secret| unconfirmed_copies::needs_write_off(view, secret))
@@ -91,14 +93,13 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
 
 /// Returns the keys for the last line: the first key of each binding, and its label. While a text field has the focus,
 /// only keys that type no character are offered.
-// RENAME: key_bar_entries
-pub fn bar(model: &Model) -> Vec<(Key, Action, &'static str)> {
-    let context = context(model);
+pub fn key_bar_entries(model: &Model) -> Vec<(Key, Action, &'static str)> {
+    let context = current_context(model);
     let is_typing = takes_text(model);
-    let row = selection::of(model);
+    let row = selection::current(model);
     let mut entries = Vec::new();
-    for (keys, binding) in bindings(&model.options.keys, context, model.read_only()) {
-        let Some(key) = keys.iter().find(|key| !is_typing || key.typed().is_none()) else { continue };
+    for (keys, binding) in bindings(&model.options.keys, context, model.is_read_only()) {
+        let Some(key) = keys.iter().find(|key| !is_typing || key.typed_char().is_none()) else { continue };
         let label = bar_label(model, context, is_typing, binding);
         // The label is checked first. This runs for every frame, and `is_offered` can be slow for menu-only actions.
         if !label.is_empty() && is_offered(model, context, &row, binding) {
@@ -116,15 +117,15 @@ fn bar_label(model: &Model, context: Context, is_typing: bool, binding: &'static
     let action = binding.action;
     let special_label = match context {
         Context::List(list) => list_label(model, list, binding),
-        Context::Change => model.operation.as_ref().and_then(|page| operation_label(page, action, is_typing)),
-        Context::Line => prompt_label(model, binding),
+        Context::Operation => model.operation.as_ref().and_then(|page| operation_label(page, action, is_typing)),
+        Context::Prompt => prompt_label(model, binding),
         Context::Reveal => reveal_label(model, action),
         Context::Text => text_page_label(model, action),
         Context::Columns | Context::Menu | Context::Lock => None,
     };
     match special_label {
         Some(label) => label,
-        None if binding.is_on_bar => binding.word,
+        None if binding.is_on_bar => binding.label,
         None => NO_LABEL,
     }
 }
@@ -133,14 +134,14 @@ fn bar_label(model: &Model, context: Context, is_typing: bool, binding: &'static
 fn list_label(model: &Model, list: ListId, binding: &Binding) -> Option<&'static str> {
     match binding.action {
         // The label names autolock and lock, because users would not look for them in the menu.
-        Action::Menu if list == ListId::Keys && !model.read_only() => Some("autolock, lock, more"),
+        Action::Menu if list == ListId::Keys && !model.is_read_only() => Some("autolock, lock, more"),
         Action::Change(OperationId::MuteOrUnmute) if is_selected_finding_muted(model) => Some("unmute"),
         Action::SlowMotion if model.is_in_slow_motion() => Some("full speed"),
         Action::Fix if list == ListId::Variables => Some("set it"),
         Action::Change(OperationId::PauseOrResumeRotation) if binding.is_on_bar && is_rotation_paused(model) => {
             Some("resume")
         }
-        Action::Change(OperationId::EditOperator) => match selection::of(model).operator {
+        Action::Change(OperationId::EditOperator) => match selection::current(model).operator {
             Some(operator) if operator.role() == OperatorRole::Runner => Some("team"),
             _ => Some("role and team"),
         },
@@ -167,7 +168,7 @@ fn operation_label(page: &OperationPage, action: Action, is_typing: bool) -> Opt
         _ => None,
     };
     match action {
-        Action::Run | Action::Next if page.sent.is_some() => Some(NO_LABEL),
+        Action::Run | Action::Next if page.running_job.is_some() => Some(NO_LABEL),
 
         Action::Next if form.fields.is_empty() => Some(NO_LABEL),
         Action::Next if form.focused_path().is_some() => Some("complete"),
@@ -180,14 +181,14 @@ fn operation_label(page: &OperationPage, action: Action, is_typing: bool) -> Opt
         Action::Run if needs_more_input(page) => Some(NO_LABEL),
         Action::Run => Some(plan_verb.unwrap_or(NO_LABEL)),
 
-        Action::Copy if !page.has_command_line() || form.claims('c') => Some(NO_LABEL),
+        Action::Copy if !page.has_command_line() || form.searches_with_letter('c') => Some(NO_LABEL),
         _ => None,
     }
 }
 
 /// Whether the user must still correct a passphrase or a path, or enter a value, before the operation can run.
 fn needs_more_input(page: &OperationPage) -> bool {
-    page.page.passphrase_problem().is_some() || page.taken_path().is_some() || page.lacks_value()
+    page.page.passphrase_problem().is_some() || page.existing_file_error().is_some() || page.lacks_value()
 }
 
 /// Returns the label of a key in a prompt, if the kind of prompt changes it. `None` means the usual label.
@@ -198,7 +199,7 @@ fn prompt_label(model: &Model, binding: &Binding) -> Option<&'static str> {
         _ => None,
     };
     match binding.action {
-        Action::Accept => Some(search_label.unwrap_or(binding.word)),
+        Action::Accept => Some(search_label.unwrap_or(binding.label)),
         // A search or a filter has no completion.
         Action::Next if search_label.is_some() => Some(NO_LABEL),
         _ => None,
@@ -207,15 +208,15 @@ fn prompt_label(model: &Model, binding: &Binding) -> Option<&'static str> {
 
 /// Returns the label of a key on the page that reveals a token or an unlock key. `None` means the usual label.
 fn reveal_label(model: &Model, action: Action) -> Option<&'static str> {
-    let Some(Overlay::Shown(reveal)) = &model.overlay else { return None };
+    let Some(Overlay::Reveal(reveal)) = &model.overlay else { return None };
     let is_revealed = matches!(reveal.stage, RevealStage::Open { .. });
-    let is_join_token = matches!(reveal.what, RevealKind::Token(_));
+    let is_join_token = matches!(reveal.kind, RevealKind::Token(_));
     match action {
         Action::Copy if !is_revealed => Some(NO_LABEL),
         // This key switches between the worker's and the manager's join token, and only while the token is hidden.
         Action::Next if !is_join_token || is_revealed => Some(NO_LABEL),
-        Action::Run if is_revealed && reveal.what == RevealKind::UnlockKey => Some("confirm that you saved it"),
-        Action::Run if is_revealed || reveal.what == RevealKind::RunnerToken => Some(NO_LABEL),
+        Action::Run if is_revealed && reveal.kind == RevealKind::UnlockKey => Some("confirm that you saved it"),
+        Action::Run if is_revealed || reveal.kind == RevealKind::RunnerToken => Some(NO_LABEL),
         _ => None,
     }
 }

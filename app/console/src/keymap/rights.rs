@@ -15,7 +15,7 @@ use crate::rows::selection;
 
 /// Whether the user's role and team allow the action on the selected row. Everything is allowed for an unknown user.
 pub(super) fn is_allowed(model: &Model, binding: &Binding) -> bool {
-    let Some(myself) = model.myself() else { return true };
+    let Some(myself) = model.current_operator() else { return true };
     if myself.role() == OperatorRole::Admin {
         return true;
     }
@@ -37,7 +37,7 @@ pub(super) fn is_allowed(model: &Model, binding: &Binding) -> bool {
 
 /// Returns who may use the action. `None` if it calls no API method other than those that show the cluster.
 fn callers(model: &Model, action: Action) -> Option<Callers> {
-    let list = model.focused();
+    let list = model.focused_list();
     let rpc = match action {
         Action::Change(id) => return callers_of_operation(id, list),
         Action::ShowToken => Rpc::GetJoinToken,
@@ -62,7 +62,7 @@ fn callers_of_operation(id: OperationId, list: ListId) -> Option<Callers> {
     let rpc = match id {
         Id::SaveLeakReport | Id::VerifyBackup | Id::ExportBackup => return None,
         // Operators may call these methods, but only admins may use them for sources or for the cluster's settings.
-        Id::AddSource | Id::ReplaceLogin | Id::RemoveSource | Id::ToggleAutolock => return Some(Callers::Admins),
+        Id::AddSource | Id::ReplaceCredentials | Id::RemoveSource | Id::ToggleAutolock => return Some(Callers::Admins),
         // Outside the list of services, the selected row is a secret. A team member may grant only the team's secrets.
         Id::GrantSecret if list != ListId::Services => return Some(Callers::Operators(TeamRule::OwnSecrets)),
 
@@ -81,7 +81,7 @@ fn callers_of_operation(id: OperationId, list: ListId) -> Option<Callers> {
         Id::RollBackService => Rpc::RollbackService,
         Id::RemoveService | Id::RemoveStack => Rpc::RemoveService,
         Id::DeployStack | Id::UpdateStack => Rpc::CheckDeployment,
-        Id::PromoteOrDemoteNode | Id::SetAvailability | Id::EditLabels | Id::GiveNodeToTeam => Rpc::UpdateNode,
+        Id::PromoteOrDemoteNode | Id::SetAvailability | Id::EditLabels | Id::AssignNodeToTeam => Rpc::UpdateNode,
         Id::RemoveNode => Rpc::RemoveNode,
         Id::StepDown => Rpc::StepDown,
         Id::CauseFault => Rpc::CauseFault,

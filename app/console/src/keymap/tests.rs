@@ -40,7 +40,7 @@ fn the_prefix_keys_of_terminal_multiplexers_are_free() {
 
 #[test]
 fn a_lists_binding_overrides_the_general_one_and_the_users_overrides_both() {
-    let means = |overrides: &KeyOverrides, list, key| Some(binding(overrides, Context::List(list), key)?.action);
+    let means = |overrides: &KeyOverrides, list, key| Some(find_binding(overrides, Context::List(list), key)?.action);
     let none = KeyOverrides::new();
     assert_eq!(means(&none, ListId::Secrets, char_key('n')), Some(Action::Change(OperationId::CreateSecret)));
     assert_eq!(means(&none, ListId::Audit, char_key('n')), Some(Action::NextRefused));
@@ -53,10 +53,10 @@ fn a_lists_binding_overrides_the_general_one_and_the_users_overrides_both() {
 #[test]
 fn a_letter_from_the_settings_is_no_command_in_a_line() {
     let overrides = KeyOverrides::from([("back".to_owned(), vec![char_key('q')])]);
-    for context in [Context::Line, Context::Lock] {
-        assert!(binding(&overrides, context, char_key('q')).is_none());
+    for context in [Context::Prompt, Context::Lock] {
+        assert!(find_binding(&overrides, context, char_key('q')).is_none());
     }
-    assert!(binding(&overrides, Context::Text, char_key('q')).is_some());
+    assert!(find_binding(&overrides, Context::Text, char_key('q')).is_some());
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn no_letter_looks_in_one_list_and_changes_in_another() {
     // As in a pager, `n` finds the next one where nothing can be created.
     for binding in table::in_lists().filter(|binding| !matches!(binding.action, Action::NextHit | Action::NextRefused))
     {
-        for letter in binding.keys.iter().filter_map(|key| key.typed()).filter(char::is_ascii_alphabetic) {
+        for letter in binding.keys.iter().filter_map(|key| key.typed_char()).filter(char::is_ascii_alphabetic) {
             assert_eq!(*writes.entry(letter).or_insert(binding.writes), binding.writes, "{letter}: {}", binding.name);
         }
     }
@@ -98,11 +98,11 @@ fn every_name_of_earlier_settings_is_still_known() {
 fn the_manual_has_the_letters_of_the_table() {
     const HEAD: &str = "| letter | changes something | words on the screens |\n|---|---|---|\n";
     let mut words: BTreeMap<(bool, char), Vec<&str>> = BTreeMap::new();
-    for binding in table::in_lists().filter(|binding| !binding.word.is_empty()) {
-        let letter = binding.keys.first().and_then(|key| key.typed()).filter(char::is_ascii_alphabetic);
+    for binding in table::in_lists().filter(|binding| !binding.label.is_empty()) {
+        let letter = binding.keys.first().and_then(|key| key.typed_char()).filter(char::is_ascii_alphabetic);
         let Some(known) = letter.map(|letter| words.entry((binding.writes, letter)).or_default()) else { continue };
-        if !known.contains(&binding.word) {
-            known.push(binding.word);
+        if !known.contains(&binding.label) {
+            known.push(binding.label);
         }
     }
     let row = |((writes, letter), words): (&(bool, char), &Vec<&str>)| {

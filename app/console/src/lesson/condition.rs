@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_spec::did_you_mean;
-use wardroom_view::states::States;
+use wardroom_view::secret_index::SecretIndex;
 
 use super::facts::{FactSource, Read, SUBJECTS, Value, aliases, possible_values};
 use super::mistake::Cause;
@@ -44,7 +44,7 @@ impl Fact {
     fn is_number(&self) -> bool {
         let empty_source = FactSource {
             view: &ClusterView::default(),
-            states: &States::default(),
+            states: &SecretIndex::default(),
             now_ms: 0,
             screen: String::new(),
             selected: String::new(),

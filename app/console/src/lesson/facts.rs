@@ -2,17 +2,17 @@
 //! so a lesson and a screen never disagree.
 
 use wardroom_api::v1::{Node, Operator, Role, Secret, TaskState};
-use wardroom_api::{ClusterView, Word};
-use wardroom_view::attention::attention_with;
+use wardroom_api::{ClusterView, Labeled};
+use wardroom_view::attention::visible_findings_with_index;
 use wardroom_view::managers::{Quorum, elections};
-use wardroom_view::states::{FileCounts, States};
+use wardroom_view::secret_index::{FileCounts, SecretIndex};
 use wardroom_view::{members, secrets, service_status, time};
 
 /// The state of the cluster and the console from which facts are read.
 #[derive(Debug)]
 pub struct FactSource<'a> {
     pub view: &'a ClusterView,
-    pub states: &'a States,
+    pub states: &'a SecretIndex,
     pub now_ms: i64,
     pub screen: String,
     pub selected: String,
@@ -124,7 +124,7 @@ pub const SUBJECTS: &[Subject] = &[
         kind: "operator",
         is_named: true,
         facts: &[
-            ("role", |source, name| text_or_missing(find_operator(source, name).map(members::operator_role))),
+            ("role", |source, name| text_or_missing(find_operator(source, name).map(members::operator_role_label))),
             ("reads", readable_secret_count),
         ],
     },
@@ -143,9 +143,9 @@ pub const SUBJECTS: &[Subject] = &[
             ("term", |source, _| number(source.view.leader().map_or(0, |leader| leader.term))),
             ("pause", |source, _| {
                 let gap_ms = elections(source.view).last().map_or(0, |election| election.gap_ms);
-                Value::Text(time::precise(gap_ms))
+                Value::Text(time::precise_duration(gap_ms))
             }),
-            ("managers", |source, _| number(Quorum::of(source.view).answering)),
+            ("managers", |source, _| number(Quorum::of(source.view).reachable)),
             ("workers", |source, _| {
                 let workers = source.view.nodes.values().filter(|node| node.role() == Role::Worker);
                 number(workers.filter(|node| !members::is_node_unreachable(source.view, node)).count())
@@ -154,7 +154,7 @@ pub const SUBJECTS: &[Subject] = &[
             ("services", |source, _| number(source.view.services.len())),
             ("teams", |source, _| number(wardroom_view::access::teams(source.view).len())),
             ("problems", |source, _| {
-                let findings = attention_with(source.view, source.states, source.now_ms).into_iter();
+                let findings = visible_findings_with_index(source.view, source.states, source.now_ms).into_iter();
                 number(findings.filter(|finding| finding.severity.is_problem()).count())
             }),
             ("autolock", |source, _| {
@@ -197,7 +197,7 @@ fn find_operator<'a>(source: &FactSource<'a>, name: &str) -> Option<&'a Operator
 }
 
 fn secret_state(source: &FactSource<'_>, name: &str) -> Value {
-    text_or_missing(find_secret(source, name).map(|secret| source.states.state(secret, source.now_ms).word()))
+    text_or_missing(find_secret(source, name).map(|secret| source.states.state(secret, source.now_ms).label()))
 }
 
 fn secret_size(source: &FactSource<'_>, name: &str) -> Value {
@@ -211,25 +211,25 @@ fn secret_size(source: &FactSource<'_>, name: &str) -> Value {
 fn stored_value_count(source: &FactSource<'_>, name: &str) -> Value {
     let Some(secret) = find_secret(source, name) else { return number(0) };
     let versions = secret.versions.iter();
-    number(versions.filter(|version| secrets::is_encrypted(source.view, &secret.id, version.number)).count())
+    number(versions.filter(|version| secrets::is_value_stored(source.view, &secret.id, version.number)).count())
 }
 
 /// Counts the files of the secret in the workers' memory.
 fn file_counts(source: &FactSource<'_>, name: &str) -> FileCounts {
     match find_secret(source, name) {
-        Some(secret) => source.states.files(&secret.id),
+        Some(secret) => source.states.files_of_secret(&secret.id),
         None => FileCounts::default(),
     }
 }
 
 fn rotation_phase(source: &FactSource<'_>, name: &str) -> Value {
     let rotation = find_secret(source, name).and_then(|secret| source.view.rotation_of_secret(&secret.id));
-    text_or_missing(rotation.map(|rotation| rotation.phase().word()))
+    text_or_missing(rotation.map(|rotation| rotation.phase().label()))
 }
 
 fn service_state(source: &FactSource<'_>, name: &str) -> Value {
     let service = source.view.service_named(name);
-    text_or_missing(service.map(|service| service_status::of_service(source.view, service, source.now_ms).word()))
+    text_or_missing(service.map(|service| service_status::of_service(source.view, service, source.now_ms).label()))
 }
 
 fn task_count(source: &FactSource<'_>, service_name: &str, state: TaskState) -> Value {
@@ -249,25 +249,25 @@ fn node_state(source: &FactSource<'_>, name: &str) -> Value {
 }
 
 fn node_availability(source: &FactSource<'_>, name: &str) -> Value {
-    text_or_missing(find_node(source, name).map(|node| node.availability().word()))
+    text_or_missing(find_node(source, name).map(|node| node.availability().label()))
 }
 
 fn node_file_count(source: &FactSource<'_>, name: &str) -> Value {
     let Some(node) = find_node(source, name) else { return number(0) };
-    number(source.states.files_of_node(&node.id).sum())
+    number(source.states.files_of_node(&node.id).total())
 }
 
 /// Counts the secrets whose value the operator can access in some way.
 fn readable_secret_count(source: &FactSource<'_>, name: &str) -> Value {
     let Some(operator) = find_operator(source, name) else { return number(0) };
-    let reach = wardroom_view::access::Reach::of(source.view, operator);
-    number(source.view.secrets.values().filter(|secret| reach.way(secret).is_some()).count())
+    let reach = wardroom_view::access::OperatorAccess::new(source.view, operator);
+    number(source.view.secrets.values().filter(|secret| reach.reason_for(secret).is_some()).count())
 }
 
 /// Returns the leader's hostname, or `none` if there is no leader or no quorum.
 fn leader_hostname(view: &ClusterView) -> Value {
     let hostname = match view.leader() {
-        Some(leader) if Quorum::of(view).holds() => view.hostname(&leader.node_id),
+        Some(leader) if Quorum::of(view).is_met() => view.hostname(&leader.node_id),
         _ => "none",
     };
     Value::Text(hostname.to_owned())

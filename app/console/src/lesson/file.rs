@@ -27,7 +27,7 @@ pub struct Lesson {
     /// The name and content of each file that is created in the lesson's working directory.
     pub files: Vec<(String, String)>,
     /// Commands that create the starting state.
-    pub start: Vec<Line>,
+    pub start: Vec<CommandLine>,
     pub goals: Vec<Goal>,
 }
 
@@ -83,11 +83,9 @@ pub enum Part {
 
 /// A wardroom command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: CommandLine
-pub struct Line {
+pub struct CommandLine {
     /// The arguments, without the program's name.
-    // RENAME: args
-    pub words: Vec<String>,
+    pub args: Vec<String>,
     pub outcome: Outcome,
 }
 
@@ -101,9 +99,8 @@ pub enum Outcome {
 }
 
 /// Converts an element of `show` to keys. A word that names no key is typed.
-// RENAME: step_to_keys
-pub fn keys(step: &str) -> Vec<Key> {
-    match Key::named(step) {
+pub fn step_to_keys(step: &str) -> Vec<Key> {
+    match Key::from_name(step) {
         Some(key) => vec![key],
         None => step.chars().map(char_key).collect(),
     }
@@ -376,13 +373,13 @@ impl Reader<'_> {
         if is_blank { Prose::default() } else { Prose(parts) }
     }
 
-    fn start_commands(&mut self, table: &dyn TableLike) -> Vec<Line> {
+    fn start_commands(&mut self, table: &dyn TableLike) -> Vec<CommandLine> {
         let commands = self.texts(table, "start");
         commands.into_iter().filter_map(|(text, span)| self.parse_command(&text, span)).collect()
     }
 
     /// Parses a `wardroom` command line. A leading `! ` means that the cluster must refuse the command.
-    fn parse_command(&mut self, text: &str, span: Span) -> Option<Line> {
+    fn parse_command(&mut self, text: &str, span: Span) -> Option<CommandLine> {
         let (outcome, command) = match text.strip_prefix("! ") {
             Some(command) => (Outcome::Refusal, command),
             None => (Outcome::Success, text),
@@ -400,6 +397,6 @@ impl Reader<'_> {
             self.report(span, Cause::Usage(error));
             return None;
         }
-        Some(Line { words: args.to_vec(), outcome })
+        Some(CommandLine { args: args.to_vec(), outcome })
     }
 }

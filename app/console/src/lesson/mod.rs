@@ -18,8 +18,8 @@ mod samples;
 mod tests;
 
 pub use prepare::{
-    CommandError, OWN_EXECUTABLE, Request, RequestError, execute, fill_new_demo, finished, folder, list, read_file,
-    run_command,
+    CommandError, OWN_EXECUTABLE, Request, RequestError, execute, files_dir, fill_new_demo, finished_lessons, list,
+    read_file, run_command,
 };
 pub use samples::{DEMO_AGE, DemoFiles};
 
@@ -59,23 +59,20 @@ pub const WATCHER: &str = "watcher";
 
 /// A lesson that the user has opened.
 #[derive(Clone, Debug)]
-// RENAME: OpenedLesson
-pub struct Opened {
+pub struct OpenedLesson {
     pub lesson: Lesson,
     /// The number of a built-in lesson, starting at 1. `None` for a lesson from a file.
     pub number: Option<usize>,
 }
 
 /// Returns the first built-in lesson that is not finished. If all are finished, returns the first lesson.
-// RENAME: first_unfinished
-pub fn next_after(finished: &BTreeSet<String>) -> Opened {
+pub fn first_unfinished(finished: &BTreeSet<String>) -> OpenedLesson {
     let index = LESSONS.iter().position(|(name, _)| !finished.contains(*name)).unwrap_or(0);
-    Opened { lesson: read_built_in(index), number: Some(index + 1) }
+    OpenedLesson { lesson: read_built_in(index), number: Some(index + 1) }
 }
 
 /// Returns the built-in lesson with this number, starting at 1.
-// RENAME: by_number
-pub fn numbered(number: usize) -> Option<Lesson> {
+pub fn by_number(number: usize) -> Option<Lesson> {
     if (1..=LESSONS.len()).contains(&number) { Some(read_built_in(number - 1)) } else { None }
 }
 
@@ -92,9 +89,8 @@ pub(crate) fn table(finished: &BTreeSet<String>) -> Table {
 }
 
 /// The sentence below the list that suggests a short training.
-// RENAME: training_suggestion
-pub(crate) fn route() -> String {
-    let minutes: u16 = SHORT_TRAINING.iter().filter_map(|number| numbered(*number)?.minutes).sum();
+pub(crate) fn training_suggestion() -> String {
+    let minutes: u16 = SHORT_TRAINING.iter().filter_map(|number| by_number(*number)?.minutes).sum();
     let numbers = SHORT_TRAINING.map(|number| number.to_string()).join(", ");
     format!("For a training of {minutes} minutes, take lessons {numbers}.")
 }

@@ -17,10 +17,10 @@ use wardroom_commands::output::Output;
 use wardroom_report::sanitize::sanitize;
 use wardroom_report::{Exit, Report};
 
-use super::file::{Lesson, Line, Outcome};
+use super::file::{CommandLine, Lesson, Outcome};
 use super::mistake::Mistake;
 use super::samples::{self, DatedLine, DemoFiles};
-use super::{route, table};
+use super::{table, training_suggestion};
 use crate::toml_file;
 
 pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
@@ -34,9 +34,9 @@ const LESSON_DIR_NAME: &str = "wardroom-lesson-files";
 #[derive(Debug)]
 pub enum Request {
     /// Writes a lesson's files, and runs the commands that create its starting state.
-    Prepare { files: Vec<(String, String)>, lines: Vec<Line> },
+    Prepare { files: Vec<(String, String)>, lines: Vec<CommandLine> },
     /// Runs these commands, and then creates the samples of a demo.
-    Samples { before: Vec<Line> },
+    Samples { before: Vec<CommandLine> },
     /// Remembers that the lesson with this name is finished.
     Finish(String),
 }
@@ -85,7 +85,7 @@ impl CommandError {
 pub async fn execute(client: &Client, request: Request) -> Result<u64, RequestError> {
     match request {
         Request::Finish(name) => {
-            finish(&name).map_err(RequestError::SaveProgress)?;
+            mark_finished(&name).map_err(RequestError::SaveProgress)?;
             Ok(0)
         }
         Request::Prepare { files, lines } => prepare(client, &files, &lines).await,
@@ -104,7 +104,7 @@ pub async fn execute(client: &Client, request: Request) -> Result<u64, RequestEr
 /// Fills the new demo at this address with samples. Before each command, `set_clock` is called with how far in the past
 /// the command should appear to run.
 pub async fn fill_new_demo(address: &str, files: &DemoFiles, set_clock: impl Fn(Duration)) -> Result<(), RequestError> {
-    let dir = folder(address).ok_or(RequestError::NoSocket)?;
+    let dir = files_dir(address).ok_or(RequestError::NoSocket)?;
     replace_dir(&dir, &samples::files()).map_err(RequestError::WriteFiles)?;
     let mut lines = samples::lines();
     lines.extend(samples::cluster_history(files));
@@ -131,13 +131,13 @@ async fn run_dated_lines(
 
 /// Removes the files of the samples. They include the private keys of the sample operators, which are no longer needed.
 fn remove_sample_files(address: &str) -> Result<(), RequestError> {
-    let Some(dir) = folder(address) else { return Ok(()) };
+    let Some(dir) = files_dir(address) else { return Ok(()) };
     fs::remove_dir_all(dir).map_err(RequestError::WriteFiles)
 }
 
 /// Writes the files, runs the commands in their directory, and returns the cluster's Raft index afterwards.
-async fn prepare(client: &Client, files: &[(String, String)], lines: &[Line]) -> Result<u64, RequestError> {
-    let dir = folder(client.address()).ok_or(RequestError::NoSocket)?;
+async fn prepare(client: &Client, files: &[(String, String)], lines: &[CommandLine]) -> Result<u64, RequestError> {
+    let dir = files_dir(client.address()).ok_or(RequestError::NoSocket)?;
     replace_dir(&dir, files).map_err(RequestError::WriteFiles)?;
     for line in lines {
         run_line(client.address(), &dir, line).await?;
@@ -146,8 +146,7 @@ async fn prepare(client: &Client, files: &[(String, String)], lines: &[Line]) ->
 }
 
 /// Returns the directory for a lesson's files in the demo at this address. `None` if the address is not a local socket.
-// RENAME: files_dir
-pub fn folder(address: &str) -> Option<PathBuf> {
+pub fn files_dir(address: &str) -> Option<PathBuf> {
     address.strip_prefix("unix://").map(|socket| Path::new(socket).with_file_name(LESSON_DIR_NAME))
 }
 
@@ -161,10 +160,10 @@ fn replace_dir(dir: &Path, files: &[(String, String)]) -> io::Result<()> {
 }
 
 /// Runs a command and checks that it has the expected outcome. Retries while the cluster has no quorum.
-async fn run_line(address: &str, dir: &Path, line: &Line) -> Result<(), RequestError> {
+async fn run_line(address: &str, dir: &Path, line: &CommandLine) -> Result<(), RequestError> {
     let started_at = Instant::now();
     let result = loop {
-        let result = run_command(address, dir, &line.words).await;
+        let result = run_command(address, dir, &line.args).await;
         let lacks_quorum = result.as_ref().is_err_and(|error| error.has_exit(Exit::NoQuorum));
         if !lacks_quorum || started_at.elapsed() >= TIMEOUT {
             break result;
@@ -175,8 +174,8 @@ async fn run_line(address: &str, dir: &Path, line: &Line) -> Result<(), RequestE
     match (line.outcome, result) {
         (Outcome::Any, _) | (Outcome::Success, Ok(_)) => Ok(()),
         (Outcome::Refusal, Err(error)) if error.is_refusal() => Ok(()),
-        (_, Err(source)) => Err(RequestError::Command { words: line.words.clone(), source }),
-        (Outcome::Refusal, Ok(_)) => Err(RequestError::NotRefused { words: line.words.clone() }),
+        (_, Err(source)) => Err(RequestError::Command { words: line.args.clone(), source }),
+        (Outcome::Refusal, Ok(_)) => Err(RequestError::NotRefused { words: line.args.clone() }),
     }
 }
 
@@ -201,21 +200,19 @@ pub async fn run_command(address: &str, dir: &Path, args: &[String]) -> Result<S
 const PROGRESS_DIR_NAME: &str = "wardroom-lessons";
 
 fn progress_dir() -> Option<PathBuf> {
-    let cluster_dir = endpoint::own_cluster_dir(&endpoint::environment).ok()?;
+    let cluster_dir = endpoint::embedded_cluster_dir(&endpoint::environment).ok()?;
     Some(cluster_dir.with_file_name(PROGRESS_DIR_NAME))
 }
 
 /// Returns the names of the finished lessons. If the directory cannot be read, no lesson counts as finished.
-// RENAME: finished_lessons
-pub fn finished() -> BTreeSet<String> {
+pub fn finished_lessons() -> BTreeSet<String> {
     let Some(dir) = progress_dir() else { return BTreeSet::new() };
     let Ok(entries) = fs::read_dir(dir) else { return BTreeSet::new() };
     entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()
 }
 
 /// Records that the lesson with this name is finished.
-// RENAME: mark_finished
-pub fn finish(name: &str) -> io::Result<()> {
+pub fn mark_finished(name: &str) -> io::Result<()> {
     let dir = progress_dir().ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is set"))?;
     fs::create_dir_all(&dir)?;
     fs::write(dir.join(name), "")
@@ -224,7 +221,8 @@ pub fn finish(name: &str) -> io::Result<()> {
 /// Reads a lesson file with `read`, which is `file::read` or `file::check`. The error has a line for each mistake.
 pub fn read_file(path: &Path, read: fn(&str) -> Result<Lesson, Vec<Mistake>>) -> Result<Lesson, Report> {
     let safe_path = sanitize(&path.display().to_string()).into_owned();
-    let text = toml_file::text(path).map_err(|error| Report::failure(format!("cannot read {safe_path}: {error}")))?;
+    let text =
+        toml_file::read_text(path).map_err(|error| Report::failure(format!("cannot read {safe_path}: {error}")))?;
     read(&text).map_err(|mistakes| {
         let lines = mistakes.iter().map(|mistake| format!("{safe_path}, {}", sanitize(&mistake.to_string())));
         Report::usage(lines.collect::<Vec<_>>().join("\n")).hint("`wardroom help lessons` describes the format")
@@ -233,7 +231,7 @@ pub fn read_file(path: &Path, read: fn(&str) -> Result<Lesson, Vec<Mistake>>) ->
 
 /// Implements `wardroom learn --list`.
 pub fn list(output: &Output) -> Result<(), Report> {
-    output.rows(&table(&finished()))?;
-    output.info(&route());
+    output.rows(&table(&finished_lessons()))?;
+    output.info(&training_suggestion());
     output.flush()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use wardroom_commands::advice::quoted;
 
-use super::file::{Line, Outcome};
+use super::file::{CommandLine, Outcome};
 
 const STACK: &str = "\
 services:
@@ -77,7 +77,7 @@ const fn days(count: u64) -> Duration {
 /// A command, and how long ago it appears to have run in a new demo.
 pub struct DatedLine {
     pub ago: Duration,
-    pub line: Line,
+    pub line: CommandLine,
 }
 
 struct SampleService {
@@ -164,8 +164,8 @@ fn dated(ago: Duration, text: &str) -> DatedLine {
     }
 }
 
-fn line(outcome: Outcome, text: &str) -> Line {
-    Line { words: shlex::split(text).expect("a test reads every sample"), outcome }
+fn line(outcome: Outcome, text: &str) -> CommandLine {
+    CommandLine { args: shlex::split(text).expect("a test reads every sample"), outcome }
 }
 
 impl SampleService {
@@ -203,7 +203,7 @@ mod tests {
         let files = DemoFiles { alert_hook: "log", backup_recipient: "age1".to_owned(), backups: "/a b's".into() };
         assert!(lines().is_sorted_by(|first, next| first.ago >= next.ago));
         for DatedLine { line, .. } in lines().into_iter().chain(cluster_history(&files)) {
-            let parsed = grammar::parser().try_get_matches_from(["wardroom".to_owned()].iter().chain(&line.words));
+            let parsed = grammar::parser().try_get_matches_from(["wardroom".to_owned()].iter().chain(&line.args));
             assert!(parsed.is_ok(), "{line:?}: {parsed:?}");
         }
     }

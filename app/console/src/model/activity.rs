@@ -49,8 +49,7 @@ pub struct Failure {
     pub node_id: String,
     /// The name of the task, such as `web.1`.
     pub task: String,
-    // RENAME: reason
-    pub why: String,
+    pub reason: String,
     pub at_ms: i64,
 }
 
@@ -143,7 +142,7 @@ impl Activity {
                     service_id: task.service_id.clone(),
                     node_id: task.node_id.clone(),
                     task: task.name.clone(),
-                    why: format::task_problem(task).unwrap_or("stopped for an unknown reason").to_owned(),
+                    reason: format::task_problem(task).unwrap_or("stopped for an unknown reason").to_owned(),
                     at_ms: task.state_since_ms,
                 });
             }
@@ -237,18 +236,16 @@ impl Activity {
     }
 
     /// Returns how often the event happened to a service or node in each minute of the last hour.
-    // RENAME: counts_per_minute
-    pub fn of(&self, object_id: &str, event: Event) -> &Minutes {
+    pub fn counts_per_minute(&self, object_id: &str, event: Event) -> &Minutes {
         let counts = self.counts.by_object.get(object_id).unwrap_or(&self.counts.without_events);
         &counts[event as usize]
     }
 
     /// Returns the failures of the last hour, grouped by slot and reason.
-    // RENAME: grouped_failures
-    pub fn repeated(&self) -> Vec<RepeatedFailure<'_>> {
+    pub fn grouped_failures(&self) -> Vec<RepeatedFailure<'_>> {
         let mut groups = BTreeMap::new();
         for failure in self.failures.values() {
-            let key = [&failure.service_id, &failure.task, &failure.why];
+            let key = [&failure.service_id, &failure.task, &failure.reason];
             let group = groups.entry(key).or_insert(RepeatedFailure { newest: failure, times: 0 });
             group.times += 1;
             if group.newest.at_ms < failure.at_ms {
@@ -304,15 +301,19 @@ mod tests {
         let mut activity = Activity::default();
         activity.observe(&view(0..5), NOW);
         activity.observe(&view(4..10), NOW + 10_000);
-        let repeated = activity.repeated();
+        let repeated = activity.grouped_failures();
         assert_eq!(repeated.len(), 1);
         assert_eq!(repeated[0].times, 10);
         assert_eq!(repeated[0].newest.at_ms, NOW + 9_000);
         activity.observe(&view(9..10), NOW + MINUTE_MS);
-        assert_eq!(activity.of("s", Event::Restart)[57..], [None, Some(0), Some(9)], "the first task replaced none");
+        assert_eq!(
+            activity.counts_per_minute("s", Event::Restart)[57..],
+            [None, Some(0), Some(9)],
+            "the first task replaced none"
+        );
         activity.observe(&ClusterView::default(), NOW + HOUR_MS + 10_000);
-        assert!(activity.repeated().is_empty());
-        assert_eq!(activity.of("s", Event::Restart), &[Some(0); 60]);
+        assert!(activity.grouped_failures().is_empty());
+        assert_eq!(activity.counts_per_minute("s", Event::Restart), &[Some(0); 60]);
     }
 
     #[test]
@@ -341,7 +342,7 @@ mod tests {
         let mut activity = Activity::default();
         activity.observe(&view, NOW);
         for id in ["s", "n"] {
-            assert_eq!(activity.of(id, Event::Read)[57..], [Some(0), Some(2), Some(1)], "{id}");
+            assert_eq!(activity.counts_per_minute(id, Event::Read)[57..], [Some(0), Some(2), Some(1)], "{id}");
         }
     }
 }

@@ -35,8 +35,7 @@ impl Fields {
 
     /// Whether the text of the first field starts with `prefix`. `field_name` must be the name of that field. Skipping
     /// the name by its length makes this much faster than calling [`Self::first`].
-    // RENAME: first_starts_with
-    pub fn begins_with(&self, field_name: &str, prefix: &str) -> bool {
+    pub fn first_starts_with(&self, field_name: &str, prefix: &str) -> bool {
         let text_start = field_name.len() + 1;
         self.0.as_bytes().get(text_start..).is_some_and(|text| text.starts_with(prefix.as_bytes()))
     }
@@ -48,21 +47,21 @@ impl Fields {
     }
 
     /// Whether the field with this name matches a pattern of a filter. Without a name, any field may match.
-    // RENAME: matches
-    pub fn has(&self, field_name: Option<&str>, pattern: &str) -> bool {
+    pub fn matches(&self, field_name: Option<&str>, pattern: &str) -> bool {
         // One search in the whole string rules out most rows.
         if !self.0.contains(pattern.trim_start_matches('=')) {
             return false;
         }
         let mut fields = self.0.lines().filter_map(|line| line.split_once('='));
-        fields.any(|(name, text)| field_name.is_none_or(|field_name| field_name == name) && has_word(text, pattern))
+        fields.any(|(name, text)| {
+            field_name.is_none_or(|field_name| field_name == name) && matches_pattern(text, pattern)
+        })
     }
 }
 
 /// Whether a lower-case text contains a pattern of a filter. A pattern that starts with `=` comes from `field==value`,
 /// and must equal the whole text.
-// RENAME: matches_pattern
-pub fn has_word(text: &str, pattern: &str) -> bool {
+pub fn matches_pattern(text: &str, pattern: &str) -> bool {
     match pattern.strip_prefix('=') {
         Some(exact_text) => text == exact_text,
         None => text.contains(pattern),
@@ -97,8 +96,7 @@ impl Filter {
     }
 
     /// Returns every pattern that the filter searches for, with the name of its field if it has one.
-    // RENAME: patterns
-    pub fn words(&self) -> impl Iterator<Item = (Option<&str>, &str)> {
+    pub fn patterns(&self) -> impl Iterator<Item = (Option<&str>, &str)> {
         self.terms
             .iter()
             .flat_map(|term| term.alternatives.iter().map(|pattern| (term.field.as_deref(), pattern.as_str())))
@@ -149,7 +147,7 @@ mod tests {
             fields.add(name, text);
         }
         let filter = Filter::new(filter);
-        assert_eq!(filter.passes(|name, text| fields.has(name, text)), expected, "{filter:?}");
+        assert_eq!(filter.passes(|name, text| fields.matches(name, text)), expected, "{filter:?}");
     }
 
     #[test]

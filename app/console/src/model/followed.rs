@@ -6,7 +6,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::AuditRecord;
 use wardroom_commands::output::config_names::with_config_names;
 use wardroom_commands::output::{Change, NoteLevel, Outcome};
-use wardroom_commands::verdict::{self, Facts, State, Verdict};
+use wardroom_commands::verdict::{self, State, Verdict, VerdictInputs};
 use wardroom_view::format;
 
 use super::records::OlderRecords;
@@ -50,8 +50,7 @@ impl FollowedChanges {
     }
 
     /// Whether the progress or the result is still on the screen. A warning or a failure stays longer than a success.
-    // RENAME: is_visible
-    pub fn is_shown(&self, now_ms: i64) -> bool {
+    pub fn is_visible(&self, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(self.since_ms);
         match self.level {
             None => true,
@@ -67,7 +66,7 @@ impl FollowedChanges {
 
     /// Judges the changes again. A verdict that needs the audit records stays under way until `has_records` is true.
     /// Returns the result if it is new, so that the caller adds it to the messages only once.
-    pub fn refresh(&mut self, facts: &Facts<'_>, has_records: bool) -> Option<(Level, String)> {
+    pub fn refresh(&mut self, facts: &VerdictInputs<'_>, has_records: bool) -> Option<(Level, String)> {
         let may_still_fail = self.may_still_fail(facts.now_ms);
         let had_ended = self.have_all_ended();
         if had_ended && !may_still_fail && !self.is_under_way() {
@@ -102,7 +101,7 @@ impl FollowedChanges {
     fn may_still_fail(&self, now_ms: i64) -> bool {
         let is_one_service =
             matches!(self.changes[..], [FollowedChange { accepted: Some((_, Change::Service { .. })), .. }]);
-        is_one_service && self.level == Some(Level::Good) && self.is_shown(now_ms)
+        is_one_service && self.level == Some(Level::Good) && self.is_visible(now_ms)
     }
 }
 
@@ -125,7 +124,7 @@ impl FollowedChange {
     }
 
     /// Judges the change by the current view. A change that has made no progress for too long becomes stalled.
-    fn update_verdict(&mut self, facts: &Facts<'_>, has_records: bool) {
+    fn update_verdict(&mut self, facts: &VerdictInputs<'_>, has_records: bool) {
         let Some((index, change)) = &self.accepted else { return };
         let mut verdict = Verdict::of(change, *index, facts);
 
@@ -138,7 +137,7 @@ impl FollowedChange {
             }
             let time_without_progress = Duration::from_millis(facts.now_ms.abs_diff(self.progressed_at_ms));
             if time_without_progress >= patience {
-                verdict = Verdict::of(change, *index, &Facts { has_stalled: true, ..*facts });
+                verdict = Verdict::of(change, *index, &VerdictInputs { has_stalled: true, ..*facts });
             }
         }
 
@@ -253,7 +252,7 @@ impl Model {
         // If the records could not be read, the verdict must not keep waiting for them.
         let has_records = records.is_err() || self.has_all_records();
 
-        let facts = Facts { view: &self.cluster, records, now_ms: self.now_ms, has_stalled: false };
+        let facts = VerdictInputs { view: &self.cluster, records, now_ms: self.now_ms, has_stalled: false };
         if let Some((level, text)) = changes.refresh(&facts, has_records) {
             self.show_message(level, text);
         }

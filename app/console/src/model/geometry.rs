@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ratatui::layout::{Position, Rect};
 
-use super::map::MachinePlace;
+use super::map::MachineArea;
 use super::{List, ListId, ScreenId};
 use crate::widgets::table::Layout;
 
@@ -16,14 +16,13 @@ pub const NO_ROW: usize = usize::MAX;
 #[derive(Debug, Default)]
 pub struct Geometry {
     pub viewports: BTreeMap<ListId, Viewport>,
-    pub machines: Vec<MachinePlace>,
+    pub machines: Vec<MachineArea>,
     /// The area of each tab's name, and the screen that a click on it opens.
     pub tabs: Vec<(Rect, ScreenId)>,
     /// The number of lines that fit on the text page.
     pub text_page_height: Option<usize>,
     /// The number of lines by which the plan of an operation can be scrolled.
-    // RENAME: plan_max_top
-    pub plan_last_top: Option<usize>,
+    pub plan_max_top: Option<usize>,
 }
 
 impl Geometry {

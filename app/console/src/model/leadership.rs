@@ -54,7 +54,7 @@ fn describe_change(view: &ClusterView, previous: &Leader, current: &Leader, gap_
     } else {
         format!("{name} replaced {} as the leader", view.hostname(&previous.node_id))
     };
-    if gap_ms == 0 { change } else { format!("{change}, after {} without a leader", time::precise(gap_ms)) }
+    if gap_ms == 0 { change } else { format!("{change}, after {} without a leader", time::precise_duration(gap_ms)) }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::Model;
 use crate::effect::RequestId;
 use crate::input::Key;
-use crate::lesson::Opened;
+use crate::lesson::OpenedLesson;
 use crate::lesson::file::{self, Lesson};
 
 /// The lesson beside the screens.
@@ -18,14 +18,12 @@ pub struct LessonState {
     /// The changes up to this Raft index were made by earlier lessons, or while this one was prepared.
     pub start_index: u64,
     /// The number of goals that the user has reached, which is also the index of the current goal.
-    // RENAME: goals_reached
-    pub reached: usize,
+    pub goals_reached: usize,
     /// Whether the hint is visible. At the end of the lesson, the answer to its question is shown instead.
     pub shows_hint: bool,
     pub is_hidden: bool,
     /// The keys that the lesson still has to press to demonstrate a goal, each with the pause after it in milliseconds.
-    // RENAME: pending_keys
-    pub typing: VecDeque<(Key, i64)>,
+    pub pending_keys: VecDeque<(Key, i64)>,
     /// When the first of those keys is due.
     pub next_key_at_ms: i64,
 }
@@ -55,23 +53,23 @@ pub enum DemoReset {
 }
 
 impl LessonState {
-    pub fn new(Opened { lesson, number }: Opened, stage: LessonStage) -> Self {
+    pub fn new(OpenedLesson { lesson, number }: OpenedLesson, stage: LessonStage) -> Self {
         Self {
             lesson,
             number,
             stage,
             start_index: 0,
-            reached: 0,
+            goals_reached: 0,
             shows_hint: false,
             is_hidden: false,
-            typing: VecDeque::new(),
+            pending_keys: VecDeque::new(),
             next_key_at_ms: 0,
         }
     }
 
     /// The current goal, or `None` unless the lesson is running.
     pub fn goal(&self) -> Option<&file::Goal> {
-        if self.stage == LessonStage::Running { self.lesson.goals.get(self.reached) } else { None }
+        if self.stage == LessonStage::Running { self.lesson.goals.get(self.goals_reached) } else { None }
     }
 
     /// The current goal, or the last one once all are reached.
@@ -82,8 +80,7 @@ impl LessonState {
 
 impl Model {
     /// The lesson, unless the user has hidden it.
-    // RENAME: visible_lesson
-    pub fn shown_lesson(&self) -> Option<&LessonState> {
+    pub fn visible_lesson(&self) -> Option<&LessonState> {
         let lesson_state = self.lesson_state.as_deref()?;
         if lesson_state.is_hidden { None } else { Some(lesson_state) }
     }
@@ -96,12 +93,12 @@ impl Model {
     pub fn is_in_slow_motion(&self) -> bool {
         // Ignore unreachable managers, because the view keeps their last status, which may be out of date.
         let mut managers = self.cluster.managers.iter();
-        managers.any(|(id, status)| status.is_slowed && !self.cluster.lost_managers.contains_key(id))
+        managers.any(|(id, status)| status.is_slowed && !self.cluster.unreachable_managers.contains_key(id))
     }
 
     /// When the lesson presses its next key, if it is demonstrating a goal.
     pub fn next_lesson_key_ms(&self) -> Option<i64> {
         let lesson_state = self.lesson_state.as_ref()?;
-        if lesson_state.typing.is_empty() { None } else { Some(lesson_state.next_key_at_ms) }
+        if lesson_state.pending_keys.is_empty() { None } else { Some(lesson_state.next_key_at_ms) }
     }
 }

@@ -6,15 +6,14 @@ use std::rc::Rc;
 
 use wardroom_view::due::Renewal;
 use wardroom_view::format;
+use wardroom_view::secret_index::FileCounts;
 use wardroom_view::secrets::SecretState;
-use wardroom_view::states::FileCounts;
 
 use super::geometry::Viewport;
 use super::{Fields, Filter};
 
 /// The key of the row that stands for the older rows, which stay folded until the user opens that row.
-// RENAME: OLDER_ROWS_KEY
-pub const FOLD: &str = "(older)";
+pub const OLDER_ROWS_KEY: &str = "(older)";
 
 const GROUP_PREFIX: &str = "(group)";
 
@@ -62,8 +61,7 @@ pub struct Folded {
 
 /// A fold in a long list of secrets: one row that stands for all secrets whose names have a common prefix.
 #[derive(Debug, Default)]
-// RENAME: PrefixFold
-pub struct Prefix {
+pub struct PrefixFold {
     pub text: String,
     /// The number of other folds that contain this one.
     pub depth: usize,
@@ -97,25 +95,21 @@ pub struct List {
     pub marked: BTreeSet<String>,
     /// The key and the searchable fields of each row, in order, so that the next letter of a filter need not build them
     /// again. It is empty until a filter is typed, and has only the first rows if `has_more` is set.
-    // RENAME: search_cache
-    pub searched: Vec<(String, Fields)>,
+    pub search_cache: Vec<(String, Fields)>,
     /// The summary of the older rows, if there are any.
-    // RENAME: older_rows
-    pub folded: Option<Folded>,
+    pub older_rows: Option<Folded>,
     /// Whether the user has unfolded the older rows.
-    // RENAME: shows_older_rows
-    pub unfolded: bool,
+    pub shows_older_rows: bool,
     /// The rows that stand for other rows, by key. In the audit log, each has the sequence numbers of its records.
     pub folds: BTreeMap<String, Vec<u64>>,
     /// The keys of the open folds, both from `folds` and from `prefixes`.
     pub open_folds: BTreeSet<String>,
     /// The folds of a long list of secrets, by the keys of their rows.
-    pub prefixes: BTreeMap<String, Prefix>,
+    pub prefixes: BTreeMap<String, PrefixFold>,
     /// The number of columns that are scrolled out of view. The first column never scrolls.
     pub skipped_columns: usize,
     /// The index of the selected cell, not counting the first column. Only used by lists whose cells can be selected.
-    // RENAME: selected_cell
-    pub cell: usize,
+    pub selected_cell: usize,
     /// What the last frame showed of the list.
     pub viewport: Viewport,
 }
@@ -133,15 +127,14 @@ impl List {
 
     /// Whether a row with these fields passes the filter.
     pub fn passes(&self, fields: &Fields) -> bool {
-        self.filter.passes(|field_name, pattern| fields.has(field_name, pattern))
+        self.filter.passes(|field_name, pattern| fields.matches(field_name, pattern))
     }
 
     /// Sets the rows to those cached rows that pass the filter.
-    // RENAME: filter_cached_rows
-    pub fn search(&mut self) {
-        let matching_rows = self.searched.iter().filter(|(_, fields)| self.passes(fields));
+    pub fn filter_cached_rows(&mut self) {
+        let matching_rows = self.search_cache.iter().filter(|(_, fields)| self.passes(fields));
         let keys: Vec<String> = matching_rows.map(|(key, _)| key.clone()).collect();
-        self.set_keys(keys, self.searched.len());
+        self.set_keys(keys, self.search_cache.len());
     }
 
     fn position_of(&self, key: &str) -> Option<usize> {
@@ -176,8 +169,7 @@ impl List {
     }
 
     /// Marks the selected row, or removes its mark. The heading of a group cannot be marked.
-    // RENAME: toggle_mark
-    pub fn mark(&mut self) {
+    pub fn toggle_mark(&mut self) {
         let Some(key) = &self.selected else { return };
         if group_name(key).is_some() {
             return;
@@ -189,8 +181,7 @@ impl List {
     }
 
     /// Marks every row that passes the filter. If all are marked, removes the marks.
-    // RENAME: toggle_all_marks
-    pub fn mark_all(&mut self) {
+    pub fn toggle_all_marks(&mut self) {
         let markable_keys = self.keys.iter().filter(|key| group_name(key).is_none());
         let are_all_marked = markable_keys.clone().all(|key| self.marked.contains(key));
         self.marked = if are_all_marked { BTreeSet::new() } else { markable_keys.cloned().collect() };
@@ -216,8 +207,7 @@ impl List {
     }
 
     /// Returns the marked rows that pass the filter, in order, including those inside closed folds.
-    // RENAME: visible_marks
-    pub fn marked_and_shown(&self) -> Vec<String> {
+    pub fn visible_marks(&self) -> Vec<String> {
         self.keys.iter().flat_map(|key| self.marks_of(key)).cloned().collect()
     }
 
@@ -239,18 +229,16 @@ impl List {
 
     /// Moves the selected cell by `step` columns, and stops at the ends of a row with `cell_count` cells.
     pub fn step_cell(&mut self, step: isize, cell_count: usize) {
-        self.cell = self.cell.saturating_add_signed(step).min(cell_count.saturating_sub(1));
+        self.selected_cell = self.selected_cell.saturating_add_signed(step).min(cell_count.saturating_sub(1));
     }
 
     /// Formats the number of rows that pass the filter: `12`, or `200+` if the search has stopped early.
-    // RENAME: count_label
-    pub fn count(&self) -> String {
+    pub fn count_label(&self) -> String {
         format!("{}{}", format::number(self.keys.len()), if self.has_more { "+" } else { "" })
     }
 
     /// The number of rows that fit into the last frame, but at least 1.
-    // RENAME: page_height
-    pub fn page(&self) -> isize {
+    pub fn page_height(&self) -> isize {
         isize::try_from(self.viewport.height()).unwrap_or(1).max(1)
     }
 

@@ -29,31 +29,27 @@ pub struct Shares {
 }
 
 #[derive(Debug)]
-// RENAME: UnlockScreen
-pub struct Locked {
+pub struct UnlockScreen {
     pub input: SecretInput,
     /// The status of the lock, or `None` until the manager has reported it.
-    // RENAME: status
-    pub facts: Option<LockStatus>,
+    pub status: Option<LockStatus>,
     /// The time of the next allowed attempt; 0 if it is allowed now.
-    // RENAME: retry_at_ms
-    pub until_ms: i64,
+    pub retry_at_ms: i64,
     pub pending: Option<PendingRequest>,
     pub note: Option<(Level, String)>,
     /// Whether the manager has been unlocked. The screen stays open until the console has reconnected.
-    // RENAME: is_unlocked
-    pub opened: bool,
+    pub is_unlocked: bool,
 }
 
-impl Locked {
+impl UnlockScreen {
     pub fn new() -> Self {
         Self {
-            input: SecretInput::up_to(LENGTH_MAX),
-            facts: None,
-            until_ms: 0,
+            input: SecretInput::with_capacity(LENGTH_MAX),
+            status: None,
+            retry_at_ms: 0,
             pending: None,
             note: None,
-            opened: false,
+            is_unlocked: false,
         }
     }
 
@@ -66,19 +62,19 @@ impl Locked {
         let wait_ms = i64::try_from(status.wait_ms).unwrap_or(i64::MAX);
         let deadline_ms = if wait_ms > 0 { now_ms.saturating_add(wait_ms) } else { 0 };
         // Each report yields a slightly different deadline for the same wait, so ignore differences below a second.
-        let has_deadline_moved = deadline_ms.abs_diff(self.until_ms) >= 1000;
+        let has_deadline_moved = deadline_ms.abs_diff(self.retry_at_ms) >= 1000;
         if has_deadline_moved {
-            self.until_ms = deadline_ms;
+            self.retry_at_ms = deadline_ms;
         }
 
-        let has_status_changed = self.facts.as_ref().map(without_wait) != Some(without_wait(&status));
-        self.facts = Some(status);
+        let has_status_changed = self.status.as_ref().map(without_wait) != Some(without_wait(&status));
+        self.status = Some(status);
         has_deadline_moved || has_status_changed
     }
 
     /// Returns how many shares the manager has and needs, or `None` before it has received the first one.
     pub fn shares(&self) -> Option<Shares> {
-        let status = self.facts.as_ref()?;
+        let status = self.status.as_ref()?;
         if status.shares_need == 0 || status.shares_have == 0 {
             return None;
         }
@@ -93,9 +89,9 @@ impl Locked {
     pub fn refusal(&self, now_ms: i64) -> Option<&'static str> {
         if self.input.is_empty() {
             Some("type or paste the unlock key, or one of its shares")
-        } else if now_ms < self.until_ms {
+        } else if now_ms < self.retry_at_ms {
             Some("too soon after the last attempt: wait, then press enter")
-        } else if !PREFIXES.iter().any(|prefix| self.input.begins_with(prefix)) {
+        } else if !PREFIXES.iter().any(|prefix| self.input.starts_with(prefix)) {
             Some("not an unlock key: keys start with SWMKEY-1-, shares with SWMSHARE-1-; the field was cleared")
         } else {
             None
@@ -118,21 +114,21 @@ mod tests {
 
     #[test]
     fn a_wait_that_only_gets_shorter_draws_nothing() {
-        let mut locked = Locked::new();
+        let mut locked = UnlockScreen::new();
         assert!(locked.apply_status(status(8000, 0), 1000));
-        assert_eq!(locked.until_ms, 9000);
+        assert_eq!(locked.retry_at_ms, 9000);
         assert!(!locked.apply_status(status(5000, 0), 4010));
-        assert_eq!(locked.until_ms, 9000, "the end of the wait does not move");
+        assert_eq!(locked.retry_at_ms, 9000, "the end of the wait does not move");
         assert!(locked.apply_status(status(5000, 1), 4010));
         assert!(locked.apply_status(status(0, 1), 9000));
-        assert_eq!(locked.until_ms, 0);
+        assert_eq!(locked.retry_at_ms, 0);
         assert_eq!(locked.shares(), Some(Shares { have: 1, need: 3 }));
     }
 
     #[test]
     fn only_input_that_looks_like_a_key_is_sent() {
         let typed = |text: &str| {
-            let mut locked = Locked::new();
+            let mut locked = UnlockScreen::new();
             locked.input.paste(text).expect("it fits");
             locked.refusal(0).is_none()
         };

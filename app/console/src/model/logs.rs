@@ -20,14 +20,11 @@ pub struct Line {
     pub at_ms: i64,
     pub task: String,
     /// Whether earlier lines of this task were lost.
-    // RENAME: follows_gap
-    pub lost: bool,
+    pub follows_gap: bool,
     /// Whether the line describes how the task has ended, instead of being its output.
-    // RENAME: is_exit_note
-    pub ended: bool,
+    pub is_exit_note: bool,
     /// Whether the line contains the text that the user searches for.
-    // RENAME: is_hit
-    pub hit: bool,
+    pub is_hit: bool,
     pub text: String,
 }
 
@@ -47,23 +44,20 @@ pub struct LoggedTask {
     task_id: String,
     pub node_id: String,
     /// A description of how the task has ended, or `None` while it runs.
-    // RENAME: exit_note
-    pub ended: Option<String>,
+    pub exit_note: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stream {
     Open,
-    // RENAME: Ended
-    Over,
+    Ended,
     Broken(String),
 }
 
 #[derive(Debug)]
 pub struct Logs {
     pub request_id: RequestId,
-    // RENAME: subject
-    pub about: Subject,
+    pub subject: Subject,
     pub stream: Stream,
     pub tasks: Vec<LoggedTask>,
     /// The text that the user searches for, in lower case.
@@ -71,8 +65,7 @@ pub struct Logs {
     /// Whether long lines are wrapped instead of cut.
     pub wraps: bool,
     /// The number of columns that are scrolled out of view while long lines are cut.
-    // RENAME: scrolled_columns
-    pub shift: usize,
+    pub scrolled_columns: usize,
     /// Whether the view is held still. New lines then go to `pending` instead of `visible`.
     is_held: bool,
     pending: LineBuffer,
@@ -125,12 +118,12 @@ impl Logs {
     pub fn new(subject: Subject, request_id: RequestId) -> Self {
         Self {
             request_id,
-            about: subject,
+            subject,
             stream: Stream::Open,
             tasks: Vec::new(),
             search: String::new(),
             wraps: false,
-            shift: 0,
+            scrolled_columns: 0,
             is_held: false,
             pending: LineBuffer::default(),
             visible: LineBuffer::default(),
@@ -142,22 +135,20 @@ impl Logs {
     }
 
     /// Sets the text to search for, and marks every line that contains it. Case is ignored.
-    // RENAME: set_search
-    pub fn find(&mut self, text: &str) {
+    pub fn set_search(&mut self, text: &str) {
         self.search = text.to_ascii_lowercase();
         for line in self.visible.lines.iter_mut().chain(&mut self.pending.lines) {
-            line.hit = matches_search(&line.text, &self.search);
+            line.is_hit = matches_search(&line.text, &self.search);
         }
     }
 
     /// The numbers of the lines that match the search, oldest first.
     pub fn hits(&self) -> Vec<u64> {
-        self.numbers().filter(|number| self.get(*number).is_some_and(|line| line.hit)).collect()
+        self.line_numbers().filter(|number| self.get(*number).is_some_and(|line| line.is_hit)).collect()
     }
 
     /// The index of a task in `tasks`, which decides its colour. An unknown task gets 0.
-    // RENAME: task_index
-    pub fn place_of(&self, task_name: &str) -> usize {
+    pub fn task_index(&self, task_name: &str) -> usize {
         self.tasks.iter().position(|task| task.name == task_name).unwrap_or(0)
     }
 
@@ -166,15 +157,15 @@ impl Logs {
         let index = self.tasks.iter().position(|task| task.name == line.task_name).unwrap_or(self.tasks.len());
         if index == self.tasks.len() {
             let name = line.task_name.clone();
-            self.tasks.push(LoggedTask { name, task_id: String::new(), node_id: String::new(), ended: None });
+            self.tasks.push(LoggedTask { name, task_id: String::new(), node_id: String::new(), exit_note: None });
         }
 
         let task = &mut self.tasks[index];
         if line.ended {
-            task.ended = Some(display_text(&line.text));
+            task.exit_note = Some(display_text(&line.text));
         } else if task.task_id != line.task_id {
             // A new task has taken over the name.
-            task.ended = None;
+            task.exit_note = None;
         }
         task.task_id.clone_from(&line.task_id);
         task.node_id.clone_from(&line.node_id);
@@ -185,14 +176,12 @@ impl Logs {
     }
 
     /// The number of lines that arrived while the view was held.
-    // RENAME: unseen_count
-    pub fn unseen(&self) -> u64 {
+    pub fn unseen_count(&self) -> u64 {
         self.pending.total_count()
     }
 
     /// Holds the view still, or releases it and shows all lines that arrived meanwhile.
-    // RENAME: set_held
-    pub fn hold(&mut self, is_held: bool) {
+    pub fn set_held(&mut self, is_held: bool) {
         self.is_held = is_held;
         if !is_held {
             for line in std::mem::take(&mut self.pending).lines {
@@ -208,9 +197,9 @@ impl Logs {
             let line = Line {
                 at_ms: line.at_ms,
                 task: line.task_name,
-                lost: line.lost,
-                ended: line.ended,
-                hit: matches_search(&text, &self.search),
+                follows_gap: line.lost,
+                is_exit_note: line.ended,
+                is_hit: matches_search(&text, &self.search),
                 text,
             };
             if self.is_held {
@@ -222,8 +211,7 @@ impl Logs {
     }
 
     /// The numbers of the lines that can be shown, oldest first.
-    // RENAME: line_numbers
-    pub fn numbers(&self) -> std::ops::Range<u64> {
+    pub fn line_numbers(&self) -> std::ops::Range<u64> {
         self.visible.first_number..self.visible.total_count()
     }
 
@@ -265,12 +253,12 @@ mod tests {
     fn lines_are_bounded_and_keep_their_numbers() {
         let mut logs = Logs::new(Subject::Screen(ScreenId::Tasks), 1);
         logs.append((0..6000).map(|number| line(&number.to_string())).collect());
-        assert_eq!(logs.numbers(), 1000..6000);
+        assert_eq!(logs.line_numbers(), 1000..6000);
         assert_eq!(logs.get(1000).map(|line| line.text.as_str()), Some("1000"));
         assert!(logs.get(999).is_none() && logs.get(6000).is_none());
         logs.append((0..1100).map(|_| line(&"x".repeat(LENGTH_MAX + 1))).collect());
         assert!(logs.visible.bytes <= BYTES_MAX, "{}", logs.visible.bytes);
-        let last = logs.numbers().end - 1;
+        let last = logs.line_numbers().end - 1;
         assert_eq!(logs.get(last).map(|line| line.text.len()), Some(LENGTH_MAX));
     }
 
@@ -279,10 +267,11 @@ mod tests {
         let at = |at_ms, task: &str| LogLine { at_ms, task_name: task.into(), ..line(task) };
         let mut logs = Logs::new(Subject::Screen(ScreenId::Tasks), 1);
         logs.append(vec![at(10, "a"), at(20, "a"), at(30, "a"), at(5, "b"), at(20, "b"), at(40, "b")]);
-        let times = logs.numbers().filter_map(|number| logs.get(number)).map(|line| (line.at_ms, line.task.as_str()));
+        let times =
+            logs.line_numbers().filter_map(|number| logs.get(number)).map(|line| (line.at_ms, line.task.as_str()));
         let expected = [(5, "b"), (10, "a"), (20, "a"), (20, "b"), (30, "a"), (40, "b")];
         assert_eq!(times.collect::<Vec<_>>(), expected);
-        logs.find("B");
+        logs.set_search("B");
         assert_eq!(logs.hits(), [0, 3, 5]);
     }
 
@@ -299,12 +288,12 @@ mod tests {
     fn lines_that_arrive_while_the_view_is_held_are_collected() {
         let mut logs = Logs::new(Subject::Screen(ScreenId::Tasks), 1);
         logs.append(vec![line("a")]);
-        logs.hold(true);
+        logs.set_held(true);
         logs.append((0..9000).map(|number| line(&number.to_string())).collect());
-        assert_eq!((logs.unseen(), logs.numbers()), (9000, 0..1));
-        logs.hold(false);
-        assert_eq!((logs.unseen(), logs.numbers().count()), (0, LINES_MAX));
-        let last = logs.numbers().end - 1;
+        assert_eq!((logs.unseen_count(), logs.line_numbers()), (9000, 0..1));
+        logs.set_held(false);
+        assert_eq!((logs.unseen_count(), logs.line_numbers().count()), (0, LINES_MAX));
+        let last = logs.line_numbers().end - 1;
         assert_eq!(logs.get(last).map(|line| line.text.as_str()), Some("8999"));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
-use wardroom_view::states::FileCounts;
+use wardroom_view::secret_index::FileCounts;
 
 /// A manager that runs tasks is on the map twice, once in each role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,8 +21,7 @@ impl<'a> Machine<'a> {
         }
     }
 
-    // RENAME: from_key
-    pub fn of_key(key: &'a str) -> Option<Self> {
+    pub fn from_key(key: &'a str) -> Option<Self> {
         match key.split_once('/')? {
             ("manager", id) => Some(Self::Manager(id)),
             (_, id) => Some(Self::Worker(id)),
@@ -38,14 +37,12 @@ impl<'a> Machine<'a> {
 
 /// Where a frame has drawn a machine. The arrow keys and the mouse use this to find machines.
 #[derive(Clone, Debug)]
-// RENAME: MachineArea
-pub struct MachinePlace {
+pub struct MachineArea {
     pub key: String,
     /// The area that the machine would have if all machines fitted on the screen.
     pub area: Rect,
     /// The area in which the machine is actually drawn. It is empty for a machine on another page of the map.
-    // RENAME: drawn_area
-    pub drawn: Rect,
+    pub drawn_area: Rect,
     pub shows_tasks: bool,
 }
 

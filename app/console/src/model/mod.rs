@@ -25,15 +25,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ratatui::layout::{Rect, Size};
 use wardroom_api::ClusterView;
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{ManagerStatus, Operator, OperatorRole};
 use wardroom_api::v1::{WatchMessage, watch_message};
-use wardroom_view::attention::Attention;
+use wardroom_view::attention::ClusterFinding;
 use wardroom_view::rotations;
-use wardroom_view::states::States;
+use wardroom_view::secret_index::SecretIndex;
 
 use crate::effect::{Effect, RequestId};
-use crate::operations::{Call, Edit, Pair};
+use crate::operations::{Call, GrantCell, GrantEdit};
 use crate::options::TuiOptions;
 use crate::theme::Tone;
 use activity::Activity;
@@ -41,8 +41,8 @@ pub use filter::{Fields, Filter};
 pub use followed::FollowedChanges;
 use leadership::Leadership;
 use lesson_state::{DemoReset, LessonState};
-pub use list::{FOLD, Folded, List, Sort, SortOrder, group_key, group_name};
-pub use lock::{Locked, PendingRequest};
+pub use list::{Folded, List, OLDER_ROWS_KEY, Sort, SortOrder, group_key, group_name};
+pub use lock::{PendingRequest, UnlockScreen};
 use logs::Logs;
 pub use navigation::{AuditView, History, ListId, ScreenId, TABS, Tab};
 pub use operation::{Editing, OperationPage, UnmarkedPaste};
@@ -164,12 +164,10 @@ pub struct Model {
     pub cluster: ClusterView,
     pub link: Link,
     pub lagging: Option<Box<LaggingView>>,
-    // RENAME: unread_secrets
-    pub unread: Option<UnreadSecrets>,
+    pub unread_secrets: Option<UnreadSecrets>,
     pub leadership: Leadership,
     /// The node id of the connected manager.
-    // RENAME: connected_manager
-    pub attached: Option<String>,
+    pub connected_manager: Option<String>,
     pub address: String,
     pub options: TuiOptions,
     /// Whether the cluster is a demo, whose nodes can be stopped.
@@ -186,23 +184,20 @@ pub struct Model {
     pub size: Size,
     pub history: History,
     /// Where the last frame has drawn the names of tabs.
-    // RENAME: tab_areas
-    pub tab_places: Vec<(Rect, ScreenId)>,
-    // RENAME: machine_areas
-    pub machine_places: Vec<map::MachinePlace>,
+    pub tab_areas: Vec<(Rect, ScreenId)>,
+    pub machine_areas: Vec<map::MachineArea>,
     pub motions: motion::Motions,
     pub rebuild: Rebuild,
     /// The titles of the columns that the user has hidden.
     pub hidden_columns: BTreeMap<ListId, Vec<String>>,
     /// Whether the cluster has changed since the rows were built. Unlike `rebuild`, this does not make a key wait for
     /// new rows.
-    // RENAME: cluster_changed
-    pub cluster_moved: bool,
+    pub cluster_changed: bool,
     /// The derived state of each secret. It is updated with every message of the watch stream, as is `secrets`.
-    pub states: States,
+    pub states: SecretIndex,
     pub secrets: SecretOrder,
     /// The cluster's problems, worst first. They are computed together with the rows.
-    pub problems: Vec<Attention>,
+    pub problems: Vec<ClusterFinding>,
     /// The sequence number of the first audit record that breaks the hash chain. It is computed together with the rows.
     pub broken_record: Option<u64>,
     pub screen_cache: ScreenCache,
@@ -215,7 +210,7 @@ pub struct Model {
     pub problems_only: bool,
     pub editing: Option<Editing>,
     /// Changes of grants that have not been sent yet.
-    pub staged: BTreeMap<Pair, Edit>,
+    pub staged: BTreeMap<GrantCell, GrantEdit>,
     /// The output of tasks, while its screen is shown.
     pub logs: Option<Box<Logs>>,
     pub overlay: Option<Overlay>,
@@ -228,7 +223,7 @@ pub struct Model {
     /// The earlier changes that are still under way.
     pub earlier_changes: Vec<FollowedChanges>,
     /// Set while the connected manager is locked. The unlock screen then hides all others.
-    pub lock: Option<Box<Locked>>,
+    pub lock: Option<Box<UnlockScreen>>,
     pub lesson_state: Option<Box<LessonState>>,
     pub finished_lessons: BTreeSet<String>,
     pub demo_reset: DemoReset,
@@ -256,8 +251,7 @@ impl Model {
         Self { address: address.to_owned(), terminal: size, size, now_ms, rebuild, dirty, ..Self::default() }
     }
 
-    // RENAME: with_options
-    pub fn with(self, options: TuiOptions) -> Self {
+    pub fn with_options(self, options: TuiOptions) -> Self {
         let is_viewer = options.myself.as_ref().is_some_and(|myself| myself.role == "viewer");
         let access = if options.read_only {
             Access::Locked
@@ -271,8 +265,7 @@ impl Model {
 
     /// The operator of this session. `None` for an admin who is not registered as an operator, and until the view has
     /// arrived.
-    // RENAME: current_operator
-    pub fn myself(&self) -> Option<&Operator> {
+    pub fn current_operator(&self) -> Option<&Operator> {
         let operator_id = match &self.options.myself {
             Some(certificate_identity) => &certificate_identity.id,
             None => &self.cluster.caller.as_ref()?.operator_id,
@@ -281,11 +274,10 @@ impl Model {
     }
 
     /// Describes who uses this session: `ada, admin`, or `ben, team shop`, or only the role while the name is unknown.
-    // RENAME: identity_label
-    pub fn identity(&self) -> Option<String> {
-        if let Some(operator) = self.myself() {
+    pub fn identity_label(&self) -> Option<String> {
+        if let Some(operator) = self.current_operator() {
             return Some(if operator.team.is_empty() {
-                format!("{}, {}", operator.name, operator.role().word())
+                format!("{}, {}", operator.name, operator.role().label())
             } else {
                 format!("{}, team {}", operator.name, operator.team)
             });
@@ -294,18 +286,17 @@ impl Model {
             return Some(certificate_identity.role.to_owned());
         }
         // Users of a demo or of their own cluster need not be told who they are.
-        if self.is_demo || self.options.is_own {
+        if self.is_demo || self.options.hosts_cluster {
             return None;
         }
         self.cluster.caller.as_ref().map(|caller| format!("{}, admin", caller.name))
     }
 
     fn is_viewer(&self) -> bool {
-        self.myself().is_some_and(|myself| myself.role() == OperatorRole::Viewer)
+        self.current_operator().is_some_and(|myself| myself.role() == OperatorRole::Viewer)
     }
 
-    // RENAME: is_read_only
-    pub fn read_only(&self) -> bool {
+    pub fn is_read_only(&self) -> bool {
         self.access != Access::ReadWrite || self.is_viewer()
     }
 
@@ -315,23 +306,22 @@ impl Model {
     }
 
     pub fn screen(&self) -> &ScreenId {
-        &self.history.here().screen
+        &self.history.current().screen
     }
 
     /// The list that receives the keys.
-    // RENAME: focused_list
-    pub fn focused(&self) -> ListId {
+    pub fn focused_list(&self) -> ListId {
         let lists = self.screen().lists();
-        lists[self.history.here().focus.min(lists.len() - 1)]
+        lists[self.history.current().focus.min(lists.len() - 1)]
     }
 
     /// A list of this screen, or `None` if its rows have not been built yet.
     pub fn list(&self, id: ListId) -> Option<&List> {
-        self.history.here().lists.get(&id)
+        self.history.current().lists.get(&id)
     }
 
     pub fn list_mut(&mut self, id: ListId) -> &mut List {
-        self.history.here_mut().lists.entry(id).or_default()
+        self.history.current_mut().lists.entry(id).or_default()
     }
 
     /// The key of the selected row in a list of this screen.
@@ -340,8 +330,7 @@ impl Model {
     }
 
     /// Asks for a new frame, unless a more urgent one was already requested.
-    // RENAME: request_frame
-    pub fn wants_frame(&mut self, dirty: Dirty) {
+    pub fn request_frame(&mut self, dirty: Dirty) {
         self.dirty = self.dirty.max(dirty);
     }
 
@@ -359,12 +348,11 @@ impl Model {
         if self.messages.len() > MESSAGES_MAX {
             self.messages.pop_front();
         }
-        self.wants_frame(Dirty::Now);
+        self.request_frame(Dirty::Now);
     }
 
     /// The latest message, unless it has timed out. Opening a screen or a page also hides it, unless it is an error.
-    // RENAME: visible_message
-    pub fn message(&self) -> Option<&Message> {
+    pub fn visible_message(&self) -> Option<&Message> {
         let latest = self.messages.back()?;
         let is_dismissed = latest.level != Level::Bad && latest.at_ms < self.opened_ms;
         let has_timed_out = self.now_ms.saturating_sub(latest.at_ms) >= MESSAGE_VISIBLE_MS;
@@ -380,22 +368,20 @@ impl Model {
         self.show_message(Level::Warn, text);
     }
 
-    // RENAME: new_request_id
-    pub fn request_id(&mut self) -> RequestId {
+    pub fn new_request_id(&mut self) -> RequestId {
         self.next_request_id += 1;
         self.next_request_id
     }
 
     /// Requests an API call. Its response will carry the returned id.
     pub fn call(&mut self, call: Call) -> RequestId {
-        let request_id = self.request_id();
+        let request_id = self.new_request_id();
         self.effects.push(Effect::Call(request_id, call));
         request_id
     }
 
     /// Asks for rows to be rebuilt before the next frame or key, unless a larger rebuild was already requested.
-    // RENAME: request_rebuild
-    pub fn needs(&mut self, rebuild: Rebuild) {
+    pub fn request_rebuild(&mut self, rebuild: Rebuild) {
         self.rebuild = self.rebuild.max(rebuild);
     }
 
@@ -405,7 +391,7 @@ impl Model {
         if self.shows_motion() {
             self.motions.observe(&self.cluster, &message, self.now_ms);
         }
-        let has_changed = self.states.take(&mut self.cluster, message, self.now_ms);
+        let has_changed = self.states.apply_message(&mut self.cluster, message, self.now_ms);
 
         if is_snapshot {
             self.older_records = OlderRecords::NotRead;
@@ -441,16 +427,15 @@ impl Model {
     }
 
     /// Replaces the whole view of the cluster.
-    // RENAME: replace_view
-    pub fn show(&mut self, view: ClusterView) {
+    pub fn replace_view(&mut self, view: ClusterView) {
         self.cluster = view;
         self.older_records = OlderRecords::NotRead;
         #[cfg(test)]
         count_visits(self.cluster.secrets.len());
-        self.states = States::of(&self.cluster, self.now_ms);
+        self.states = SecretIndex::build(&self.cluster, self.now_ms);
         self.order_secrets();
-        self.cluster_moved = true;
-        self.needs(Rebuild::Rows);
+        self.cluster_changed = true;
+        self.request_rebuild(Rebuild::Rows);
     }
 
     /// Updates the states and the sorted entries of the secrets that a message or the passing of time has changed.
@@ -459,20 +444,19 @@ impl Model {
         #[cfg(test)]
         count_visits(changed_ids.len());
         self.secrets.update(&self.cluster, &self.states, &changed_ids, self.now_ms);
-        self.states.new.clear();
+        self.states.added_secrets.clear();
     }
 
     /// Requests a full rebuild if a filter was applied to only a part of its list, as it is while the user types it.
     pub fn finish_search(&mut self) {
         let has_partial_list = self.screen().lists().iter().any(|id| self.list(*id).is_some_and(|list| list.has_more));
         if has_partial_list || matches!(self.rebuild, Rebuild::Filter(_)) {
-            self.needs(Rebuild::Rows);
+            self.request_rebuild(Rebuild::Rows);
         }
     }
 
     /// Since when the data on the screen may be out of date, because the connection or the leader was lost.
-    // RENAME: stale_since_ms
-    pub fn old_since_ms(&self) -> Option<i64> {
+    pub fn stale_since_ms(&self) -> Option<i64> {
         match self.link {
             Link::Stale { since_ms, .. } => Some(since_ms),
             Link::Live => self.leadership.gone_since_ms,
@@ -482,13 +466,13 @@ impl Model {
 
     /// Whether the request for a page of secrets has failed, and can be repeated.
     pub fn must_retry_secret_page(&self) -> bool {
-        self.link == Link::Live && self.unread.as_ref().is_some_and(|unread| unread.request_id.is_none())
+        self.link == Link::Live && self.unread_secrets.as_ref().is_some_and(|unread| unread.request_id.is_none())
     }
 
     /// The next time at which the screen changes without an event, in Unix milliseconds.
     pub fn next_change_ms(&self, now_ms: i64) -> Option<i64> {
         if let Some(locked) = &self.lock {
-            return if locked.until_ms > 0 { Some(locked.until_ms.max(now_ms)) } else { None };
+            return if locked.retry_at_ms > 0 { Some(locked.retry_at_ms.max(now_ms)) } else { None };
         }
         if matches!(self.link, Link::Connecting(_)) {
             return None;
@@ -521,12 +505,12 @@ impl Model {
     /// Whether the screen counts seconds, or something has to be checked or retried every second.
     fn needs_tick_every_second(&self, now_ms: i64) -> bool {
         let has_just_become_stale =
-            self.old_since_ms().is_some_and(|since_ms| now_ms.saturating_sub(since_ms) < 60_000);
+            self.stale_since_ms().is_some_and(|since_ms| now_ms.saturating_sub(since_ms) < 60_000);
         let shows_running_rotation = match self.screen() {
             ScreenId::Rotation(id) => self.cluster.rotations.get(id).is_some_and(rotations::is_running),
             _ => false,
         };
-        let shows_countdown = matches!(&self.overlay, Some(Overlay::Shown(reveal)) if reveal.until_ms().is_some());
+        let shows_countdown = matches!(&self.overlay, Some(Overlay::Reveal(reveal)) if reveal.until_ms().is_some());
 
         self.followed_changes().any(FollowedChanges::is_under_way)
             || self.must_retry_secret_page()

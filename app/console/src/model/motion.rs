@@ -18,8 +18,7 @@ pub enum Motion {
     /// A worker has confirmed the erasure of a task's file.
     Erased { secret_id: String, task_id: String },
     /// Another manager has replaced this one as the leader.
-    // RENAME: LeaderReplaced
-    Replaced { node_id: String },
+    LeaderReplaced { node_id: String },
 }
 
 /// The progress of one animation.
@@ -31,8 +30,7 @@ pub struct Progress {
 impl Progress {
     /// Returns the step that the animation has reached, if it has `step_count` steps in all. The result is less than
     /// `step_count`, unless that is 0.
-    // RENAME: current_step
-    pub fn of(self, step_count: usize) -> usize {
+    pub fn current_step(self, step_count: usize) -> usize {
         step_count * usize::try_from(self.elapsed_ms).unwrap_or(0) / usize::try_from(DURATION_MS).unwrap_or(1)
     }
 }

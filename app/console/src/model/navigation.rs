@@ -8,7 +8,7 @@ use wardroom_view::Requirement;
 use wardroom_view::attention::About;
 
 use super::List;
-use crate::operations::Pair;
+use crate::operations::GrantCell;
 
 /// All lists of the console. Each has a description in `rows/lists/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,7 +97,7 @@ pub enum ScreenId {
     Grants,
     /// Explains for each pair of a service and a secret why the service can or cannot read it, optionally for one task.
     Why {
-        pairs: Vec<Pair>,
+        pairs: Vec<GrantCell>,
         task: Option<String>,
     },
     Nodes,
@@ -239,8 +239,7 @@ impl ScreenId {
     }
 
     /// The screen that shows more about a problem.
-    // RENAME: for_problem
-    pub fn about(about: &About) -> Self {
+    pub fn for_problem(about: &About) -> Self {
         match about {
             About::Managers => Self::Raft,
             About::Keys => Self::Keys,
@@ -302,23 +301,21 @@ impl Default for History {
 }
 
 impl History {
-    // RENAME: current
-    pub fn here(&self) -> &Visit {
+    pub fn current(&self) -> &Visit {
         self.0.last().expect("the history is never empty")
     }
 
-    // RENAME: current_mut
-    pub fn here_mut(&mut self) -> &mut Visit {
+    pub fn current_mut(&mut self) -> &mut Visit {
         self.0.last_mut().expect("the history is never empty")
     }
 
     /// Makes this screen the current one. If the history is full, its oldest screen is forgotten.
     pub fn visit(&mut self, screen: ScreenId) {
-        if self.here().screen == screen {
+        if self.current().screen == screen {
             return;
         }
         // Drop the rows, which are rebuilt when the user comes back.
-        for list in self.here_mut().lists.values_mut() {
+        for list in self.current_mut().lists.values_mut() {
             list.keys = Rc::default();
         }
         self.0.push(Visit::new(screen));
@@ -352,13 +349,13 @@ mod tests {
     fn going_back_restores_the_selection() {
         let mut history = History::default();
         history.visit(ScreenId::Secrets);
-        let list = history.here_mut().lists.entry(ListId::Secrets).or_default();
+        let list = history.current_mut().lists.entry(ListId::Secrets).or_default();
         list.set_keys(vec!["a".into(), "b".into()], 2);
         list.step(1);
         history.visit(ScreenId::Secret("b".into()));
         assert!(history.back());
-        let list = &history.here().lists[&ListId::Secrets];
-        assert_eq!((&history.here().screen, list.selected.as_deref()), (&ScreenId::Secrets, Some("b")));
+        let list = &history.current().lists[&ListId::Secrets];
+        assert_eq!((&history.current().screen, list.selected.as_deref()), (&ScreenId::Secrets, Some("b")));
         assert!(history.back() && !history.back());
         (0..300).for_each(|number| history.visit(ScreenId::Secret(number.to_string())));
         assert_eq!(history.0.len(), VISITS_MAX);

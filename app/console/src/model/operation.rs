@@ -7,9 +7,9 @@ use super::{Level, Model};
 use crate::effect::PathInfo;
 use crate::effect::RequestId;
 use crate::input::{LineInput, SecretInput};
-use crate::operations::ShownPlan;
+use crate::operations::CombinedPlan;
 use crate::operations::form::{FormError, PathUse};
-use crate::operations::{Edited, EditedConfig, Operation, OperationError, Page};
+use crate::operations::{EditedConfig, EditedService, Operation, OperationError, Page};
 use crate::widgets::Text;
 
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub struct OperationPage {
     /// The command lines from which `operation` was made.
     pub lines: Vec<Vec<String>>,
     /// The latest plan. It stays on the screen until the plan for newer input arrives. See [`Self::current_plan`].
-    pub plan: Option<ShownPlan>,
+    pub plan: Option<CombinedPlan>,
     pub is_plan_outdated: bool,
     /// The description of the plan that the user reads.
     pub overview: Option<Overview>,
@@ -29,14 +29,11 @@ pub struct OperationPage {
     /// The running job that computes a plan, and whether the input has changed since that job began.
     pub planning: Option<(RequestId, bool)>,
     /// What a command has printed before it failed.
-    // RENAME: failure_output
-    pub printed: Vec<Text>,
+    pub failure_output: Vec<Text>,
     /// The lookup of the path that the user has typed last.
-    // RENAME: path_lookup
-    pub path: Option<PathLookup>,
+    pub path_lookup: Option<PathLookup>,
     /// The job that runs the confirmed change, while the console waits for its result.
-    // RENAME: running_job
-    pub sent: Option<RequestId>,
+    pub running_job: Option<RequestId>,
     /// What the failed attempts so far have done to the cluster.
     pub changed: Changed,
     /// Warnings about the typed value, which are shown with the plan.
@@ -51,8 +48,7 @@ pub struct OperationPage {
     /// The first visible line of the plan.
     pub top: usize,
     /// The largest value of `top` that the last frame allowed.
-    // RENAME: max_top
-    pub last_top: usize,
+    pub max_top: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +90,7 @@ pub struct PathLookup {
 /// What is open in the user's editor.
 #[derive(Debug)]
 pub enum Editing {
-    Service(Edited),
+    Service(EditedService),
     /// This call is reading the config with this id. The editor opens when the text arrives.
     Reading(RequestId, String),
     Config(EditedConfig),
@@ -110,7 +106,7 @@ pub struct UnmarkedPaste {
 impl OperationPage {
     pub fn new(page: Page, operation: Result<Operation, OperationError>) -> Self {
         Self {
-            lines: page.lines(),
+            lines: page.command_lines(),
             page,
             operation,
             plan: None,
@@ -118,9 +114,9 @@ impl OperationPage {
             overview: None,
             planned_ms: 0,
             planning: None,
-            printed: Vec::new(),
-            path: None,
-            sent: None,
+            failure_output: Vec::new(),
+            path_lookup: None,
+            running_job: None,
             changed: Changed::Nothing,
             value_warnings: Vec::new(),
             confirmation: LineInput::default(),
@@ -129,11 +125,11 @@ impl OperationPage {
             note: None,
             was_esc_pressed: false,
             top: 0,
-            last_top: 0,
+            max_top: 0,
         }
     }
 
-    pub fn set_plan(&mut self, plan: ShownPlan, view: &ClusterView, now_ms: i64) {
+    pub fn set_plan(&mut self, plan: CombinedPlan, view: &ClusterView, now_ms: i64) {
         self.plan = Some(plan);
         self.is_plan_outdated = false;
         self.describe_plan(view, now_ms);
@@ -150,7 +146,7 @@ impl OperationPage {
     }
 
     /// The plan, if it was made for the present input.
-    pub fn current_plan(&self) -> Option<&ShownPlan> {
+    pub fn current_plan(&self) -> Option<&CombinedPlan> {
         if self.is_plan_outdated { None } else { self.plan.as_ref() }
     }
 
@@ -161,15 +157,13 @@ impl OperationPage {
 
     /// Whether planning has to wait until the focus leaves the current field, because the plan is slow to compute or
     /// would read a path that is only half typed.
-    // RENAME: is_planning_deferred
-    pub fn plan_waits(&self) -> bool {
+    pub fn is_planning_deferred(&self) -> bool {
         let form = &self.page.form;
         (self.page.has_slow_plan && form.takes_text()) || form.focused_path_use() == Some(PathUse::Existing)
     }
 
     /// Whether the change is confirmed with the name of its object, because it cannot be undone.
-    // RENAME: needs_name_confirmation
-    pub fn needs_name(&self) -> bool {
+    pub fn needs_name_confirmation(&self) -> bool {
         self.operation.as_ref().is_ok_and(|operation| operation.command.destroys)
     }
 
@@ -184,17 +178,15 @@ impl OperationPage {
     }
 
     /// Returns the result of the latest lookup, if that lookup was for this path.
-    // RENAME: path_info
-    pub fn found_at(&self, path: &str) -> Option<&PathInfo> {
-        let lookup = self.path.as_ref()?;
+    pub fn path_info(&self, path: &str) -> Option<&PathInfo> {
+        let lookup = self.path_lookup.as_ref()?;
         if lookup.typed_path == path { lookup.info.as_ref() } else { None }
     }
 
     /// Finds a field that should name a new file, but names an existing one. Returns its position and an error message.
-    // RENAME: existing_file_error
-    pub fn taken_path(&self) -> Option<(usize, String)> {
+    pub fn existing_file_error(&self) -> Option<(usize, String)> {
         for (position, path) in self.page.form.new_paths() {
-            if self.found_at(path).is_some_and(|info| info.file.is_ok()) {
+            if self.path_info(path).is_some_and(|info| info.file.is_ok()) {
                 return Some((position, format!("{path} already exists; specify a new file")));
             }
         }
@@ -210,15 +202,15 @@ impl OperationPage {
     /// The name that has to be typed, if the focus is on its field. It is empty until the plan has arrived.
     pub fn name_to_confirm(&self) -> Option<&str> {
         // The field for the name comes after all fields of the form.
-        if !self.needs_name() || self.page.form.focus < self.page.form.visible().len() {
+        if !self.needs_name_confirmation() || self.page.form.focus < self.page.form.visible_indexes().len() {
             return None;
         }
-        Some(self.plan.as_ref().map(ShownPlan::name).unwrap_or_default())
+        Some(self.plan.as_ref().map(CombinedPlan::confirmation_name).unwrap_or_default())
     }
 
     /// Whether the next `esc` only shows a warning, because leaving the page would discard typed input.
     pub fn warns_before_leaving(&self) -> bool {
-        !self.was_esc_pressed && self.sent.is_none() && self.page.form.has_typed_input()
+        !self.was_esc_pressed && self.running_job.is_none() && self.page.form.has_typed_input()
     }
 
     /// Whether typed characters go into a field instead of being commands.
@@ -230,7 +222,7 @@ impl OperationPage {
     /// starts a value, because users press it routinely.
     pub fn takes_letter(&self, letter: char, is_run_key: bool) -> bool {
         let form = &self.page.form;
-        self.takes_text() || form.claims(letter) || (form.awaits_value_below() && !is_run_key)
+        self.takes_text() || form.searches_with_letter(letter) || (form.awaits_value_below() && !is_run_key)
     }
 
     pub fn wipe(&mut self) {
@@ -244,7 +236,7 @@ impl Model {
         let detached_changes = self.detached_jobs.iter().filter(|job| !job.operation.only_reads());
         let mut request_ids: Vec<RequestId> = detached_changes.map(|job| job.request_id).collect();
         if let Some(page) = &self.operation
-            && let Some(request_id) = page.sent
+            && let Some(request_id) = page.running_job
         {
             request_ids.push(request_id);
         }

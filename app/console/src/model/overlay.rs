@@ -17,8 +17,7 @@ pub enum Overlay {
     /// The menu of actions for the selected row, with the index of its selected entry.
     Menu(usize),
     /// The page that reveals a join token or an unlock key.
-    // RENAME: Reveal
-    Shown(Reveal),
+    Reveal(Reveal),
 }
 
 #[derive(Debug)]
@@ -26,8 +25,7 @@ pub struct Columns {
     pub list: ListId,
     pub titles: Vec<String>,
     /// The index of the selected column.
-    // RENAME: selected
-    pub at: usize,
+    pub selected: usize,
 }
 
 #[derive(Debug, Default)]
@@ -60,19 +58,16 @@ pub struct TextPage {
     pub lines: Vec<Text>,
     pub top: usize,
     /// The number of columns that are scrolled out of view.
-    // RENAME: scrolled_columns
-    pub left: usize,
+    pub scrolled_columns: usize,
     /// The number of lines that the last frame showed, for the keys that scroll by a page.
     pub height: usize,
     /// The input line of the search, while the user is typing in it.
-    // RENAME: search_input
-    pub typed: Option<LineInput>,
+    pub search_input: Option<LineInput>,
     /// The text whose occurrences are highlighted, in lower case.
     pub search: String,
     pub links: Vec<Link>,
     /// The index of the selected link.
-    // RENAME: selected_link
-    pub link: Option<usize>,
+    pub selected_link: Option<usize>,
 }
 
 /// A part of a text page that opens another one.
@@ -89,14 +84,12 @@ impl TextPage {
         Self { title: title.into(), lines, ..Self::default() }
     }
 
-    // RENAME: with_links
-    pub fn linked(self, links: Vec<Link>) -> Self {
+    pub fn with_links(self, links: Vec<Link>) -> Self {
         Self { links, ..self }
     }
 
     /// The largest useful value of `top`, at which the last line is at the bottom of the page.
-    // RENAME: max_top
-    pub fn last_top(&self) -> usize {
+    pub fn max_top(&self) -> usize {
         self.lines.len().saturating_sub(self.height)
     }
 
@@ -104,13 +97,13 @@ impl TextPage {
     pub fn scroll_into_view(&mut self, line: usize) {
         let height = self.height.max(1);
         if line < self.top || line >= self.top + height {
-            self.top = line.saturating_sub(height / 3).min(self.last_top());
+            self.top = line.saturating_sub(height / 3).min(self.max_top());
         }
     }
 
     /// The indexes of the lines that match the search.
     fn hits(&self) -> Vec<usize> {
-        (0..self.lines.len()).filter(|index| self.lines[*index].has(&self.search)).collect()
+        (0..self.lines.len()).filter(|index| self.lines[*index].matches_search(&self.search)).collect()
     }
 
     /// Scrolls to the first matching line at or after `start_line`. If there is none, wraps around to the first match.
@@ -118,12 +111,11 @@ impl TextPage {
         let hits = self.hits();
         let Some(first_hit) = hits.first() else { return };
         let line = hits.iter().find(|hit| **hit >= start_line).unwrap_or(first_hit);
-        self.top = (*line).min(self.last_top());
+        self.top = (*line).min(self.max_top());
     }
 
     /// Formats the number of lines, or the number of matching lines during a search.
-    // RENAME: line_count_label
-    pub fn position(&self) -> String {
+    pub fn line_count_label(&self) -> String {
         if self.search.is_empty() {
             return format::count(self.lines.len(), "line");
         }
@@ -138,16 +130,14 @@ const LENGTH_MAX: usize = 1024;
 
 /// Returns the text if it can be a token or an unlock key, which is a single word of printable ASCII. Any other text is
 /// dropped, and thereby wiped.
-// RENAME: validate_token
-pub fn word(text: Option<Confidential>) -> Option<Confidential> {
+pub fn validate_token(text: Option<Confidential>) -> Option<Confidential> {
     let text = text?;
     let is_valid = (1..=LENGTH_MAX).contains(&text.bytes.len()) && text.bytes.iter().all(u8::is_ascii_graphic);
     if is_valid { Some(text) } else { None }
 }
 
 /// Splits a token or key into lines of at most `width` columns, after a dash where possible.
-// RENAME: token_lines
-pub fn word_lines(token: &[u8], width: usize) -> Vec<&[u8]> {
+pub fn token_lines(token: &[u8], width: usize) -> Vec<&[u8]> {
     let mut lines = Vec::new();
     let mut remainder = token;
     while width > 0 && remainder.len() > width {
@@ -188,14 +178,13 @@ pub enum RevealStage {
 
 #[derive(Debug)]
 pub struct Reveal {
-    // RENAME: kind
-    pub what: RevealKind,
+    pub kind: RevealKind,
     pub stage: RevealStage,
 }
 
 impl Reveal {
     pub fn new(kind: RevealKind) -> Self {
-        Self { what: kind, stage: RevealStage::Hidden(String::new()) }
+        Self { kind, stage: RevealStage::Hidden(String::new()) }
     }
 
     /// Wipes the text and shows `message` instead. A response that is still on its way will be ignored.
@@ -218,17 +207,17 @@ mod tests {
 
     #[test]
     fn a_token_is_split_after_its_dashes() {
-        assert_eq!(word_lines(b"SW-1-abcdef-ghi", 20), [b"SW-1-abcdef-ghi"]);
-        assert_eq!(word_lines(b"SW-1-abcdef-ghi", 13), [&b"SW-1-abcdef-"[..], b"ghi"]);
-        assert_eq!(word_lines(b"abcdefgh", 3), [&b"abc"[..], b"def", b"gh"]);
-        assert_eq!(word_lines(b"abc", 0), [b"abc"]);
+        assert_eq!(token_lines(b"SW-1-abcdef-ghi", 20), [b"SW-1-abcdef-ghi"]);
+        assert_eq!(token_lines(b"SW-1-abcdef-ghi", 13), [&b"SW-1-abcdef-"[..], b"ghi"]);
+        assert_eq!(token_lines(b"abcdefgh", 3), [&b"abc"[..], b"def", b"gh"]);
+        assert_eq!(token_lines(b"abc", 0), [b"abc"]);
     }
 
     #[test]
     fn text_that_is_not_a_token_is_refused() {
         for bytes in [&b""[..], b"a\x1b[2J", b"two words", &[b'x'; LENGTH_MAX + 1]] {
-            assert!(word(Some(Confidential::new(bytes.to_vec()))).is_none());
+            assert!(validate_token(Some(Confidential::new(bytes.to_vec()))).is_none());
         }
-        assert!(word(Some(Confidential::new(b"SW-1-abcdef-ghi".to_vec()))).is_some());
+        assert!(validate_token(Some(Confidential::new(b"SW-1-abcdef-ghi".to_vec()))).is_some());
     }
 }

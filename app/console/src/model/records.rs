@@ -21,11 +21,9 @@ pub struct ReadRecords {
     /// those comes the chain of consecutive records.
     records: Vec<AuditRecord>,
     /// The number of records before the chain of consecutive records starts.
-    // RENAME: earlier_change_count
-    pub earlier: usize,
+    pub earlier_change_count: usize,
     /// The sequence number of the first record that does not contain the hash of the one before it.
-    // RENAME: broken_record
-    pub broken: Option<u64>,
+    pub broken_record: Option<u64>,
 }
 
 impl ReadRecords {
@@ -47,7 +45,7 @@ impl ReadRecords {
                 broken_record = Some(successor.sequence);
             }
         }
-        Self { records, earlier: earlier_change_count, broken: broken_record }
+        Self { records, earlier_change_count, broken_record }
     }
 }
 

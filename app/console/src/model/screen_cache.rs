@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_view::attention::Checked;
+use wardroom_view::attention::CheckResult;
 use wardroom_view::backups::RevokedValue;
 use wardroom_view::due::Calendar;
 use wardroom_view::exposure::Exposure;
@@ -40,7 +40,7 @@ pub struct ScreenCache {
     pub leaked_id: Option<String>,
     /// What a revocation has done to services.
     pub disruptions: Vec<Remainder>,
-    pub checklist: Vec<Checked>,
+    pub checklist: Vec<CheckResult>,
     pub keys: KeyCache,
     /// One explanation for each pair of the Why screen.
     pub whys: Vec<Why>,
@@ -130,8 +130,7 @@ pub struct Stack {
 pub struct NodeChange {
     pub at_ms: i64,
     /// Whether the node was down (for an outage) or drained (for a drain) before this change.
-    // RENAME: was_unavailable
-    pub was_so: bool,
+    pub was_unavailable: bool,
 }
 
 #[derive(Debug, Default)]
@@ -172,8 +171,7 @@ impl AuditStep {
         }
     }
 
-    // RENAME: label
-    pub fn words(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::TenSeconds => "10 seconds",
             Self::Minute => "minute",

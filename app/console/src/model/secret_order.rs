@@ -10,12 +10,12 @@ use std::rc::Rc;
 use wardroom_api::ClusterView;
 use wardroom_api::patterns::glob;
 use wardroom_api::v1::{Follow, Secret, schedule};
-use wardroom_spec::compose::NAMESPACE;
-use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::compose::NAMESPACE_LABEL;
+use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_view::due::{self, Renewal};
 use wardroom_view::order::natural_order;
-use wardroom_view::secrets::{SecretState, created_at_ms};
-use wardroom_view::states::{FileCounts, States};
+use wardroom_view::secret_index::{FileCounts, SecretIndex};
+use wardroom_view::secrets::{SecretState, value_created_at_ms};
 use wardroom_view::{environments, keys, sources};
 
 use super::Fields;
@@ -26,11 +26,9 @@ const DIGITS_MAX: usize = 20;
 #[derive(Debug, Default)]
 pub struct SecretOrder {
     /// The ids of all secrets, in order.
-    // RENAME: ids
-    pub all: Rc<Vec<String>>,
+    pub ids: Rc<Vec<String>>,
     /// The ids of the secrets that a worker has in memory, in order.
-    // RENAME: in_memory_ids
-    pub held: Rc<Vec<String>>,
+    pub in_memory_ids: Rc<Vec<String>>,
     /// One entry for each secret, in the same order as the ids.
     entries: Vec<Entry>,
 }
@@ -61,11 +59,9 @@ impl Origin {
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Entry {
     /// The fields that a filter searches: the name, then the labels and the source.
-    // RENAME: fields
-    pub text: Fields,
+    pub fields: Fields,
     /// Whether a worker has the secret in memory.
-    // RENAME: is_in_memory
-    pub is_held: bool,
+    pub is_in_memory: bool,
     pub is_config: bool,
     /// Whether it belongs to an environment.
     pub is_variable: bool,
@@ -87,65 +83,65 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn new(secret: &Secret, states: &States, now_ms: i64) -> Self {
+    fn new(secret: &Secret, states: &SecretIndex, now_ms: i64) -> Self {
         let mut text = Fields::default();
         text.add("name", &secret.name);
         text.add_labels(&secret.labels);
-        if let Some(source) = sources::source_of(secret) {
+        if let Some(source) = sources::followed_source_name(secret) {
             text.add("source", source);
         }
 
-        let files = states.files(&secret.id);
-        let is_config = secret.name.starts_with(CONFIG);
+        let files = states.files_of_secret(&secret.id);
+        let is_config = secret.name.starts_with(CONFIG_PREFIX);
         let current_version = secret.current_version();
         let first_with_current_value =
             current_version.map(|current| secret.version(current.first_with_value()).unwrap_or(current));
         Self {
-            text,
-            is_held: files.sum() > 0,
+            fields: text,
+            is_in_memory: files.total() > 0,
             is_config,
             is_variable: environments::variable(secret).is_some(),
             has_labels: !secret.labels.is_empty(),
-            is_granted: !states.readers(&secret.id).is_empty(),
+            is_granted: !states.granted_service_names(&secret.id).is_empty(),
             version: secret.current,
             size: current_version.map(|version| version.size).unwrap_or_default(),
-            data_keys: keys::data_keys(secret),
+            data_keys: keys::data_key_count(secret),
             origin: Origin::of(secret),
-            due: due::of_secret(secret),
+            due: due::secret_due_date(secret),
             files,
             state: states.state(secret, now_ms),
-            at_ms: created_at_ms(secret),
+            at_ms: value_created_at_ms(secret),
             value_since_ms: first_with_current_value.map(|version| version.created_at_ms),
-            stack: secret.labels.get(NAMESPACE).map(|stack| stack.as_str().into()),
+            stack: secret.labels.get(NAMESPACE_LABEL).map(|stack| stack.as_str().into()),
         }
     }
 
     /// The name of the secret, in lower case.
     pub fn name(&self) -> &str {
-        self.text.first()
+        self.fields.first()
     }
 
     pub fn begins_with(&self, prefix: &str) -> bool {
-        self.text.begins_with("name", prefix)
+        self.fields.first_starts_with("name", prefix)
     }
 }
 
 impl SecretOrder {
     /// Builds and sorts the entries of all secrets in the view.
-    pub fn new(view: &ClusterView, states: &States, now_ms: i64) -> Self {
+    pub fn new(view: &ClusterView, states: &SecretIndex, now_ms: i64) -> Self {
         let mut secrets: Vec<(Entry, &String)> =
             view.secrets.values().map(|secret| (Entry::new(secret, states, now_ms), &secret.id)).collect();
-        secrets.sort_unstable_by(|(a, _), (b, _)| a.text.compare(&b.text));
+        secrets.sort_unstable_by(|(a, _), (b, _)| a.fields.compare(&b.fields));
         let (entries, ids): (_, Vec<String>) = secrets.into_iter().map(|(entry, id)| (entry, id.clone())).unzip();
 
-        let mut order = Self { all: Rc::new(ids), held: Rc::default(), entries };
+        let mut order = Self { ids: Rc::new(ids), in_memory_ids: Rc::default(), entries };
         order.rebuild_in_memory_ids();
         order
     }
 
     /// Returns the id and the entry of each secret, in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&String, &Entry)> {
-        self.all.iter().zip(&self.entries)
+        self.ids.iter().zip(&self.entries)
     }
 
     /// The entries of all secrets, in the same order as their ids.
@@ -154,8 +150,7 @@ impl SecretOrder {
     }
 
     /// The ids of the secrets whose names start with `prefix`, which must be in lower case.
-    // RENAME: ids_with_prefix
-    pub fn beginning_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a String> {
+    pub fn ids_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a String> {
         self.entries_with_prefix(prefix).map(|(id, _)| id)
     }
 
@@ -169,7 +164,7 @@ impl SecretOrder {
         (0..=extra_digits_max).flat_map(move |extra_digits| {
             let lowest_name = format!("{prefix}{}", "0".repeat(extra_digits));
             let start = self.entries.partition_point(|entry| natural_order(entry.name(), &lowest_name).is_lt());
-            self.all[start..].iter().zip(&self.entries[start..]).take_while(move |(_, entry)| {
+            self.ids[start..].iter().zip(&self.entries[start..]).take_while(move |(_, entry)| {
                 let Some(suffix) = entry.name().strip_prefix(prefix) else { return false };
                 !ends_with_digit || suffix.bytes().take_while(u8::is_ascii_digit).count() == extra_digits
             })
@@ -197,41 +192,42 @@ impl SecretOrder {
     }
 
     pub fn has_configs(&self) -> bool {
-        self.beginning_with(CONFIG).next().is_some()
+        self.ids_with_prefix(CONFIG_PREFIX).next().is_some()
     }
 
     /// Counts the configs by binary search. They are adjacent, because their names have a common prefix.
     pub fn config_count(&self) -> usize {
-        let start = self.entries.partition_point(|entry| natural_order(entry.name(), CONFIG).is_lt());
-        self.entries[start..].partition_point(|entry| entry.name().starts_with(CONFIG))
+        let start = self.entries.partition_point(|entry| natural_order(entry.name(), CONFIG_PREFIX).is_lt());
+        self.entries[start..].partition_point(|entry| entry.name().starts_with(CONFIG_PREFIX))
     }
 
     fn rebuild_in_memory_ids(&mut self) {
-        let ids = self.iter().filter(|(_, entry)| entry.is_held).map(|(id, _)| id.clone()).collect();
-        self.held = Rc::new(ids);
+        let ids = self.iter().filter(|(_, entry)| entry.is_in_memory).map(|(id, _)| id.clone()).collect();
+        self.in_memory_ids = Rc::new(ids);
     }
 
     /// Updates the entries of the secrets that were added, changed or removed, and keeps all entries sorted.
-    pub fn update(&mut self, view: &ClusterView, states: &States, changed_ids: &BTreeSet<String>, now_ms: i64) {
+    pub fn update(&mut self, view: &ClusterView, states: &SecretIndex, changed_ids: &BTreeSet<String>, now_ms: i64) {
         let mut in_memory_ids_changed = false;
         let mut insertions = Vec::new();
         for id in changed_ids {
             let new_entry = view.secrets.get(id).map(|secret| Entry::new(secret, states, now_ms));
-            let old_index = if states.new.contains(id) { None } else { self.find_index(id, new_entry.as_ref()) };
+            let old_index =
+                if states.added_secrets.contains(id) { None } else { self.find_index(id, new_entry.as_ref()) };
             match (old_index, new_entry) {
                 // The fields that decide the order are unchanged, so the entry keeps its index.
-                (Some(index), Some(new_entry)) if self.entries[index].text == new_entry.text => {
-                    in_memory_ids_changed |= self.entries[index].is_held != new_entry.is_held;
+                (Some(index), Some(new_entry)) if self.entries[index].fields == new_entry.fields => {
+                    in_memory_ids_changed |= self.entries[index].is_in_memory != new_entry.is_in_memory;
                     self.entries[index] = new_entry;
                 }
                 (old_index, new_entry) => {
                     if let Some(index) = old_index {
-                        Rc::make_mut(&mut self.all).remove(index);
+                        Rc::make_mut(&mut self.ids).remove(index);
                         let old_entry = self.entries.remove(index);
-                        in_memory_ids_changed |= old_entry.is_held;
+                        in_memory_ids_changed |= old_entry.is_in_memory;
                     }
                     if let Some(new_entry) = new_entry {
-                        in_memory_ids_changed |= new_entry.is_held;
+                        in_memory_ids_changed |= new_entry.is_in_memory;
                         insertions.push((id.clone(), new_entry));
                     }
                 }
@@ -249,16 +245,16 @@ impl SecretOrder {
     fn find_index(&self, id: &String, new_entry: Option<&Entry>) -> Option<usize> {
         if let Some(entry) = new_entry {
             let index = self.sorted_index(entry);
-            if self.all.get(index) == Some(id) {
+            if self.ids.get(index) == Some(id) {
                 return Some(index);
             }
         }
-        self.all.iter().position(|other_id| other_id == id)
+        self.ids.iter().position(|other_id| other_id == id)
     }
 
     /// Returns the index at which this entry belongs.
     fn sorted_index(&self, entry: &Entry) -> usize {
-        self.entries.partition_point(|other| other.text.compare(&entry.text).is_lt())
+        self.entries.partition_point(|other| other.fields.compare(&entry.fields).is_lt())
     }
 
     /// Inserts new secrets in a single pass. Inserting them one by one would be slow: pages of secrets arrive in
@@ -267,10 +263,10 @@ impl SecretOrder {
         if insertions.is_empty() {
             return;
         }
-        insertions.sort_unstable_by(|(_, a), (_, b)| a.text.compare(&b.text));
+        insertions.sort_unstable_by(|(_, a), (_, b)| a.fields.compare(&b.fields));
         let indexes: Vec<usize> = insertions.iter().map(|(_, entry)| self.sorted_index(entry)).collect();
         let (ids, entries) = insertions.into_iter().unzip();
-        insert_at(Rc::make_mut(&mut self.all), &indexes, ids);
+        insert_at(Rc::make_mut(&mut self.ids), &indexes, ids);
         insert_at(&mut self.entries, &indexes, entries);
     }
 }

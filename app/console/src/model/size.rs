@@ -11,13 +11,11 @@ pub const WIDE: u16 = 110;
 pub const WIDEST: u16 = 140;
 
 /// Minimum width for showing a lesson beside the screen.
-// RENAME: LESSON_AT_SIDE_MIN_WIDTH
-pub const LESSON_AT_SIDE_FROM: u16 = 110;
+pub const LESSON_AT_SIDE_MIN_WIDTH: u16 = 110;
 /// The width of a lesson beside the screen, including a margin of two columns.
 pub const LESSON_WIDTH: u16 = 43;
 
 /// Returns the width of a screen's lists. On a very wide screen they get 55%, and the details get the rest.
-// RENAME: lists_width
-pub fn left_width(width: u16) -> u16 {
+pub fn lists_width(width: u16) -> u16 {
     if width >= WIDEST { width / 20 * 11 } else { width }
 }

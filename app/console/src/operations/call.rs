@@ -33,6 +33,5 @@ pub enum Response {
     UnlockKeyKept,
     Lock(v1::LockStatus),
     /// A [`Call::Demo`] or [`Call::Daemon`] has succeeded.
-    // RENAME: Supported
-    Understood,
+    Supported,
 }

@@ -15,8 +15,7 @@ pub enum LookupError {
     #[error("there is no secret {0}")]
     NoSecret(String),
     #[error("secret {0} has not been loaded yet, or does not exist; try again")]
-    // RENAME: SecretNotLoaded
-    SecretNotRead(String),
+    SecretNotLoaded(String),
     #[error("there is no service {0}")]
     NoService(String),
     #[error("there is no node {0}")]
@@ -59,8 +58,7 @@ pub enum PageError {
     #[error("no receiver is selected")]
     NoReceiverSelected,
     #[error("no earlier value of {0} is still stored")]
-    // RENAME: NoEarlierValue
-    NothingKept(String),
+    NoEarlierValue(String),
     #[error(
         "Docker never returns a value, so rotate with a file that contains the earlier value: {}",
         wardroom_api::not_on_docker_swarm("secret rollback")
@@ -90,7 +88,7 @@ pub enum OperationError {
     /// The command-line parser has rejected the arguments.
     #[error("{}", usage_line(.0))]
     Usage(#[from] clap::Error),
-    #[error("{}", one_line(.0))]
+    #[error("{}", format_error_line(.0))]
     Request(#[from] Report),
     #[error("run this command in a shell: {0}")]
     NeedsShell(&'static str),
@@ -116,8 +114,7 @@ pub enum OperationError {
 impl OperationError {
     /// If the parser has rejected text that came from a field of the form, returns an error that names the field
     /// instead of the command-line option. Any other error is returned unchanged.
-    // RENAME: with_field_label
-    pub fn in_form(self, form: &Form) -> Self {
+    pub fn with_field_label(self, form: &Form) -> Self {
         if let Self::Usage(error) = &self
             && let Some(invalid_value) = error.get(ContextKind::InvalidValue)
             && let Some(label) = form.label_of(&invalid_value.to_string())
@@ -146,7 +143,7 @@ pub enum EditError {
     Empty,
     #[error("the text has no changes")]
     Unchanged,
-    #[error("{}", .0.errors().join("\n"))]
+    #[error("{}", .0.error_lines().join("\n"))]
     InvalidStackFile(Problems),
     #[error("secret {0} does not exist yet: create it first, and write `external: true`")]
     NewSecret(String),
@@ -162,8 +159,7 @@ pub fn usage_line(error: &clap::Error) -> String {
 }
 
 /// Formats the message and the hint of an error as a single line.
-// RENAME: format_error_line
-pub fn one_line(report: &Report) -> String {
+pub fn format_error_line(report: &Report) -> String {
     let lines = report.message.lines().chain(report.hint.as_deref());
     let sentences: Vec<&str> = lines.map(|line| line.trim().trim_end_matches('.')).collect();
     with_config_names(&sentences.join("; ").replace(":; ", ": "))
@@ -171,15 +167,17 @@ pub fn one_line(report: &Report) -> String {
 
 /// Formats an error from the cluster as a single line. If the cluster has no quorum, the line says which managers to
 /// start, because the console knows which ones are unreachable.
-// RENAME: format_cluster_error
-pub fn in_cluster(report: &Report, view: &ClusterView) -> String {
+pub fn format_cluster_error(report: &Report, view: &ClusterView) -> String {
     if report.exit != Exit::NoQuorum {
-        return one_line(report);
+        return format_error_line(report);
     }
 
     let managers = managers::managers(view);
-    let unreachable: Vec<&str> =
-        managers.iter().filter(|manager| !manager.answers()).map(|manager| manager.node.hostname.as_str()).collect();
+    let unreachable: Vec<&str> = managers
+        .iter()
+        .filter(|manager| !manager.is_reachable())
+        .map(|manager| manager.node.hostname.as_str())
+        .collect();
     let quorum = managers.len() / 2 + 1;
     let reachable_count = managers.len() - unreachable.len();
     match quorum.saturating_sub(reachable_count) {

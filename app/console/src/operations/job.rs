@@ -58,8 +58,7 @@ pub struct Operation {
 impl Operation {
     /// Creates an operation from one or more command lines. Only the first is parsed here, because the others differ
     /// only in their object, and there may be thousands.
-    // RENAME: from_lines
-    pub fn of_lines(lines: Vec<Vec<String>>) -> Result<Self, OperationError> {
+    pub fn from_lines(lines: Vec<Vec<String>>) -> Result<Self, OperationError> {
         let verbs: BTreeSet<&String> = lines.iter().filter_map(|line| line.get(1)).collect();
         if verbs.len() > 1 {
             return Err(OperationError::MixedChanges { verbs: verbs.into_iter().cloned().collect() });
@@ -67,7 +66,7 @@ impl Operation {
 
         let lines_reading_input = lines.iter().filter(|line| line.iter().any(|arg| arg == "-")).count();
         let Parsed { arguments, command, changes } =
-            parse(&mut grammar::parser(), lines[0].iter().map(OsString::from))?;
+            parse_command_line(&mut grammar::parser(), lines[0].iter().map(OsString::from))?;
         if lines_reading_input > 1 || (lines.len() > 1 && rotates_from_file(&arguments)) {
             return Err(OperationError::OneValueForSeveral);
         }
@@ -77,8 +76,7 @@ impl Operation {
     }
 
     /// Creates an operation for a service update that has no command line.
-    // RENAME: from_service_request
-    pub fn of_services(request: Request) -> Self {
+    pub fn from_service_request(request: Request) -> Self {
         let command = COMMANDS.iter().find(|command| command.path() == "service update").expect("a known command");
         Self { requests: vec![request], command, changes: true, reads_input: false, details: Vec::new() }
     }
@@ -94,8 +92,7 @@ impl Operation {
     }
 
     /// The first command line, for messages.
-    // RENAME: first_command_line
-    pub fn line(&self) -> String {
+    pub fn first_command_line(&self) -> String {
         match self.requests.first() {
             Some(Request::Line(args)) => args.join(" "),
             _ => self.command.path(),
@@ -114,8 +111,10 @@ pub struct Parsed {
 }
 
 /// Parses a command line without the program's name. Refuses commands and options that do not work in the console.
-// RENAME: parse_command_line
-pub fn parse(parser: &mut clap::Command, args: impl Iterator<Item = OsString>) -> Result<Parsed, OperationError> {
+pub fn parse_command_line(
+    parser: &mut clap::Command,
+    args: impl Iterator<Item = OsString>,
+) -> Result<Parsed, OperationError> {
     let matches = parser.try_get_matches_from_mut(std::iter::once("wardroom".into()).chain(args))?;
     let arguments = grammar::from_matches(&matches)?;
     let (Some(noun), Some((command, changes))) = (&arguments.command, grammar::command(&matches)) else {

@@ -14,7 +14,7 @@ pub fn secret<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Secret, Looku
     }
     // The view of a large cluster contains only some of the secrets.
     if view.left_out.all > 0 {
-        return Err(LookupError::SecretNotRead(name.to_owned()));
+        return Err(LookupError::SecretNotLoaded(name.to_owned()));
     }
     Err(LookupError::NoSecret(name.to_owned()))
 }

@@ -25,13 +25,15 @@ mod versions;
 pub use call::{Call, Response};
 pub use catalog::OperationId;
 pub use catalog::edit_config::EditedConfig;
-pub use catalog::edit_service::Edited;
-pub use catalog::grant_secret::{Edit, Pair};
+pub use catalog::edit_service::EditedService;
+pub use catalog::grant_secret::{GrantCell, GrantEdit};
 pub use created::row_key;
-pub use error::{EditError, LookupError, OperationError, PageError, in_cluster, one_line, usage_line};
-pub use job::{Job, Operation, Request, parse};
+pub use error::{
+    EditError, LookupError, OperationError, PageError, format_cluster_error, format_error_line, usage_line,
+};
+pub use job::{Job, Operation, Request, parse_command_line};
 pub use page::{ConsoleChange, Origin, Page};
-pub use plan::ShownPlan;
+pub use plan::CombinedPlan;
 pub use selected::Selected;
 pub use subject::Subject;
 pub use versions::VersionChange;

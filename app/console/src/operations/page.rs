@@ -11,7 +11,7 @@ use wardroom_commands::nouns::grammar::COMMANDS;
 use zeroize::Zeroizing;
 
 use super::form::{FieldRef, Form, FormError, Hidden, hidden, line};
-use super::{Edited, EditedConfig};
+use super::{EditedConfig, EditedService};
 use super::{OperationId, Subject};
 use crate::input::SecretInput;
 
@@ -21,7 +21,7 @@ pub enum ConsoleChange {
     /// Send the changes that are staged in the matrix.
     Staged,
     /// Update a service with the text from the editor.
-    Edited(Edited),
+    Edited(EditedService),
     /// Give a config the text from the editor.
     Config(EditedConfig),
 }
@@ -54,8 +54,7 @@ pub struct Page {
     /// The hidden field whose content the command reads as its input.
     value: Option<FieldRef<Hidden>>,
     /// Whether a failure of the command probably means that the hidden input is wrong and must be typed again.
-    // RENAME: retype_value_on_failure
-    pub suspects_value: bool,
+    pub retype_value_on_failure: bool,
     passphrase: Option<PassphraseFields>,
     /// If the page edits an object, the command lines of the unedited form.
     initial_lines: Option<Vec<Vec<String>>>,
@@ -86,7 +85,7 @@ impl Page {
             console_change: None,
             title: None,
             value: None,
-            suspects_value: false,
+            retype_value_on_failure: false,
             passphrase: None,
             initial_lines: None,
             origin: None,
@@ -99,21 +98,18 @@ impl Page {
     }
 
     /// A page without fields that runs one command line.
-    // RENAME: from_line
-    pub fn of_line(line: Vec<String>) -> Self {
-        Self::of_lines(vec![line])
+    pub fn from_line(line: Vec<String>) -> Self {
+        Self::from_lines(vec![line])
     }
 
     /// A page without fields that runs several command lines.
-    // RENAME: from_lines
-    pub fn of_lines(lines: Vec<Vec<String>>) -> Self {
+    pub fn from_lines(lines: Vec<Vec<String>>) -> Self {
         Self::for_each(Form::default(), lines, |_, line| line.clone())
     }
 
     /// A page on which the user can correct a typed command line. If the command reads standard input (`-`), the page
     /// has a hidden field for that input.
-    // RENAME: from_typed_command
-    pub fn of_typed(text: &str) -> Self {
+    pub fn from_typed_command(text: &str) -> Self {
         let mut form = Form::default();
         let command = form.add(line("Command", text));
         let reads_input = text.split(' ').any(|arg| arg == "-");
@@ -127,9 +123,8 @@ impl Page {
 
     /// A page for a change that is not run as a command line. `similar_line` is the equivalent shell command, or empty
     /// if there is none.
-    // RENAME: from_console_change
-    pub fn of_console_change(change: ConsoleChange, similar_line: Vec<String>) -> Self {
-        Self { console_change: Some(change), ..Self::of_line(similar_line) }
+    pub fn from_console_change(change: ConsoleChange, similar_line: Vec<String>) -> Self {
+        Self { console_change: Some(change), ..Self::from_line(similar_line) }
     }
 
     pub fn titled(self, title: impl Into<String>) -> Self {
@@ -143,7 +138,7 @@ impl Page {
 
     /// Like [`Self::with_value`], for a passphrase that only the command can check. It is asked for again on failure.
     pub fn with_unchecked_value(self, value: FieldRef<Hidden>) -> Self {
-        Self { value: Some(value), suspects_value: true, ..self }
+        Self { value: Some(value), retype_value_on_failure: true, ..self }
     }
 
     pub fn with_passphrase(self, fields: PassphraseFields) -> Self {
@@ -151,9 +146,8 @@ impl Page {
     }
 
     /// Marks the page as editing an existing object, so that it cannot be run until the user has changed a field.
-    // RENAME: requiring_change
-    pub fn editing(self) -> Self {
-        Self { initial_lines: Some(self.lines()), ..self }
+    pub fn requiring_change(self) -> Self {
+        Self { initial_lines: Some(self.command_lines()), ..self }
     }
 
     /// See [`Self::has_slow_plan`].
@@ -171,8 +165,7 @@ impl Page {
     }
 
     /// Returns a copy of the command's hidden input: a new passphrase, or the value of a secret. `None` if it is empty.
-    // RENAME: hidden_input
-    pub fn input(&self) -> Option<Confidential> {
+    pub fn hidden_input(&self) -> Option<Confidential> {
         let field = match self.passphrase() {
             Some(passphrase) => passphrase.first,
             None => self.value?,
@@ -204,7 +197,7 @@ impl Page {
     /// Returns an error if the form is incomplete or invalid, or if it edits an object without changing anything.
     pub fn check(&self) -> Result<(), FormError> {
         self.form.check()?;
-        if self.initial_lines.as_ref().is_some_and(|initial_lines| *initial_lines == self.lines()) {
+        if self.initial_lines.as_ref().is_some_and(|initial_lines| *initial_lines == self.command_lines()) {
             return Err(FormError::Unchanged);
         }
         Ok(())
@@ -267,18 +260,16 @@ impl Page {
     }
 
     /// The arguments of `wardroom`, one line for each object.
-    // RENAME: command_lines
-    pub fn lines(&self) -> Vec<Vec<String>> {
+    pub fn command_lines(&self) -> Vec<Vec<String>> {
         (0..self.object_count).map(|index| (self.compose)(&self.form, index)).collect()
     }
 
     /// The command lines for a shell, without the options that select the cluster.
-    // RENAME: shell_commands
-    pub fn shell(&self) -> Vec<String> {
+    pub fn shell_commands(&self) -> Vec<String> {
         self.shell_lines().collect()
     }
 
-    /// Like [`Self::shell`], but lazy, because the screen needs only the first line and the number of lines.
+    /// Like [`Self::shell_commands`], but lazy, because the screen needs only the first line and the number of lines.
     pub fn shell_lines(&self) -> impl ExactSizeIterator<Item = String> {
         (0..self.object_count).map(move |index| shell_command(&(self.compose)(&self.form, index)))
     }
@@ -326,8 +317,7 @@ fn starts_with_command(line: &[String], command: &Command) -> bool {
 }
 
 /// Returns the arguments for a command-line option and its value, or none if the value is empty.
-// RENAME: option_args
-pub fn option(name: &str, value: &str) -> Vec<String> {
+pub fn option_args(name: &str, value: &str) -> Vec<String> {
     if value.is_empty() { Vec::new() } else { args([name, value]) }
 }
 

@@ -6,23 +6,20 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::PlanAction;
 use wardroom_commands::output::{Basis, NoteLevel, Plan, Stage, Transcript};
 
-use super::error::in_cluster;
+use super::error::format_cluster_error;
 use super::{Operation, VersionChange};
 
 #[derive(Debug)]
-// RENAME: CombinedPlan
-pub struct ShownPlan {
+pub struct CombinedPlan {
     pub plan: Plan,
     /// How the command runs once the plan is confirmed.
-    // RENAME: stage_after_confirmation
-    pub confirmed: Stage,
+    pub stage_after_confirmation: Stage,
     /// The indexes of the requests that could not be planned. They are skipped when the operation runs.
-    // RENAME: skipped_requests
-    pub left_out: BTreeSet<usize>,
+    pub skipped_requests: BTreeSet<usize>,
     pub versions: Option<VersionChange>,
 }
 
-impl ShownPlan {
+impl CombinedPlan {
     /// Combines the transcripts of a planning run, which are in the order of the requests. `title` is used if none of
     /// them contains a plan.
     pub fn new(transcripts: Vec<Transcript>, operation: &Operation, title: &str, view: &ClusterView) -> Self {
@@ -35,7 +32,7 @@ impl ShownPlan {
                 left_out.insert(position);
             }
             if let Some(error) = transcript.error {
-                errors.push((position, in_cluster(&error, view)));
+                errors.push((position, format_cluster_error(&error, view)));
             }
             notes.extend(transcript.notes.into_iter().filter(|note| note.level != NoteLevel::Info));
             plans.extend(transcript.plans);
@@ -71,8 +68,8 @@ impl ShownPlan {
             plan.warn(note.text);
         }
 
-        let versions = VersionChange::of(&plan, view);
-        Self { plan, confirmed, left_out, versions }
+        let versions = VersionChange::from_plan(&plan, view);
+        Self { plan, stage_after_confirmation: confirmed, skipped_requests: left_out, versions }
     }
 
     /// Creates a placeholder plan for a command that does not support planning. It only shows the command's help text.
@@ -80,12 +77,11 @@ impl ShownPlan {
         let mut plan = Plan::new(title, verb, "");
         plan.step(PlanAction::Unspecified, operation.command.path(), operation.command.help);
         plan.lacks_value = operation.reads_input;
-        Self { plan, confirmed: Stage::Run(None), left_out: BTreeSet::new(), versions: None }
+        Self { plan, stage_after_confirmation: Stage::Run(None), skipped_requests: BTreeSet::new(), versions: None }
     }
 
     /// The name that the user types to confirm the change: the object's name without its `@version`.
-    // RENAME: confirmation_name
-    pub fn name(&self) -> &str {
+    pub fn confirmation_name(&self) -> &str {
         self.plan.name.split('@').next().unwrap_or_default()
     }
 }

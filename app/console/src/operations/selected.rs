@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{BackupRecord, Forwarder, Node, Operator, Receiver, Role, Secret, Service, Team};
-use wardroom_view::attention::Attention;
+use wardroom_view::attention::ClusterFinding;
 use wardroom_view::exposure::Exposure;
 use wardroom_view::format::service_name;
 
@@ -26,7 +26,7 @@ pub struct Selected<'a> {
     pub source: Option<&'a str>,
     /// The name of the stack.
     pub stack: Option<&'a str>,
-    pub finding: Option<&'a Attention>,
+    pub finding: Option<&'a ClusterFinding>,
     pub backup: Option<&'a BackupRecord>,
     pub receiver: Option<&'a Receiver>,
     pub forwarder: Option<&'a Forwarder>,
@@ -138,8 +138,7 @@ impl<'a, T: ?Sized> Targets<'a, T> {
     }
 
     /// Returns the result of `value` if it is the same for all objects.
-    // RENAME: common_value
-    pub fn common<V: PartialEq>(&self, value: impl Fn(&T) -> V) -> Option<V> {
+    pub fn common_value<V: PartialEq>(&self, value: impl Fn(&T) -> V) -> Option<V> {
         let first_value = value(self.first());
         let is_common = self.iter().skip(1).all(|object| value(object) == first_value);
         if is_common { Some(first_value) } else { None }

@@ -20,8 +20,7 @@ pub enum Subject {
 
 impl Subject {
     /// Copies the marked objects, or else the objects of the selected row.
-    // RENAME: from_selection
-    pub fn selected(selected: &Selected<'_>) -> Vec<Self> {
+    pub fn from_selection(selected: &Selected<'_>) -> Vec<Self> {
         let mut subjects = Vec::new();
         if let Ok(secrets) = selected.secrets() {
             subjects.extend(secrets.iter().map(|secret| Self::Secret(secret.clone().into())));
@@ -45,8 +44,7 @@ impl Subject {
     }
 
     /// Copies the objects that a command line names, such as the secret `db` in `secret rotate db`.
-    // RENAME: from_command_line
-    pub fn named(line: &[String], view: &ClusterView) -> Vec<Self> {
+    pub fn from_command_line(line: &[String], view: &ClusterView) -> Vec<Self> {
         let [noun, _verb, arguments @ ..] = line else { return Vec::new() };
         arguments.iter().filter_map(|argument| Self::find(noun, argument, view)).collect()
     }

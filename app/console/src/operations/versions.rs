@@ -19,13 +19,12 @@ pub struct VersionChange {
 
 impl VersionChange {
     /// Returns `None` unless the plan can run, rotates exactly one secret, and replaces all of its current files.
-    // RENAME: from_plan
-    pub fn of(plan: &Plan, view: &ClusterView) -> Option<Self> {
+    pub fn from_plan(plan: &Plan, view: &ClusterView) -> Option<Self> {
         if !plan.effects.runnable {
             return None;
         }
         let rotated = plan.rotated.as_ref()?;
-        let [id] = rotated.secrets.as_slice() else { return None };
+        let [id] = rotated.secret_ids.as_slice() else { return None };
         let secret = view.secrets.get(id)?;
         if secret.current == 0 || has_pinned_grant(view, secret) {
             return None;
@@ -34,7 +33,7 @@ impl VersionChange {
         let has_account = secret.credentials.iter().any(|credential| credential.version == secret.current);
         let hosts: Vec<&str> = view
             .file_records_of_secret(&secret.id)
-            .filter(|file| secrets::is_in_memory(file) && file.version == secret.current)
+            .filter(|file| secrets::may_be_in_memory(file) && file.version == secret.current)
             .map(|file| view.hostname(&file.node_id))
             .collect();
         let unreachable_hosts = &plan.effects.stays;

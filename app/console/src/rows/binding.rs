@@ -37,8 +37,7 @@ pub enum Action {
     Details,
     Copy,
     /// Shows the audit records of the selected row.
-    // RENAME: ShowHistory
-    AuditOf,
+    ShowHistory,
     /// Marks the row, so that the next change applies to all marked rows.
     Mark,
     MarkAll,
@@ -61,8 +60,7 @@ pub enum Action {
     Why,
     Logs,
     /// Stops or resumes the scrolling of logs.
-    // RENAME: PauseScrolling
-    Hold,
+    PauseScrolling,
     /// Switches between wrapping and truncating long lines of output.
     Wrap,
     /// Goes to the next older match of a search. `PreviousHit` goes to the next newer one.
@@ -122,8 +120,7 @@ pub struct Binding {
     pub keys: &'static [Key],
     pub action: Action,
     /// The label of the action in the key bar and in the menu. If it is empty, only the help lists the key.
-    // RENAME: label
-    pub word: &'static str,
+    pub label: &'static str,
     /// Whether the key bar, which is the last line of the screen, shows the action.
     pub is_on_bar: bool,
     pub help: &'static str,
@@ -136,7 +133,7 @@ pub struct Binding {
 impl Binding {
     /// Creates a binding that does not change the cluster, and that only the help lists.
     pub(crate) const fn new(name: &'static str, keys: &'static [Key], action: Action) -> Self {
-        Self { name, keys, action, word: "", is_on_bar: false, help: "", writes: false, condition: None }
+        Self { name, keys, action, label: "", is_on_bar: false, help: "", writes: false, condition: None }
     }
 
     /// Creates a binding that opens the page of an operation.
@@ -146,12 +143,12 @@ impl Binding {
 
     /// Offers the action with this label in the key bar and in the menu.
     pub(crate) const fn bar(self, label: &'static str) -> Self {
-        Self { word: label, is_on_bar: true, ..self }
+        Self { label, is_on_bar: true, ..self }
     }
 
     /// Offers the action with this label in the menu only.
     pub(crate) const fn menu(self, label: &'static str) -> Self {
-        Self { word: label, ..self }
+        Self { label, ..self }
     }
 
     pub(crate) const fn help(self, help: &'static str) -> Self {

@@ -61,7 +61,7 @@ impl Cell {
             return SortKey::Value(value);
         }
         // A state begins with a symbol, but should sort by the label after it.
-        let text = self.text.string();
+        let text = self.text.to_plain_string();
         SortKey::name(text.trim_start_matches(|character: char| !character.is_alphanumeric()))
     }
 }
@@ -96,24 +96,22 @@ impl Text {
 pub struct Status {
     symbol: &'static str,
     pub tone: Tone,
-    // RENAME: label
-    pub word: &'static str,
+    pub label: &'static str,
 }
 
 impl Status {
     pub fn new(symbol: &'static str, tone: Tone, label: &'static str) -> Self {
-        Self { symbol, tone, word: label }
+        Self { symbol, tone, label }
     }
 
     /// Returns the symbol and the label, such as `● in use`.
     pub fn text(self) -> Text {
-        styled(format!("{} ", self.symbol), self.tone) + self.word.into()
+        styled(format!("{} ", self.symbol), self.tone) + self.label.into()
     }
 
     /// Returns the symbol, a count and the label, such as `● 12 in use`.
-    // RENAME: text_with_count
-    pub fn counted(self, count: usize) -> Text {
-        styled(format!("{} ", self.symbol), self.tone) + plain(format!("{} {}", format::number(count), self.word))
+    pub fn text_with_count(self, count: usize) -> Text {
+        styled(format!("{} ", self.symbol), self.tone) + plain(format!("{} {}", format::number(count), self.label))
     }
 }
 

@@ -22,21 +22,17 @@ pub struct Description {
     /// another list.
     pub tabs: &'static [Tab],
     /// Whether `tab` can give this list the focus. If not, the user controls it through another list.
-    // RENAME: is_focusable
-    pub is_part: bool,
+    pub is_focusable: bool,
     /// Whether the screen shows this list's selected row even while another list has the focus. If not, the list stays
     /// at its top.
     pub keeps_selection: bool,
     /// The list whose selection `left` and `right` move while this list has the focus.
-    // RENAME: horizontal_list
-    pub across: Option<ListId>,
+    pub horizontal_list: Option<ListId>,
     /// The list that `/` filters while this list has the focus. `None` means this list itself.
-    // RENAME: filter_target
-    pub filters: Option<ListId>,
+    pub filter_target: Option<ListId>,
     /// The list that describes the group headings in this list, such as the stacks among the services. Its description
     /// applies while a heading is selected.
-    // RENAME: group_list
-    pub groups: Option<ListId>,
+    pub group_list: Option<ListId>,
     /// Fills the screen cache with the data that the cells need. It runs when the rows are built, not for each frame.
     pub gather: fn(&Model, &mut ScreenCache),
     /// Whether the list has to be rebuilt after each new audit record.
@@ -49,11 +45,9 @@ pub struct Description {
     /// after `max_rows` matches.
     pub set_rows: fn(&Model, ListId, &mut List, max_rows: usize),
     /// Returns the key of the row that is selected initially. `None` selects the top row.
-    // RENAME: initial_row
-    pub first_row: fn(&Model) -> Option<String>,
+    pub initial_row: fn(&Model) -> Option<String>,
     /// Whether the selection follows when the initial row changes, as long as the user has not selected another row.
-    // RENAME: follows_initial_row
-    pub follows_first_row: bool,
+    pub follows_initial_row: bool,
     /// Returns the lines that are drawn below the list, if it is the only list on its screen.
     pub remarks: Option<Remarks>,
     /// Fills the selection with the objects that the row with the key `Selection::key` stands for.
@@ -74,18 +68,18 @@ impl Description {
     pub const fn new(table: fn(&Model) -> Table<'_>) -> Self {
         Self {
             tabs: &[],
-            is_part: true,
+            is_focusable: true,
             keeps_selection: false,
-            across: None,
-            filters: None,
-            groups: None,
+            horizontal_list: None,
+            filter_target: None,
+            group_list: None,
             gather: |_, _| {},
             follows_records: false,
             needs_older_records: false,
             table,
             set_rows: filtering::set_rows,
-            first_row: |_| None,
-            follows_first_row: false,
+            initial_row: |_| None,
+            follows_initial_row: false,
             remarks: None,
             select: |_, _| {},
             details: |_, _| None,
@@ -132,7 +126,7 @@ impl Destination {
         if *about == About::Due {
             return Some(Self::Part(ScreenId::Checks, ListId::Due));
         }
-        let screen = ScreenId::about(about);
+        let screen = ScreenId::for_problem(about);
         match about.filter() {
             "" => Some(Self::Screen(screen)),
             filter => Some(Self::Filtered(screen, filter.to_owned())),

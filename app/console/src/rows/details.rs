@@ -33,8 +33,7 @@ impl Details {
     }
 
     /// Makes the technical properties visible too, for the details page.
-    // RENAME: expanded
-    pub fn in_full(mut self) -> Self {
+    pub fn expanded(mut self) -> Self {
         self.properties.append(&mut self.technical);
         self
     }
@@ -70,7 +69,7 @@ pub fn wrapped(text: &Text, width: usize) -> Vec<Text> {
     }
     let mut tones = word_tones(text).into_iter();
     let mut lines = Vec::new();
-    for plain_line in wrap(&text.string(), width) {
+    for plain_line in wrap(&text.to_plain_string(), width) {
         let mut line = Text::default();
         for (word, tone) in plain_line.split_inclusive(' ').zip(&mut tones) {
             line = line + styled(word, tone);
@@ -107,10 +106,9 @@ pub fn labelled(name: &'static str, lines: impl IntoIterator<Item = Text>) -> Pr
 }
 
 /// Formats a past time as its date and how long ago it was. Returns an empty text if the time is 0.
-// RENAME: date_and_age
-pub fn when(model: &Model, at_ms: i64) -> Text {
+pub fn date_and_age(model: &Model, at_ms: i64) -> Text {
     if at_ms == 0 {
         return Text::default();
     }
-    plain(format!("{} UTC, {}", time::date(at_ms), time::relative(model.now_ms, at_ms.min(model.now_ms))))
+    plain(format!("{} UTC, {}", time::date_and_time(at_ms), time::relative(model.now_ms, at_ms.min(model.now_ms))))
 }

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::{Row, Table, lists};
-use crate::model::{FOLD, Fields, Folded, List, ListId, Model};
+use crate::model::{Fields, Folded, List, ListId, Model, OLDER_ROWS_KEY};
 
 /// Rebuilds the rows of the list from its filter and sort order. While the user is typing a filter, `max_rows` limits
 /// the search; otherwise it is `usize::MAX`.
-// RENAME: rebuild_list
-pub fn with_rows(model: &Model, id: ListId, mut list: List, max_rows: usize) -> List {
-    list.folded = None;
+pub fn rebuild_list(model: &Model, id: ListId, mut list: List, max_rows: usize) -> List {
+    list.older_rows = None;
     list.has_more = false;
-    (lists::of(id).set_rows)(model, id, &mut list, max_rows);
+    (lists::description(id).set_rows)(model, id, &mut list, max_rows);
     list
 }
 
@@ -19,7 +18,7 @@ pub fn with_rows(model: &Model, id: ListId, mut list: List, max_rows: usize) -> 
 /// that can be very long have faster functions of their own.
 pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let table = lists::table(model, id);
-    let rows = table.ordered(model.problems_only, list.sort);
+    let rows = table.sorted_rows(model.problems_only, list.sort);
     let total = rows.len();
 
     // Drop the marks of objects that no longer exist.
@@ -29,7 +28,7 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     }
 
     // While the user is typing, the texts that were searched for the previous letter are still valid.
-    let previous_texts = std::mem::take(&mut list.searched);
+    let previous_texts = std::mem::take(&mut list.search_cache);
     let is_typing = max_rows < usize::MAX;
     let reusable_texts = if is_typing { previous_texts } else { Vec::new() };
 
@@ -59,12 +58,12 @@ fn search_rows(
         }
         let (key, text) = match reusable_texts.next_if(|(key, _)| *key == row.key) {
             Some(reused) => reused,
-            None => (row.key.to_string(), table.text(row)),
+            None => (row.key.to_string(), table.searchable_fields(row)),
         };
         if list.passes(&text) {
             keys.push(key.clone());
         }
-        list.searched.push((key, text));
+        list.search_cache.push((key, text));
     }
     keys
 }
@@ -72,17 +71,18 @@ fn search_rows(
 /// Returns the keys of an unfiltered list. The foldable rows are replaced by one summary row at the end, and follow
 /// that row if the user has opened it.
 fn fold_rows(model: &Model, table: &Table<'_>, rows: Vec<Row<'_>>, list: &mut List) -> Vec<String> {
-    let (foldable, current): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.is_old && !model.problems_only);
+    let (foldable, current): (Vec<_>, Vec<_>) =
+        rows.into_iter().partition(|row| row.is_foldable && !model.problems_only);
     let mut keys: Vec<String> = current.into_iter().map(|row| row.key.into_owned()).collect();
     if foldable.is_empty() {
-        list.folded = None;
+        list.older_rows = None;
         return keys;
     }
 
     let newest_ms = if table.fold.is_past { foldable.iter().map(|row| row.at_ms).max().unwrap_or(0) } else { 0 };
-    list.folded = Some(Folded { count: foldable.len(), newest_ms });
-    keys.push(FOLD.to_owned());
-    if list.unfolded {
+    list.older_rows = Some(Folded { count: foldable.len(), newest_ms });
+    keys.push(OLDER_ROWS_KEY.to_owned());
+    if list.shows_older_rows {
         keys.extend(foldable.into_iter().map(|row| row.key.into_owned()));
     }
     keys

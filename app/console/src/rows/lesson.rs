@@ -9,8 +9,7 @@ use crate::lesson::file::{Part, Prose};
 use crate::model::{Model, ScreenId, TABS};
 
 /// Collects the state from which the facts of a lesson are computed.
-// RENAME: fact_source
-pub fn facts(model: &Model) -> FactSource<'_> {
+pub fn fact_source(model: &Model) -> FactSource<'_> {
     let selected = selection::name(model).unwrap_or_default();
     let service = selection::service(model).map(format::service_name).unwrap_or_default();
     let secret = selection::secret(model).map(|secret| secret.name.as_str()).unwrap_or_default();
@@ -50,7 +49,7 @@ fn screen_name(model: &Model) -> String {
         ScreenId::Leak { secret: name, .. } => format!("leak {name}"),
         ScreenId::Audit(_) => "audit".to_owned(),
         screen => {
-            let list_tab = tabs::of_lists().find(|tab| tab.screen == *screen);
+            let list_tab = tabs::all_list_tabs().find(|tab| tab.screen == *screen);
             list_tab.unwrap_or(&TABS[screen.tab()]).name.to_lowercase()
         }
     }
@@ -62,7 +61,7 @@ fn service_name<'a>(view: &'a ClusterView, id: &str) -> &'a str {
 
 /// Returns a text of a lesson, with each placeholder replaced by the current value of its fact.
 pub fn prose_text(model: &Model, prose: &Prose) -> String {
-    let source = facts(model);
+    let source = fact_source(model);
     let mut text = String::new();
     for part in &prose.0 {
         match part {

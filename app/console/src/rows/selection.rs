@@ -4,8 +4,8 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{
     AuditRecord, BackupRecord, Forwarder, Node, Operator, Receiver, Role, Secret, Service, Task, Team,
 };
-use wardroom_view::attention::{About, Attention, Check, Checked};
-use wardroom_view::due::Due;
+use wardroom_view::attention::{About, Check, CheckResult, ClusterFinding};
+use wardroom_view::due::DueItem;
 use wardroom_view::sources::Source;
 use wardroom_view::{format, rotations};
 
@@ -32,8 +32,8 @@ pub struct Selection<'a> {
     pub operator: Option<&'a Operator>,
     pub team: Option<&'a Team>,
     pub source: Option<Source<'a>>,
-    pub finding: Option<&'a Attention>,
-    pub due: Option<&'a Due>,
+    pub finding: Option<&'a ClusterFinding>,
+    pub due: Option<&'a DueItem>,
     pub backup: Option<&'a BackupRecord>,
     pub receiver: Option<&'a Receiver>,
     pub forwarder: Option<&'a Forwarder>,
@@ -44,7 +44,7 @@ pub struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     /// Selects a finding. If it is about a single secret, service or node, selects that object too.
-    pub fn set_finding(&mut self, view: &'a ClusterView, finding: Option<&'a Attention>) {
+    pub fn set_finding(&mut self, view: &'a ClusterView, finding: Option<&'a ClusterFinding>) {
         self.finding = finding;
         match finding.map(|finding| &finding.about) {
             Some(About::Secret(id) | About::Rotation { secret_id: id }) => self.secret = view.secrets.get(id),
@@ -56,14 +56,13 @@ impl<'a> Selection<'a> {
 }
 
 fn selected_description(model: &Model) -> &'static Description {
-    lists::of(lists::of_selected_row(model, model.focused()))
+    lists::description(lists::list_for_selected_row(model, model.focused_list()))
 }
 
 /// Returns the objects of the selected row in the focused list.
-// RENAME: current
-pub fn of(model: &Model) -> Selection<'_> {
+pub fn current(model: &Model) -> Selection<'_> {
     let view = &model.cluster;
-    let list = model.focused();
+    let list = model.focused_list();
     let mut row = Selection { key: model.selected(list).unwrap_or_default(), ..Selection::default() };
     match model.screen() {
         ScreenId::Secret(id) => row.secret = view.secrets.get(id),
@@ -80,72 +79,71 @@ pub fn of(model: &Model) -> Selection<'_> {
 
 /// Returns the selected secret.
 pub fn secret(model: &Model) -> Option<&Secret> {
-    of(model).secret
+    current(model).secret
 }
 
 /// Returns the selected service.
 pub fn service(model: &Model) -> Option<&Service> {
-    of(model).service
+    current(model).service
 }
 
 /// Returns the details of the selected row, or `None` if the list is empty or has no details.
 pub fn details(model: &Model) -> Option<Details> {
-    model.selected(model.focused())?;
-    (selected_description(model).details)(model, &of(model))
+    model.selected(model.focused_list())?;
+    (selected_description(model).details)(model, &current(model))
 }
 
 /// Returns where `enter` leads from the selected row.
 pub fn destination(model: &Model) -> Option<Destination> {
-    (selected_description(model).open)(model, &of(model))
+    (selected_description(model).open)(model, &current(model))
 }
 
 /// Returns the command that solves the selected problem, or shows more about it.
 pub fn fix(model: &Model) -> Option<String> {
-    let command = (selected_description(model).fix)(model, &of(model))?;
+    let command = (selected_description(model).fix)(model, &current(model))?;
     if command.is_empty() { None } else { Some(command) }
 }
 
 /// Returns the fix command of the row's finding. A finding that sums up several objects has no single command.
 pub fn fix_of_finding(_: &Model, row: &Selection<'_>) -> Option<String> {
     let finding = row.finding?;
-    if finding.is_sum() { None } else { Some(finding.command.clone()) }
+    if finding.is_summary() { None } else { Some(finding.command.clone()) }
 }
 
 /// Returns the finding that the mute key applies to: the one about the selected due date, the first one if the focus
 /// is on the secrets beside the map, or else that of the selected row. A cluster without monitoring cannot mute.
-pub fn finding_to_mute(model: &Model) -> Option<&Attention> {
+pub fn finding_to_mute(model: &Model) -> Option<&ClusterFinding> {
     model.cluster.monitoring.as_ref()?;
-    let row = of(model);
+    let row = current(model);
     if let Some(due) = row.due
         && matches!(due.about, About::Secret(_))
     {
-        let mut findings = model.screen_cache.checklist.iter().filter_map(Checked::finding);
+        let mut findings = model.screen_cache.checklist.iter().filter_map(CheckResult::finding);
         return findings.find(|finding| {
-            finding.about == due.about && matches!(finding.check, Check::SecretEnds | Check::SecretAge)
+            finding.about == due.about && matches!(finding.check, Check::SecretExpiry | Check::SecretAge)
         });
     }
-    if model.focused() == ListId::Memory { model.problems.first() } else { row.finding }
+    if model.focused_list() == ListId::Memory { model.problems.first() } else { row.finding }
 }
 
 /// Whether the selected secret is being rotated.
-// RENAME: is_rotating
-pub fn rotates(model: &Model) -> bool {
+pub fn is_rotating(model: &Model) -> bool {
     let Some(secret) = secret(model) else { return false };
     model.cluster.rotation_of_secret(&secret.id).is_some_and(rotations::is_running)
 }
 
 /// Whether the Why screen can be opened for the selected row, which needs a service or a granted secret.
 pub fn can_explain(model: &Model) -> bool {
-    let row = of(model);
+    let row = current(model);
     if matches!(model.screen(), ScreenId::Why { .. } | ScreenId::Logs { .. }) {
         return false;
     }
-    row.service.is_some() || row.secret.is_some_and(|secret| !model.states.readers(&secret.id).is_empty())
+    row.service.is_some() || row.secret.is_some_and(|secret| !model.states.granted_service_names(&secret.id).is_empty())
 }
 
 /// Returns the filter that finds the audit records of the selected row.
 pub fn history_filter(model: &Model) -> Option<String> {
-    let row = of(model);
+    let row = current(model);
     if let Some(operator) = row.operator {
         return Some(format!("who={}", people::actor_name(operator)));
     }
@@ -166,12 +164,12 @@ pub fn audit_name(model: &Model, row: &Selection<'_>) -> Option<String> {
 
 /// Returns the role of the selected join token, or the worker role if no token is selected.
 pub fn token_role(model: &Model) -> Role {
-    of(model).token_role.unwrap_or(Role::Worker)
+    current(model).token_role.unwrap_or(Role::Worker)
 }
 
 /// Returns the name of the object that the selected row stands for.
 pub fn name(model: &Model) -> Option<String> {
-    let name = match of(model) {
+    let name = match current(model) {
         Selection { name: Some(name), .. } => name,
         Selection { task: Some(Task { name, .. }), .. }
         | Selection { record: Some(AuditRecord { object: name, .. }), .. } => {
@@ -187,12 +185,11 @@ pub fn name(model: &Model) -> Option<String> {
 }
 
 /// Collects all selected and marked objects that an operation may apply to.
-// RENAME: operation_targets
-pub fn all(model: &Model) -> Selected<'_> {
+pub fn operation_targets(model: &Model) -> Selected<'_> {
     let view = &model.cluster;
-    let row = of(model);
-    let marked = match model.list(model.focused()) {
-        Some(list) if !list.marked.is_empty() => Some(list.marked_and_shown()),
+    let row = current(model);
+    let marked = match model.list(model.focused_list()) {
+        Some(list) if !list.marked.is_empty() => Some(list.visible_marks()),
         _ => None,
     };
     Selected {
@@ -212,7 +209,7 @@ pub fn all(model: &Model) -> Selected<'_> {
         forwarder: row.forwarder,
         manager: model.selected(ListId::Managers).and_then(|id| view.nodes.get(id)),
         token_role: token_role(model),
-        is_read_only: model.read_only(),
+        is_read_only: model.is_read_only(),
         now_ms: model.now_ms,
         marked,
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use wardroom_view::order::natural_order;
 
 use super::{Cell, SortKey};
-use crate::model::filter::has_word;
+use crate::model::filter::matches_pattern;
 use crate::model::{Fields, Sort, SortOrder, group_name};
 use crate::widgets::{Column, Text};
 
@@ -20,12 +20,10 @@ pub struct Row<'a> {
     /// The time by which the row sorts by age. For most objects, it is the creation time.
     pub at_ms: i64,
     /// Whether the row is still listed when the user asks for problems only.
-    // RENAME: has_problem
-    pub problem: bool,
+    pub has_problem: bool,
     /// Whether the row is of little interest, like a stopped task or a passed check. The list folds all such rows into
     /// one summary row.
-    // RENAME: is_foldable
-    pub is_old: bool,
+    pub is_foldable: bool,
     pub labels: Option<&'a BTreeMap<String, String>>,
 }
 
@@ -41,12 +39,12 @@ impl<'a> Row<'a> {
 
     /// Sets whether the row is still listed when the user asks for problems only.
     pub fn problem(self, has_problem: bool) -> Self {
-        Self { problem: has_problem, ..self }
+        Self { has_problem, ..self }
     }
 
     /// Sets whether the row is hidden in the list's summary row.
     pub fn foldable(self, is_foldable: bool) -> Self {
-        Self { is_old: is_foldable, ..self }
+        Self { is_foldable, ..self }
     }
 
     pub fn labels(self, labels: Option<&'a BTreeMap<String, String>>) -> Self {
@@ -124,8 +122,7 @@ pub struct Table<'a> {
     /// Builds a single cell. Very long lists have this, so that sorting by one column does not build all cells.
     cell: Option<SingleCellFn<'a>>,
     /// The message that is shown if there are no rows.
-    // RENAME: empty_message
-    pub empty: &'static str,
+    pub empty_message: &'static str,
     pub fold: Fold,
     /// Whether a line connects the cells of a row.
     pub is_linked: bool,
@@ -149,7 +146,7 @@ impl<'a> Table<'a> {
             // An object that was removed since the rows were built leaves an empty row for one frame.
             cells: Box::new(move |key| cells(key).unwrap_or_default().into_iter().map(Into::into).collect()),
             cell: None,
-            empty: "none",
+            empty_message: "none",
             fold: Fold::default(),
             is_linked: false,
             group: None,
@@ -159,8 +156,7 @@ impl<'a> Table<'a> {
     }
 
     /// Creates a table with one row for each of the objects.
-    // RENAME: from_objects
-    pub fn of<T: 'a, C: Into<Cell>>(
+    pub fn from_objects<T: 'a, C: Into<Cell>>(
         columns: impl Into<Vec<Column>>,
         objects: Vec<T>,
         row_of: impl Fn(&T) -> Row<'a> + 'a,
@@ -198,7 +194,7 @@ impl<'a> Table<'a> {
 
     /// Sets the message that is shown if there are no rows.
     pub fn with_empty_message(self, empty: &'static str) -> Self {
-        Self { empty, ..self }
+        Self { empty_message: empty, ..self }
     }
 
     /// Makes the order of the names the table's default order.
@@ -235,9 +231,8 @@ impl<'a> Table<'a> {
     }
 
     /// Returns the plain text of one cell, or an empty string if there is no such cell.
-    // RENAME: cell_text
-    pub fn text_of(&self, key: &str, column: usize) -> String {
-        self.cell(key, column).map(|cell| cell.text.string()).unwrap_or_default()
+    pub fn cell_text(&self, key: &str, column: usize) -> String {
+        self.cell(key, column).map(|cell| cell.text.to_plain_string()).unwrap_or_default()
     }
 
     pub fn sort_key(&self, key: &str, column: usize) -> SortKey {
@@ -248,8 +243,7 @@ impl<'a> Table<'a> {
     }
 
     /// Whether a line of column titles is drawn above the rows.
-    // RENAME: has_header
-    pub fn is_headed(&self) -> bool {
+    pub fn has_header(&self) -> bool {
         self.columns.iter().any(|column| !column.title.is_empty())
     }
 
@@ -274,8 +268,7 @@ impl<'a> Table<'a> {
     }
 
     /// Returns the heading of the group that the row with this key belongs to.
-    // RENAME: group_heading
-    pub fn group_of(&self, key: &str) -> Option<String> {
+    pub fn group_heading(&self, key: &str) -> Option<String> {
         self.group.as_ref()?(key)
     }
 
@@ -285,31 +278,29 @@ impl<'a> Table<'a> {
     }
 
     /// Returns the fields of a row that a filter searches: its name, its labels and its cells, such as `state=running`.
-    // RENAME: searchable_fields
-    pub fn text(&self, row: &Row<'_>) -> Fields {
+    pub fn searchable_fields(&self, row: &Row<'_>) -> Fields {
         let mut fields = Fields::default();
         fields.add("name", &row.name);
         if let Some(labels) = row.labels {
             fields.add_labels(labels);
         }
         for (column, cell) in self.columns.iter().zip(self.cells(&row.key)) {
-            fields.add(column.word(), &cell.string());
+            fields.add(column.filter_name(), &cell.to_plain_string());
         }
         fields
     }
 
     /// Whether the row's cell in the named column matches a word of a filter.
     pub fn cell_matches(&self, key: &str, column_name: &str, word: &str) -> bool {
-        let column = self.columns.iter().position(|column| column.word().eq_ignore_ascii_case(column_name));
-        column.is_some_and(|column| has_word(&self.text_of(key, column).to_lowercase(), word))
+        let column = self.columns.iter().position(|column| column.filter_name().eq_ignore_ascii_case(column_name));
+        column.is_some_and(|column| matches_pattern(&self.cell_text(key, column).to_lowercase(), word))
     }
 
     /// Returns all rows, or only those with a problem. They are in the default order unless `order` is given.
-    // RENAME: sorted_rows
-    pub fn ordered(&self, problems_only: bool, order: Option<SortOrder>) -> Vec<Row<'a>> {
+    pub fn sorted_rows(&self, problems_only: bool, order: Option<SortOrder>) -> Vec<Row<'a>> {
         let mut rows = self.rows();
         if problems_only {
-            rows.retain(|row| row.problem);
+            rows.retain(|row| row.has_problem);
         }
         let Some(SortOrder { by, is_reversed }) = order else { return rows };
         // Sorting separates the rows from their groups, so the rows that head the groups are dropped.

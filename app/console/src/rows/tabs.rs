@@ -7,20 +7,18 @@ use super::lists;
 use crate::model::{ScreenId, TABS, Tab};
 
 /// Returns the tabs of all lists, in the order in which they are shown.
-// RENAME: all_list_tabs
-pub fn of_lists() -> impl Iterator<Item = &'static Tab> {
+pub fn all_list_tabs() -> impl Iterator<Item = &'static Tab> {
     lists::all().flat_map(|list| list.tabs)
 }
 
 /// Returns the entries of the tab bar, followed by the tabs of all lists.
 pub fn all() -> impl Iterator<Item = &'static Tab> {
-    TABS.iter().chain(of_lists())
+    TABS.iter().chain(all_list_tabs())
 }
 
 /// Finds the tab that has `name` as its name or alias. If `name` is the only argument that the user has typed, the
 /// tab's singular and its noun match too. With more arguments they begin a command, as in `secret create`.
-// RENAME: find_by_name
-pub fn named(name: &str, is_only_arg: bool) -> Option<&'static Tab> {
+pub fn find_by_name(name: &str, is_only_arg: bool) -> Option<&'static Tab> {
     all().find(|tab| {
         let is_name_or_alias = tab.name.eq_ignore_ascii_case(name) || tab.aliases.contains(&name);
         let is_singular = tab.name.strip_suffix('s').is_some_and(|singular| singular.eq_ignore_ascii_case(name));
@@ -30,9 +28,8 @@ pub fn named(name: &str, is_only_arg: bool) -> Option<&'static Tab> {
 }
 
 /// Finds the tab that shows what the command `NOUN ls` prints.
-// RENAME: find_by_noun
-pub fn of_noun(noun: &str) -> Option<&'static Tab> {
-    of_lists().find(|tab| tab.noun == Some(noun))
+pub fn find_by_noun(noun: &str) -> Option<&'static Tab> {
+    all_list_tabs().find(|tab| tab.noun == Some(noun))
 }
 
 impl ScreenId {
@@ -54,16 +51,18 @@ impl ScreenId {
     /// Whether this kind of cluster has what the screen shows.
     pub fn exists_on(&self, view: &ClusterView) -> bool {
         let capabilities = Capabilities::of(view);
-        of_lists().filter(|tab| tab.screen == *self).all(|tab| (tab.requirement)(capabilities))
+        all_list_tabs().filter(|tab| tab.screen == *self).all(|tab| (tab.requirement)(capabilities))
     }
 
     /// Returns the tabs that are drawn above this screen: its own, and the others that share its digit in the tab bar.
     /// Returns none if the screen has no tab of its own.
     pub fn list_tabs(&self, view: &ClusterView) -> Vec<&'static Tab> {
-        let Some(own_tab) = of_lists().find(|tab| tab.screen == *self) else { return Vec::new() };
+        let Some(own_tab) = all_list_tabs().find(|tab| tab.screen == *self) else { return Vec::new() };
         if !own_tab.is_listed {
             return vec![own_tab];
         }
-        of_lists().filter(|tab| tab.digit == own_tab.digit && tab.is_listed && tab.screen.exists_on(view)).collect()
+        all_list_tabs()
+            .filter(|tab| tab.digit == own_tab.digit && tab.is_listed && tab.screen.exists_on(view))
+            .collect()
     }
 }

@@ -54,7 +54,7 @@ async fn run_confirmed(
     target: ClusterEndpoint,
     on_progress: impl Fn(&str) + Clone + 'static,
 ) -> Vec<Transcript> {
-    files_read::record();
+    files_read::start_recording();
     if let Stage::RunAll(confirmed) = &job.stage {
         let planning_job = Job { requests: job.requests.clone(), input: job.input.clone(), stage: Stage::Plan };
         let mut plans = Vec::new();
@@ -88,7 +88,7 @@ async fn run_all(
     let output = Output { format: Format::Table, advice: Advice::default(), frontend: recorder.clone() };
     // The console's own connection stays open for hours, and so do the buffers at both of its ends. Values and
     // passphrases therefore use a separate connection, which is closed when the job ends.
-    let mut session = Session::new(client.once(), target, Input::Form(job.input), output);
+    let mut session = Session::new(client.with_own_connection(), target, Input::Form(job.input), output);
     let mut parser = grammar::parser();
 
     let total = job.requests.len();
@@ -113,7 +113,7 @@ async fn run_one(request: Request, parser: &mut clap::Command, session: &mut Ses
         Request::Grants(changes) => service::edit::update_grants(changes, session).await,
         Request::Spec { id, spec, expected } => service::edit::replace_spec(id, *spec, expected, session).await,
         Request::Line(args) => {
-            let parsed = operations::parse(parser, args.iter().map(|arg| expand_home(arg).into()))
+            let parsed = operations::parse_command_line(parser, args.iter().map(|arg| expand_home(arg).into()))
                 .map_err(|error| Report::usage(error.to_string()))?;
             run_line(parsed.arguments, session).await
         }

@@ -47,10 +47,10 @@ fn read_edited_file(path: &Path) -> io::Result<Vec<u8>> {
 /// Creates a directory in memory that only this user can access, because editors put copies beside the file that they
 /// edit. Dropping it deletes the directory and everything in it.
 fn create_private_dir() -> Result<TempDir, EditorError> {
-    let parent = find_dir_in_memory().ok_or(EditorError::NoFolderInMemory)?;
+    let parent = find_dir_in_memory().ok_or(EditorError::NoInMemoryDirectory)?;
     let only_user = Permissions::from_mode(0o700);
     let result = tempfile::Builder::new().prefix("wardroom-edit-").permissions(only_user).tempdir_in(&parent);
-    result.map_err(|source| EditorError::CreateFolder { parent, source })
+    result.map_err(|source| EditorError::CreateDirectory { parent, source })
 }
 
 fn find_dir_in_memory() -> Option<PathBuf> {
@@ -69,7 +69,7 @@ fn editor_command(variable: &dyn Fn(&str) -> Option<String>) -> Result<Vec<Strin
     let command = configured.unwrap_or_else(|| "vi".to_owned());
     match shlex::split(&command) {
         Some(args) if !args.is_empty() => Ok(args),
-        _ => Err(EditorError::OpenQuote { command }),
+        _ => Err(EditorError::UnclosedQuote { command }),
     }
 }
 

@@ -35,7 +35,7 @@ impl EffectExecutor {
     pub fn new(client: Client, sender: mpsc::Sender<Msg>, options: &TuiOptions) -> Self {
         let target = options.target.clone().unwrap_or_else(|| {
             let socket = client.address().trim_start_matches("unix://");
-            ClusterEndpoint { place: EndpointKind::Socket(socket.into()), context: None }
+            ClusterEndpoint { kind: EndpointKind::Socket(socket.into()), context: None }
         });
         Self { client, sender, reconnect: Arc::default(), logs: None, target, directory_before_lesson: None }
     }
@@ -54,7 +54,7 @@ impl EffectExecutor {
         self.spawn(|client, sender| async move {
             // If the console is busy, this progress message is dropped. The next step sends a newer one.
             let on_progress = move |text: &str| _ = sender.try_send(Msg::Progress(request_id, text.to_owned()));
-            Msg::Ran(request_id, command::run(job, client, target, on_progress).await)
+            Msg::JobFinished(request_id, command::run(job, client, target, on_progress).await)
         });
     }
 
@@ -85,10 +85,9 @@ impl EffectExecutor {
 
     /// Executes a lesson's request in the background. Preparing a lesson also changes the working directory to the
     /// lesson's files, and restoring the samples changes it back.
-    // RENAME: run_lesson_request
-    pub fn lesson(&mut self, request_id: RequestId, request: lesson::Request) {
+    pub fn run_lesson_request(&mut self, request_id: RequestId, request: lesson::Request) {
         let directory = match request {
-            lesson::Request::Prepare { .. } => lesson::folder(self.client.address()),
+            lesson::Request::Prepare { .. } => lesson::files_dir(self.client.address()),
             lesson::Request::Samples { .. } => {
                 self.restore_working_directory();
                 None
@@ -117,9 +116,8 @@ impl EffectExecutor {
     }
 
     /// Describes the file at a path that the user has typed, and finds its completions, in the background.
-    // RENAME: inspect_path
-    pub fn look_at_path(&self, request_id: RequestId, typed: String, now_ms: i64) {
-        self.spawn(|_, _| async move { Msg::PathSeen(request_id, files::inspect_path(&typed, now_ms).await) });
+    pub fn inspect_path(&self, request_id: RequestId, typed: String, now_ms: i64) {
+        self.spawn(|_, _| async move { Msg::PathLookedUp(request_id, files::inspect_path(&typed, now_ms).await) });
     }
 }
 
@@ -137,18 +135,18 @@ async fn make_call(client: &Client, call: Call) -> Result<Response, CallError> {
         Call::Status => client.call(StatusRequest {}).await.map(|status| Response::Status(Box::new(status))),
         Call::List(message) => client.call(message).await.map(Response::Listed),
         Call::ReadConfig(message) => client.call(message).await.map(Response::Config),
-        Call::GetJoinToken(message) => client.once().call(message).await.map(Response::JoinToken),
-        Call::GetUnlockKey(message) => client.once().call(message).await.map(Response::UnlockKey),
+        Call::GetJoinToken(message) => client.with_own_connection().call(message).await.map(Response::JoinToken),
+        Call::GetUnlockKey(message) => client.with_own_connection().call(message).await.map(Response::UnlockKey),
         Call::KeepUnlockKey(epoch) => {
             client.call(KeepUnlockKeyRequest { epoch }).await.map(|_| Response::UnlockKeyKept)
         }
         Call::GetLock => client.call(GetLockRequest {}).await.map(Response::Lock),
-        Call::Unlock(message) => client.once().call(message).await.map(Response::Lock),
+        Call::Unlock(message) => client.with_own_connection().call(message).await.map(Response::Lock),
         Call::Demo => {
             let request = FaultRequest { node: String::new(), fault: Fault::Start.into() };
-            client.call(request).await.map(|_| Response::Understood)
+            client.call(request).await.map(|_| Response::Supported)
         }
-        Call::Daemon => client.call(InfoRequest {}).await.map(|_| Response::Understood),
+        Call::Daemon => client.call(InfoRequest {}).await.map(|_| Response::Supported),
     }
 }
 
@@ -164,7 +162,7 @@ async fn send_logs(
 ) -> Result<(), CallError> {
     let feed = LogFeed::open(client.clone(), request).await?;
     let lines = stream::unfold(feed, |mut feed| async move {
-        let line = feed.line().await?;
+        let line = feed.next_line().await?;
         Some((line, feed))
     });
     forward_lines(sender, request_id, Box::pin(lines)).await
@@ -186,7 +184,7 @@ async fn forward_lines(
                 Err(error) => failure = Some(error),
             }
         }
-        if !received.is_empty() && sender.send(Msg::Logged(request_id, received)).await.is_err() {
+        if !received.is_empty() && sender.send(Msg::LogLines(request_id, received)).await.is_err() {
             return Ok(());
         }
         if let Some(error) = failure {
@@ -214,10 +212,10 @@ mod tests {
         let (sender, mut inbox) = mpsc::channel(4);
         let mut executor = EffectExecutor::new(client, sender, &TuiOptions::default());
         let files = vec![("pin.txt".to_owned(), "4711".to_owned())];
-        executor.lesson(1, lesson::Request::Prepare { files, lines: Vec::new() });
+        executor.run_lesson_request(1, lesson::Request::Prepare { files, lines: Vec::new() });
         assert!(matches!(inbox.recv().await, Some(Msg::Lesson(1, Err(_)))), "the cluster does not answer");
-        executor.look_at_path(2, "pin.txt".to_owned(), 0);
-        let Some(Msg::PathSeen(2, found)) = inbox.recv().await else { panic!("the file was not looked at") };
+        executor.inspect_path(2, "pin.txt".to_owned(), 0);
+        let Some(Msg::PathLookedUp(2, found)) = inbox.recv().await else { panic!("the file was not looked at") };
         assert_eq!(found.file.unwrap(), "4 bytes");
         drop(executor);
         assert_eq!(std::env::current_dir().unwrap(), before);
@@ -236,8 +234,8 @@ mod tests {
             let input = Some(Confidential::new(b"a long passphrase".to_vec()));
             executor
                 .run(1, Job { requests: vec![crate::operations::Request::Line(line)], input, stage: Stage::Run(None) });
-            let Some(Msg::Ran(1, transcripts)) = inbox.recv().await else { panic!("the job has no result") };
-            crate::operations::one_line(transcripts[0].error.as_ref().unwrap())
+            let Some(Msg::JobFinished(1, transcripts)) = inbox.recv().await else { panic!("the job has no result") };
+            crate::operations::format_error_line(transcripts[0].error.as_ref().unwrap())
         };
         let stopped = back_up().await;
         assert!(stopped.contains("has stopped; start wardroom again"), "{stopped}");
@@ -259,7 +257,7 @@ mod tests {
         drop(sender);
         let mut batches = Vec::new();
         while let Some(msg) = inbox.recv().await {
-            let Msg::Logged(7, lines) = msg else { panic!("{msg:?}") };
+            let Msg::LogLines(7, lines) = msg else { panic!("{msg:?}") };
             batches.push(lines.len());
         }
         (batches, ended)

@@ -20,7 +20,7 @@ use crate::input::burst::Bursts;
 use crate::keymap::{self, Context};
 use crate::model::{Dirty, Model, Rebuild};
 use crate::msg::Msg;
-use crate::operations::one_line;
+use crate::operations::format_error_line;
 use crate::update::{rebuild_rows, store_geometry, update};
 use crate::widgets::SafeText;
 
@@ -102,7 +102,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 },
             };
             match msg {
-                Some(Msg::Ran(request_id, transcripts)) if changes.contains(&request_id) => {
+                Some(Msg::JobFinished(request_id, transcripts)) if changes.contains(&request_id) => {
                     changes.retain(|other| *other != request_id);
                     let _ = writeln!(io::stderr(), "{}", SafeText::new(&summary(&transcripts)).as_str());
                 }
@@ -128,7 +128,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 
             let frame_at = self.next_frame();
             let tick_at = self.next_tick();
-            let keys_at = self.bursts.due();
+            let keys_at = self.bursts.deadline();
             let msg = tokio::select! {
                 biased;
                 signal = self.signals.next() => match signal {
@@ -188,7 +188,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     /// Applies a message, unless it is a key. Keys are collected first, because they may be part of a paste.
     fn receive(&mut self, msg: Msg) -> io::Result<Option<Exit>> {
         if let Msg::Key(key) = msg {
-            let may_confirm = matches!(keymap::context(&self.model), Context::Change | Context::Reveal);
+            let may_confirm = matches!(keymap::current_context(&self.model), Context::Operation | Context::Reveal);
             self.bursts.push(key, Instant::now(), may_confirm);
             return Ok(None);
         }
@@ -205,10 +205,10 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 
     /// Returns the collected keys once their deadline has passed and the terminal has no more input waiting.
     fn take_complete_keys(&mut self) -> Option<Msg> {
-        let deadline = self.bursts.due()?;
+        let deadline = self.bursts.deadline()?;
         let now = Instant::now();
         if self.screen.has_unread_input() {
-            self.bursts.await_more(now);
+            self.bursts.postpone_deadline(now);
             return None;
         }
         if deadline <= now { self.bursts.take().map(Msg::from) } else { None }
@@ -242,8 +242,8 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         // Rebuilding the rows of a large cluster is slow, and would delay the response to a key. In that case, the next
         // background frame rebuilds them instead.
         let may_rebuild_rows = self.model.dirty == Dirty::Background || self.last_frame_duration < QUICK_FRAME;
-        if self.model.cluster_moved && may_rebuild_rows {
-            self.model.needs(Rebuild::Rows);
+        if self.model.cluster_changed && may_rebuild_rows {
+            self.model.request_rebuild(Rebuild::Rows);
         }
 
         let is_due = match self.model.dirty {
@@ -257,7 +257,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 
         let started_at = Instant::now();
         rebuild_rows(&mut self.model);
-        self.model.dirty = if self.model.cluster_moved { Dirty::Background } else { Dirty::No };
+        self.model.dirty = if self.model.cluster_changed { Dirty::Background } else { Dirty::No };
         let geometry = self.screen.draw(&self.model)?;
         store_geometry(&mut self.model, geometry);
         self.last_frame_at = Instant::now();
@@ -289,26 +289,26 @@ impl<'a, S: Screen> EventLoop<'a, S> {
             match effect {
                 Effect::Call(request_id, call) => self.executor.call(request_id, call),
                 Effect::Run(request_id, job) => self.executor.run(request_id, job),
-                Effect::LookAtPath(request_id, path) => self.executor.look_at_path(request_id, path, now_ms()),
+                Effect::LookUpPath(request_id, path) => self.executor.inspect_path(request_id, path, now_ms()),
                 Effect::ReadLogs(request_id, request) => self.executor.read_logs(request_id, request),
                 Effect::StopLogs => self.executor.stop_logs(),
                 Effect::Copy(text) => self.screen.copy(SafeText::new(&text).as_str().as_bytes())?,
-                Effect::CopyHidden(mut text) => {
+                Effect::CopyConfidential(mut text) => {
                     let text = Zeroizing::new(text.take());
                     self.screen.copy(&text)?;
                 }
-                Effect::Switch(context) => return Ok(Some(Exit::Switch(context))),
+                Effect::SwitchContext(context) => return Ok(Some(Exit::Switch(context))),
                 Effect::Start(command) => return Ok(Some(Exit::Start(command))),
                 Effect::Edit(file_name, text) => self.pending_edit = Some((file_name, text)),
-                Effect::Lesson(request_id, request) => self.executor.lesson(request_id, request),
+                Effect::Lesson(request_id, request) => self.executor.run_lesson_request(request_id, request),
                 Effect::Reconnect => self.executor.reconnect_signal().notify_one(),
                 Effect::Redraw => {
                     self.screen.invalidate()?;
-                    self.model.wants_frame(Dirty::Now);
+                    self.model.request_frame(Dirty::Now);
                 }
                 Effect::Suspend => {
                     self.screen.suspend()?;
-                    self.model.wants_frame(Dirty::Now);
+                    self.model.request_frame(Dirty::Now);
                 }
                 Effect::Quit => return Ok(Some(Exit::Quit)),
             }
@@ -321,7 +321,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 fn summary(transcripts: &[Transcript]) -> String {
     let done = format::count(transcripts.iter().filter(|transcript| transcript.error.is_none()).count(), "change");
     match transcripts.last().and_then(|last| last.error.as_ref()) {
-        Some(error) => format!("stopped after {done}: {}", one_line(error)),
+        Some(error) => format!("stopped after {done}: {}", format_error_line(error)),
         None => format!("done: {done}"),
     }
 }

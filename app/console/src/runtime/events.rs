@@ -15,8 +15,7 @@ use crate::input::{Code, Key};
 use crate::msg::{Mouse, Msg};
 
 /// Returns the message for a terminal event, or `None` if the console ignores the event.
-// RENAME: to_message
-pub fn message(event: Event) -> Option<Msg> {
+pub fn to_message(event: Event) -> Option<Msg> {
     match event {
         Event::Key(event) => convert_key(event).map(Msg::Key),
         Event::Paste(text) => Some(Msg::Paste(Confidential::new(text.into_bytes()))),
@@ -45,8 +44,7 @@ pub enum LateReply {
 
 impl LateReply {
     /// Returns the initial state, given the input that had arrived when the console stopped waiting.
-    // RENAME: from_early_input
-    pub fn after(input: &str) -> Self {
+    pub fn from_early_input(input: &str) -> Self {
         match input.split_once("\x1b]") {
             Some((_, reply)) if reply.contains(['\x07', '\\']) => Self::Over,
             Some(_) => Self::Arriving,
@@ -56,8 +54,7 @@ impl LateReply {
     }
 
     /// Advances the state, and returns whether the event is part of the reply and must be dropped.
-    // RENAME: consume
-    pub fn takes(&mut self, event: &Event) -> bool {
+    pub fn consume(&mut self, event: &Event) -> bool {
         let Event::Key(KeyEvent { code, modifiers, .. }) = *event else { return false };
         let (next, is_part) = match (*self, code) {
             (Self::Arriving, Code::Char('g')) if modifiers.contains(KeyModifiers::CONTROL) => (Self::Over, true),
@@ -86,8 +83,8 @@ fn is_color_character(character: char) -> bool {
 fn convert_mouse(event: MouseEvent) -> Option<Mouse> {
     match event.kind {
         MouseEventKind::Down(MouseButton::Left) => Some(Mouse::Click(Position::new(event.column, event.row))),
-        MouseEventKind::ScrollUp => Some(Mouse::Up),
-        MouseEventKind::ScrollDown => Some(Mouse::Down),
+        MouseEventKind::ScrollUp => Some(Mouse::WheelUp),
+        MouseEventKind::ScrollDown => Some(Mouse::WheelDown),
         _ => None,
     }
 }
@@ -191,7 +188,7 @@ mod tests {
             ("\x1b]11;rgb:1e1e/1e1e/1e1e\x07", "1b", "1b"),
             ("", "]1b", "]1b"),
         ] {
-            let mut reply = LateReply::after(before);
+            let mut reply = LateReply::from_early_input(before);
             let mut passed = String::new();
             let mut characters = late.chars();
             while let Some(character) = characters.next() {
@@ -201,7 +198,7 @@ mod tests {
                     '!' => KeyEvent::new(Code::Char('g'), KeyModifiers::CONTROL),
                     _ => KeyEvent::new(Code::Char(character), KeyModifiers::NONE),
                 };
-                if !reply.takes(&Event::Key(event)) {
+                if !reply.consume(&Event::Key(event)) {
                     passed.push(character);
                 }
             }

@@ -15,7 +15,7 @@ pub fn start(client: Client, sender: mpsc::Sender<Msg>, reconnect: Arc<Notify>) 
         let mut feed = WatchFeed::everything(client).with_summary();
         loop {
             tokio::select! {
-                event = feed.event() => {
+                event = feed.next_event() => {
                     if sender.send(Msg::Feed(Box::new(event))).await.is_err() {
                         return;
                     }

@@ -197,8 +197,7 @@ pub struct EarlyInput {
 
 /// Returns whether the terminal's background is light, or `None` if the terminal does not report it. Must be called
 /// before anything else reads from the terminal. Keys that are pressed in the meantime are stored in `early`.
-// RENAME: query_light_background
-pub fn is_light(early: &mut EarlyInput) -> Option<bool> {
+pub fn query_light_background(early: &mut EarlyInput) -> Option<bool> {
     let deadline = Instant::now() + REPLY_TIMEOUT;
     // The query for the color is followed by one for the device attributes, which every terminal answers. That second
     // reply ends the wait even if the terminal does not report colors.
@@ -218,7 +217,7 @@ pub fn is_light(early: &mut EarlyInput) -> Option<bool> {
 
     early.keys = Key::parse_terminal_input(&text);
     if !has_device_attributes(&text) {
-        early.reply = LateReply::after(&text);
+        early.reply = LateReply::from_early_input(&text);
     }
     theme::is_light_reply(&text)
 }

@@ -37,7 +37,7 @@ const LEVELS_PER_LINE: usize = symbol::LEVELS.len();
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(records) = model.list(ListId::Audit) else { return };
     let table = audit::table(model);
-    let note = if let Some(mistake) = Search::new(records.filter.text(), model.now_ms).mistake
+    let note = if let Some(mistake) = Search::new(records.filter.text(), model.now_ms).error
         && model.overlay.is_none()
     {
         warning(mistake.to_string())
@@ -56,7 +56,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         let legend = chart.legend();
         let legend_width = width_from(inner, selector_end);
         if legend.width() <= usize::from(legend_width) {
-            canvas.right((selector_end, inner.y), legend_width, legend);
+            canvas.text_right_aligned((selector_end, inner.y), legend_width, legend);
         }
         chart.draw(canvas, Rect { height: chart_height, ..list_area });
         let gap = blank_line_if(chart_height >= MIN_CHART_HEIGHT_FOR_GAP);
@@ -72,7 +72,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// Says how many records are loaded, and whether each one contains the hash of the record before it.
 fn hash_chain_status(model: &Model) -> Text {
     let (older_broken_record, unchained_count) = match &model.older_records {
-        OlderRecords::Read(older) => (older.broken, older.earlier),
+        OlderRecords::Read(older) => (older.broken_record, older.earlier_change_count),
         _ => (None, 0),
     };
     if let Some(record) = model.broken_record.or(older_broken_record) {
@@ -173,7 +173,7 @@ impl Chart {
         if self.max_records == 0 {
             return dim("no record in this period");
         }
-        dim(format!("records per {}, up to {}", self.step.words(), format::number(self.max_records)))
+        dim(format!("records per {}, up to {}", self.step.label(), format::number(self.max_records)))
     }
 
     /// Draws the bars into the area, and the axis on the line below it.
@@ -194,12 +194,12 @@ impl Chart {
     }
 
     fn axis_label(&self, at_ms: i64) -> Text {
-        if time::midnight(at_ms) == at_ms {
+        if time::start_of_day(at_ms) == at_ms {
             strong(time::day(at_ms))
         } else if matches!(self.step, AuditStep::TenSeconds) {
             dim(time::clock(at_ms))
         } else {
-            dim(time::minute(at_ms))
+            dim(time::hour_and_minute(at_ms))
         }
     }
 

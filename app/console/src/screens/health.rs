@@ -1,7 +1,7 @@
 //! Draws the Health screen: the findings, the fix for the selected one, and what is due.
 
 use ratatui::layout::Rect;
-use wardroom_view::attention::{Checked, Severity};
+use wardroom_view::attention::{CheckResult, Severity};
 use wardroom_view::format;
 
 use super::Canvas;
@@ -21,7 +21,7 @@ const MIN_HEIGHT_FOR_FIX: u16 = 14;
 const MIN_HEIGHT_FOR_PASSED_CHECKS: u16 = 6;
 
 pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
-    if area.height >= MIN_HEIGHT_FOR_PREVIEW && model.focused() == ListId::Due {
+    if area.height >= MIN_HEIGHT_FOR_PREVIEW && model.focused_list() == ListId::Due {
         area.height -= PREVIEW_HEIGHT;
     }
     let fix = match model.selected(ListId::Checks) {
@@ -46,7 +46,7 @@ pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     if let Some(fix) = fix {
         details::draw(canvas, fix_area, &fix);
     }
-    list::draw(canvas, due_area, model, ListId::Due, "What is due", due::left_out(model));
+    list::draw(canvas, due_area, model, ListId::Due, "What is due", due::omitted_note(model));
 }
 
 /// Counts the findings and the recommendations, or says that all checks have passed.
@@ -59,7 +59,7 @@ fn findings_summary(model: &Model) -> Text {
     }
 
     let advice_count =
-        entries.iter().filter_map(Checked::finding).filter(|finding| finding.severity == Severity::Advice).count();
+        entries.iter().filter_map(CheckResult::finding).filter(|finding| finding.severity == Severity::Advice).count();
     let findings = format::count(entries.len() - advice_count, "finding");
     if advice_count == 0 {
         dim(findings)
@@ -74,12 +74,14 @@ pub fn draw_passed_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     // The passed checks are at the end of the checklist.
     let mut goals = Vec::new();
     for entry in model.screen_cache.checklist.iter().rev() {
-        let Checked::Met(check) = entry else { break };
+        let CheckResult::Passed(check) = entry else { break };
         goals.push(good(symbol::GOOD) + dim(format!(" {}", check.goal())));
     }
     goals.reverse();
     let Some(widest_goal) = goals.iter().map(Text::width).max() else { return };
-    if area.height < MIN_HEIGHT_FOR_PASSED_CHECKS || model.list(ListId::Checks).is_some_and(|list| list.unfolded) {
+    if area.height < MIN_HEIGHT_FOR_PASSED_CHECKS
+        || model.list(ListId::Checks).is_some_and(|list| list.shows_older_rows)
+    {
         return;
     }
 

@@ -13,7 +13,9 @@ use super::parts::text::wrap_styled;
 use super::{Canvas, map};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
-use crate::rows::lists::secrets::leak::{StepRow, has_secret, is_result, period, selected_step, step_rows};
+use crate::rows::lists::secrets::leak::{
+    StepRow, exposure_period, is_secret_loaded, selected_step, shows_revocation_result, step_rows,
+};
 use crate::rows::selection;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, bad, dim, good, key, plain, to_u16, warning, wrap};
@@ -29,9 +31,9 @@ const LIMITS_TITLE: &str = "What wardroom cannot know or do";
 /// last version of a removed one.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
     let value_name = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
-    let title = format!("{value_name} {}", if is_result(model) { "is revoked" } else { "has leaked" });
+    let title = format!("{value_name} {}", if shows_revocation_result(model) { "is revoked" } else { "has leaked" });
     if let Some(exposure) = &model.screen_cache.exposure
-        && is_result(model)
+        && shows_revocation_result(model)
     {
         draw_revocation_result(canvas, area, model, &title, exposure);
         draw_map(canvas, area, model);
@@ -43,7 +45,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
         draw_leak(canvas, area, model, exposure);
     } else if let OlderRecords::Failed(cause) = &model.older_records {
         canvas.lines(area, [warning(format!("cannot read the audit log: {cause}"))]);
-    } else if model.has_all_records() && has_secret(model, name) {
+    } else if model.has_all_records() && is_secret_loaded(model, name) {
         canvas.lines(area, [warning(format!("there is no record of {value_name}"))]);
     } else {
         canvas.lines(area, [dim("loading the audit log")]);
@@ -53,13 +55,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
 /// Draws who had the value, the steps that close the leak, and what wardroom cannot know.
 fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Exposure) {
     let width = wrap_width(area);
-    let mut other_holders = wrap_sentences(&exposure.others, width);
+    let mut other_holders = wrap_sentences(&exposure.other_exposure, width);
     // An empty list says by itself that there are no holders. A list with other rows needs this sentence.
     if exposure.holders.is_empty() && model.selected(ListId::LeakHolders).is_some() {
-        other_holders.insert(0, dim(exposure.without_holders()));
+        other_holders.insert(0, dim(exposure.no_holders_text()));
     }
     let steps_height = list::height_within(model, ListId::LeakSteps, area) + FIX_LINE_HEIGHT;
-    let limits_height = TITLE_HEIGHT + to_u16(wrap_sentences(&exposure.limits, width).len());
+    let limits_height = TITLE_HEIGHT + to_u16(wrap_sentences(&exposure.limitations, width).len());
     let [holders_area, others_area, steps_area, limits_area] = stack(
         area,
         [
@@ -83,7 +85,7 @@ fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Expo
     }
 
     // Only whole sentences are drawn, because a part of a sentence could be misleading.
-    let limits = &exposure.limits;
+    let limits = &exposure.limitations;
     let fitting_count = (1..=limits.len())
         .rfind(|count| wrap_sentences(&limits[..*count], width).len() < usize::from(limits_area.height));
     let Some(fitting_count) = fitting_count else { return };
@@ -100,19 +102,19 @@ fn wrap_sentences(sentences: &[String], width: usize) -> Vec<Text> {
 
 fn draw_holders(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Exposure) {
     let title = format!("Who had {}", exposure.version_names());
-    let mut note = dim(exposure.period());
+    let mut note = dim(exposure.describe_period());
     if area.height < list::full_height(model, ListId::LeakHolders) {
         note = plain(format!("tab scrolls {}   ", format::count(exposure.holders.len(), "holder"))) + note;
     }
     list::draw(canvas, area, model, ListId::LeakHolders, &title, note);
-    axis::draw_over_heading(canvas, area, ListId::LeakHolders, &period(model));
+    axis::draw_over_heading(canvas, area, ListId::LeakHolders, &exposure_period(model));
 }
 
 /// Draws the command for the selected step, if it has one.
 fn draw_selected_fix(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(command) = selection::fix(model) else { return };
     let restart_count = match selected_step(model) {
-        Some(StepRow { step: Some(step), .. }) => step.restarts.len(),
+        Some(StepRow { step: Some(step), .. }) => step.services_to_restart.len(),
         _ => 0,
     };
     canvas.lines(area, [fix_line(restart_count, &command)]);
@@ -129,7 +131,7 @@ fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, ti
     let width = wrap_width(area);
     let (explanation_title, explanation) = match selected_step(model) {
         Some(row) if !row.is_done() => (row.title.clone(), explain_unfinished_step(model, exposure, &row, width)),
-        _ => (LIMITS_TITLE.to_owned(), wrap_sentences(&exposure.limits, width)),
+        _ => (LIMITS_TITLE.to_owned(), wrap_sentences(&exposure.limitations, width)),
     };
 
     let steps_height = list::height_within(model, ListId::LeakSteps, area) + BLANK_LINE;
@@ -153,7 +155,7 @@ fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, ti
 fn open_credential_warning(exposure: &Exposure) -> Text {
     match exposure.credentials.iter().rfind(|credential| credentials::is_open(credential)) {
         Some(credential) if credentials::is_key(credential) => bad("the key still works, "),
-        Some(credential) if credentials::works(credential) => bad("the password still works, "),
+        Some(credential) if credentials::still_works(credential) => bad("the password still works, "),
         Some(_) => bad("its sessions may be open, "),
         None => Text::default(),
     }
@@ -175,7 +177,7 @@ fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>
     if !step.sql.is_empty() {
         lines.extend(wrap_styled(&format!("To do it yourself: {}", step.sql), width, Tone::Plain));
     } else if !step.command.is_empty() {
-        lines.extend([Text::default(), fix_line(step.restarts.len(), &step.command)]);
+        lines.extend([Text::default(), fix_line(step.services_to_restart.len(), &step.command)]);
     }
     lines
 }
@@ -191,11 +193,11 @@ fn explain_step_state(model: &Model, exposure: &Exposure, step: &Step, width: us
     {
         let retry_time = time::relative(model.now_ms, failure.retry_at_ms.max(model.now_ms + MIN_RETRY_DELAY_MS));
         let retry_note = format!("wardroom tries again {retry_time}, also after a restart.");
-        let mut lines = wrap_styled(&credentials::problem(credential), width, Tone::Plain);
+        let mut lines = wrap_styled(&credentials::describe_problem(credential), width, Tone::Plain);
         lines.extend(wrap_styled(&retry_note, width, Tone::Dim));
         return lines;
     }
-    wrap_styled(&step.proof, width, Tone::Plain)
+    wrap_styled(&step.detail, width, Tone::Plain)
 }
 
 /// Says what the key `f` does: it runs the command, or restarts several services.
@@ -212,9 +214,9 @@ fn progress_note(model: &Model, exposure: &Exposure) -> Text {
     let rows = step_rows(model);
     let done_count = rows.iter().filter(|row| row.is_done()).count();
     if done_count == rows.len() {
-        good(format!("{} {}, {done_count} of {done_count} done", symbol::GOOD, exposure.state()))
+        good(format!("{} {}, {done_count} of {done_count} done", symbol::GOOD, exposure.describe_state()))
     } else if exposure.is_closed() && model.screen_cache.disruptions.is_empty() {
-        warning(format!("{} {}", symbol::WARNING, exposure.state()))
+        warning(format!("{} {}", symbol::WARNING, exposure.describe_state()))
     } else {
         warning(format!("{done_count} of {} done", rows.len()))
     }

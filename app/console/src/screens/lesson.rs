@@ -12,8 +12,8 @@ use crate::keymap::{self, Action};
 use crate::lesson::{LESSONS, file};
 use crate::model::Model;
 use crate::model::lesson_state::{LessonStage, LessonState};
-use crate::model::size::{LESSON_AT_SIDE_FROM, LESSON_WIDTH};
-use crate::rows::lesson::facts;
+use crate::model::size::{LESSON_AT_SIDE_MIN_WIDTH, LESSON_WIDTH};
+use crate::rows::lesson::fact_source;
 use crate::rows::lesson::prose_text;
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{SafeText, Text, accent, below, dim, good, key, plain, strong, styled, to_u16, warning, wrap};
@@ -32,8 +32,8 @@ const FUNCTION_KEYS: [&str; 5] = ["F1", "F2", "F3", "F4", "F5"];
 
 /// Splits the area into one part for the screen and one for the lesson. The second is empty if no lesson is drawn.
 pub fn split_area(model: &Model, area: Rect) -> [Rect; 2] {
-    match model.shown_lesson() {
-        Some(_) if area.width >= LESSON_AT_SIDE_FROM => split_columns(area, area.width - LESSON_WIDTH),
+    match model.visible_lesson() {
+        Some(_) if area.width >= LESSON_AT_SIDE_MIN_WIDTH => split_columns(area, area.width - LESSON_WIDTH),
         Some(lesson_state) if area.height > 2 * MAX_BOTTOM_HEIGHT => {
             let text_height = to_u16(short_text(model, lesson_state, wrap_width(area)).len());
             let lesson_height = text_height.saturating_add(TITLE_HEIGHT + BOTTOM_KEYS_HEIGHT).min(MAX_BOTTOM_HEIGHT);
@@ -54,7 +54,7 @@ pub fn header_label(model: &Model) -> Option<String> {
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let Some(lesson_state) = model.shown_lesson() else { return };
+    let Some(lesson_state) = model.visible_lesson() else { return };
     if area.height == 0 {
         return;
     }
@@ -75,7 +75,7 @@ fn draw_title(canvas: &mut Canvas<'_>, area: Rect, lesson_state: &LessonState) -
     let progress = match (&lesson_state.stage, lesson_state.lesson.minutes) {
         (LessonStage::Confirming, Some(minutes)) => format!("{minutes} min"),
         (LessonStage::Ended, _) => "finished".to_owned(),
-        _ => format!("goal {} of {}", lesson_state.reached + 1, lesson_state.lesson.goals.len()),
+        _ => format!("goal {} of {}", lesson_state.goals_reached + 1, lesson_state.lesson.goals.len()),
     };
     // A long title is cut, so that the progress stays visible.
     let title_width = usize::from(area.width).saturating_sub(progress.len() + TITLE_SPACING);
@@ -115,7 +115,7 @@ fn draw_at_bottom(canvas: &mut Canvas<'_>, area: Rect, model: &Model, lesson_sta
 
 /// Highlights the row that the goal tells the learner to look at. The screen must already be drawn in `area`.
 pub fn highlight_goal_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let Some(goal) = model.shown_lesson().and_then(LessonState::latest_goal) else { return };
+    let Some(goal) = model.visible_lesson().and_then(LessonState::latest_goal) else { return };
     let matches = canvas.find(area, prose_text(model, &goal.look).trim());
     // Prefer the first row that has the text as its name, and otherwise take the first match anywhere.
     let best_match = matches.into_iter().min_by_key(|text_area| text_area.x > area.x + MAX_NAME_INDENT);
@@ -142,7 +142,7 @@ fn available_keys(model: &Model, lesson_state: &LessonState) -> Vec<(String, &'s
     };
     let mut keys: Vec<_> = stage_keys.into_iter().map(|(name, label)| (name.to_owned(), label)).collect();
 
-    let slow_motion = keymap::bar(model).into_iter().find(|(_, action, _)| *action == Action::SlowMotion);
+    let slow_motion = keymap::key_bar_entries(model).into_iter().find(|(_, action, _)| *action == Action::SlowMotion);
     if let Some((slow_motion_key, ..)) = slow_motion
         && lesson_state.stage == LessonStage::Running
     {
@@ -207,7 +207,7 @@ fn style_keys(line: &str, tone: Tone) -> Text {
 }
 
 fn is_key(name: &str) -> bool {
-    Key::named(name).is_some() || FUNCTION_KEYS.contains(&name)
+    Key::from_name(name).is_some() || FUNCTION_KEYS.contains(&name)
 }
 
 /// The keys to press for a goal. Words that are not key names stand for text to type or for menu items, and stay plain.
@@ -218,9 +218,9 @@ fn goal_keys(goal: &file::Goal) -> Text {
 
 /// The symbol that shows whether the goal with this index is reached, current or still ahead.
 fn goal_marker(lesson_state: &LessonState, index: usize) -> Text {
-    if index < lesson_state.reached {
+    if index < lesson_state.goals_reached {
         good(symbol::GOOD)
-    } else if index == lesson_state.reached && lesson_state.stage == LessonStage::Running {
+    } else if index == lesson_state.goals_reached && lesson_state.stage == LessonStage::Running {
         accent(symbol::UNDER_WAY)
     } else {
         dim(symbol::WAITING)
@@ -230,7 +230,7 @@ fn goal_marker(lesson_state: &LessonState, index: usize) -> Text {
 /// A goal with its marker, and its keys aligned on the right. The keys get a line of their own if they would take more
 /// than a third of the width.
 fn goal_lines(lesson_state: &LessonState, index: usize, goal: &file::Goal, width: usize) -> Vec<Text> {
-    let keys = if index == lesson_state.reached && !goal.keys.is_empty() {
+    let keys = if index == lesson_state.goals_reached && !goal.keys.is_empty() {
         dim("keys: ") + goal_keys(goal)
     } else {
         goal_keys(goal).dimmed()
@@ -255,7 +255,7 @@ fn goal_lines(lesson_state: &LessonState, index: usize, goal: &file::Goal, width
 
 /// What the learner should notice after the most recently reached goal. Empty before the first goal is reached.
 fn notice_text(model: &Model, lesson_state: &LessonState) -> String {
-    if let Some(index) = lesson_state.reached.checked_sub(1)
+    if let Some(index) = lesson_state.goals_reached.checked_sub(1)
         && let Some(goal) = lesson_state.lesson.goals.get(index)
     {
         return prose_text(model, &goal.notice);
@@ -268,7 +268,7 @@ fn hint_text(model: &Model, lesson_state: &LessonState) -> String {
     if !lesson_state.shows_hint {
         return String::new();
     }
-    let Some(goal) = lesson_state.lesson.goals.get(lesson_state.reached) else { return String::new() };
+    let Some(goal) = lesson_state.lesson.goals.get(lesson_state.goals_reached) else { return String::new() };
     let hint = prose_text(model, &goal.hint);
     if !hint.trim().is_empty() {
         hint
@@ -283,7 +283,7 @@ fn hint_text(model: &Model, lesson_state: &LessonState) -> String {
 /// What the lesson says about a mistake that the learner has made in the current goal. Empty if there is none.
 fn mistake_text(model: &Model, lesson_state: &LessonState) -> String {
     let Some(goal) = lesson_state.goal() else { return String::new() };
-    let lesson_facts = facts(model);
+    let lesson_facts = fact_source(model);
     match goal.slips.iter().find(|mistake| mistake.when.holds(&lesson_facts)) {
         Some(mistake) => prose_text(model, &mistake.say),
         None => String::new(),
@@ -349,9 +349,9 @@ fn short_text(model: &Model, lesson_state: &LessonState, width: usize) -> Vec<Te
 
     let mut lines = Vec::new();
     if lesson_state.stage == LessonStage::Running
-        && let Some(goal) = lesson_state.lesson.goals.get(lesson_state.reached)
+        && let Some(goal) = lesson_state.lesson.goals.get(lesson_state.goals_reached)
     {
-        lines = goal_lines(lesson_state, lesson_state.reached, goal, width);
+        lines = goal_lines(lesson_state, lesson_state.goals_reached, goal, width);
     }
 
     let texts_by_importance = [

@@ -8,7 +8,7 @@ use wardroom_view::{format, time};
 use super::Canvas;
 use super::parts::layout::{BLANK_LINE, COLUMN_GAP, MARGIN, blank_line_if, content_width, wrap_width};
 use crate::model::lock::Shares;
-use crate::model::{Locked, Model};
+use crate::model::{Model, UnlockScreen};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Border, Text, below, dim, plain, strong, to_u16, warning};
@@ -26,8 +26,8 @@ const FIELD_WIDTH: u16 = 48;
 const ENCRYPTED_BAR_WIDTH: usize = 12;
 const MAX_SHARE_DOTS: usize = 16;
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked) {
-    let (managers, note) = match &locked.facts {
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &UnlockScreen) {
+    let (managers, note) = match &locked.status {
         Some(status) => (status.managers.as_slice(), Text::default()),
         None => (&[][..], dim("asking the manager ...")),
     };
@@ -90,7 +90,8 @@ fn draw_manager_boxes(canvas: &mut Canvas<'_>, area: Rect, managers: &[LockedMan
     let max_boxes = area.width.saturating_sub(MARGIN) / box_pitch;
     for (index, manager) in (0..max_boxes).zip(managers) {
         let box_area = Rect::new(area.x + MARGIN + index * box_pitch, area.y, BOX_WIDTH, BOX_HEIGHT);
-        let inner = canvas.boxed(box_area, Border::Solid(Tone::Accent), strong(manager_name(manager)), Text::default());
+        let inner =
+            canvas.draw_box(box_area, Border::Solid(Tone::Accent), strong(manager_name(manager)), Text::default());
         let lines = [
             warning(format!("{} locked", symbol::WARNING)),
             dim(symbol::SNAPSHOT.repeat(ENCRYPTED_BAR_WIDTH)),
@@ -106,16 +107,16 @@ fn centred(text: Text, width: usize) -> Text {
     Text::default().padded(indent) + text
 }
 
-fn draw_key_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked) {
+fn draw_key_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &UnlockScreen) {
     if area.height == 0 {
         return;
     }
     let content = if locked.is_sending() {
         "(sent, waiting for a response)".to_owned()
-    } else if locked.opened {
+    } else if locked.is_unlocked {
         "(unlocked)".to_owned()
     } else {
-        locked.input.shown(model.now_ms)
+        locked.input.placeholder_text(model.now_ms)
     };
     let x = area.x + MARGIN;
     let end = canvas.text((x, area.y), content_width(area), labelled("Unlock key", plain(content)));
@@ -124,7 +125,7 @@ fn draw_key_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &L
 }
 
 /// Lines that say how many shares and how many wrong keys have been entered so far.
-fn progress_lines(model: &Model, locked: &Locked) -> Vec<Text> {
+fn progress_lines(model: &Model, locked: &UnlockScreen) -> Vec<Text> {
     let mut lines = Vec::new();
     if let Some(Shares { have, need }) = locked.shares() {
         let entered = Dots { count: have as usize, symbol: symbol::GOOD, tone: Tone::Good };
@@ -133,11 +134,11 @@ fn progress_lines(model: &Model, locked: &Locked) -> Vec<Text> {
         lines.push(labelled("Shares", progress));
     }
 
-    let wrong_key_count = locked.facts.as_ref().map(|status| status.wrong).unwrap_or_default();
-    let must_wait = locked.until_ms > model.now_ms;
+    let wrong_key_count = locked.status.as_ref().map(|status| status.wrong).unwrap_or_default();
+    let must_wait = locked.retry_at_ms > model.now_ms;
     if wrong_key_count > 0 || must_wait {
         // Round up to the next full second.
-        let allowed_at = time::clock(locked.until_ms.saturating_add(999));
+        let allowed_at = time::clock(locked.retry_at_ms.saturating_add(999));
         let wait = if must_wait { format!("; the next attempt is allowed at {allowed_at}") } else { String::new() };
         lines.push(labelled("Attempts", warning(format!("{}{wait}", format::count(wrong_key_count, "wrong key")))));
     }

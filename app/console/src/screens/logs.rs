@@ -48,7 +48,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let ScreenId::Logs { service, task } = model.screen() else { return };
     let name = page_name(model, service, task.as_ref());
     let logs = match model.logs.as_deref() {
-        Some(logs) if matches!(logs.about, Subject::Screen(_)) => logs,
+        Some(logs) if matches!(logs.subject, Subject::Screen(_)) => logs,
         _ => {
             let area = draw_page_title(canvas, area, "Services", &name, dim("logs"));
             canvas.section(area, "Logs", dim("opening"), true);
@@ -110,7 +110,7 @@ fn task_description(model: &Model, task: &LoggedTask) -> Text {
     let view = &model.cluster;
     let worker = if task.node_id.is_empty() { "" } else { view.hostname(&task.node_id) };
     let description = plain(format::with_hostnames(view, &task.name)) + dim(format!(" {worker}"));
-    match &task.ended {
+    match &task.exit_note {
         Some(exit_reason) => description + dim(format!(" {} {exit_reason}", symbol::NOTHING)),
         None => description,
     }
@@ -120,9 +120,9 @@ fn task_description(model: &Model, task: &LoggedTask) -> Text {
 fn status_note(logs: &Logs, selected_key: Option<&str>) -> Text {
     let state = match &logs.stream {
         Stream::Broken(reason) => bad(format!("interrupted: {reason}")),
-        Stream::Over => dim("end of the logs"),
+        Stream::Ended => dim("end of the logs"),
         Stream::Open if logs.is_held() => {
-            warning(format!("paused; {} unseen; space resumes", format::count(logs.unseen(), "line")))
+            warning(format!("paused; {} unseen; space resumes", format::count(logs.unseen_count(), "line")))
         }
         Stream::Open => good("live"),
     };
@@ -153,7 +153,7 @@ fn rotation_milestones(model: &Model) -> Vec<Milestone> {
     let secret_ids: BTreeSet<&str> = spec.grants.iter().map(|grant| grant.secret_id.as_str()).collect();
 
     let mut milestones = Vec::new();
-    for rotation in secret_ids.into_iter().flat_map(|id| view.rotations.of(id)) {
+    for rotation in secret_ids.into_iter().flat_map(|id| view.rotations.owned_by(id)) {
         if rotation.services.iter().all(|service| service.service_id != *service_id) {
             continue;
         }
@@ -248,7 +248,7 @@ impl<'a> Output<'a> {
         if self.logs.wraps {
             wrap_line(text, width_from(self.area, self.text_x).into())
         } else {
-            vec![skip_columns(text, self.logs.shift)]
+            vec![skip_columns(text, self.logs.scrolled_columns)]
         }
     }
 
@@ -273,7 +273,7 @@ impl<'a> Output<'a> {
             canvas.text((self.area.x + MARGIN, y), TIME_WIDTH, dim(time::clock(line.at_ms)));
         }
         if self.task_names.len() > 1 && !line.task.is_empty() {
-            let task_index = self.logs.place_of(&line.task);
+            let task_index = self.logs.task_index(&line.task);
             let marker_x = x_after_time(self.area);
             canvas.text((marker_x, y), TASK_MARKER_WIDTH, task_marker(task_index));
             if is_first_part && let Some(name) = self.task_names.get(task_index) {
@@ -282,12 +282,13 @@ impl<'a> Output<'a> {
         }
 
         let width = width_from(self.area, self.text_x);
-        let prefix = if line.lost && is_first_part { warning("(earlier lines were lost) ") } else { Text::default() };
-        let text = if line.ended {
+        let prefix =
+            if line.follows_gap && is_first_part { warning("(earlier lines were lost) ") } else { Text::default() };
+        let text = if line.is_exit_note {
             let name = format::with_hostnames(&self.model.cluster, &line.task);
             message_on_rule(dim(SafeText::prose(&format!("{name} stopped: {part}"))), width.into())
         } else {
-            highlight_log_level(part).marked(self.logs.search())
+            highlight_log_level(part).highlight_matches(self.logs.search())
         };
         canvas.text((self.text_x, y), width, prefix + text);
     }
@@ -386,10 +387,10 @@ pub fn draw_failure_output(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     };
     let inner = canvas.section(area, title, Text::default(), false);
 
-    let newest_numbers = logs.numbers().rev().take(inner.height.into());
+    let newest_numbers = logs.line_numbers().rev().take(inner.height.into());
     let newest_lines: Vec<&Line> = newest_numbers.filter_map(|number| logs.get(number)).collect();
     for (y, line) in (inner.y..inner.bottom()).zip(newest_lines.into_iter().rev()) {
-        let task_index = logs.place_of(&line.task);
+        let task_index = logs.task_index(&line.task);
         let name = match names.get(task_index) {
             Some(name) if names.len() > 1 => name.as_str(),
             _ => "",
@@ -402,7 +403,7 @@ pub fn draw_failure_output(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// The loaded output of failed tasks, and the number of those tasks. `None` if no such output has arrived.
 fn failure_logs(model: &Model) -> Option<(&Logs, usize)> {
     let logs = model.logs.as_deref()?;
-    match &logs.about {
+    match &logs.subject {
         Subject::Failures(task_ids) if !logs.tasks.is_empty() => Some((logs, task_ids.len())),
         _ => None,
     }
@@ -411,7 +412,7 @@ fn failure_logs(model: &Model) -> Option<(&Logs, usize)> {
 /// The height that [`draw_failure_output`] needs, or 0 if there is no output to draw.
 pub fn failure_output_height(model: &Model) -> u16 {
     let Some((logs, _)) = failure_logs(model) else { return 0 };
-    to_u16(logs.numbers().count()).saturating_add(TITLE_HEIGHT).min(MAX_FAILURE_OUTPUT_HEIGHT)
+    to_u16(logs.line_numbers().count()).saturating_add(TITLE_HEIGHT).min(MAX_FAILURE_OUTPUT_HEIGHT)
 }
 
 #[cfg(test)]

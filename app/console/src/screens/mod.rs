@@ -29,7 +29,7 @@ use ratatui::layout::{Position, Rect};
 use wardroom_view::Capabilities;
 
 use crate::model::geometry::Geometry;
-use crate::model::size::{MIN_TERMINAL_SIZE, WIDEST, left_width};
+use crate::model::size::{MIN_TERMINAL_SIZE, WIDEST, lists_width};
 use crate::model::{Link, Model, Overlay, ScreenId};
 use crate::theme::{Theme, Tone, to_ascii};
 use crate::widgets;
@@ -84,10 +84,10 @@ fn draw_console(canvas: &mut Canvas<'_>, model: &Model) {
     lesson::draw(canvas, lesson_area, model);
 
     // Stale data is drawn without colours. The header says how old it is.
-    let shows_stale_data = model.old_since_ms().is_some() && model.overlay.is_none() && model.operation.is_none();
-    canvas.fade(shows_stale_data);
+    let shows_stale_data = model.stale_since_ms().is_some() && model.overlay.is_none() && model.operation.is_none();
+    canvas.set_faded(shows_stale_data);
     draw_body(canvas, body, model);
-    canvas.fade(false);
+    canvas.set_faded(false);
 
     lesson::highlight_goal_row(canvas, body, model);
     frame::draw_input_line(canvas, footer_y, model);
@@ -97,7 +97,7 @@ fn draw_console(canvas: &mut Canvas<'_>, model: &Model) {
 fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     match &model.overlay {
         Some(Overlay::Page(page)) => overlay::draw_text_page(canvas, area, page),
-        Some(Overlay::Shown(reveal)) => overlay::draw_reveal(canvas, area, model, reveal),
+        Some(Overlay::Reveal(reveal)) => overlay::draw_reveal(canvas, area, model, reveal),
         Some(Overlay::Menu(selected)) => overlay::draw_menu(canvas, area, model, *selected),
         Some(Overlay::Columns(columns)) => overlay::draw_column_picker(canvas, area, model, columns),
         // A command or a filter is typed at the bottom, and leaves the body visible.
@@ -166,7 +166,7 @@ fn split_off_preview(area: Rect, model: &Model) -> (Rect, Option<Rect>) {
     if area.width < WIDEST || keeps_whole_width {
         return (area, None);
     }
-    let [left, right] = split_columns(area, left_width(area.width));
+    let [left, right] = split_columns(area, lists_width(area.width));
     (left, Some(right))
 }
 

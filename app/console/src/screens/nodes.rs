@@ -1,7 +1,7 @@
 //! Draws the page of one node with the secrets in its memory, and the page that explains how to add a node.
 
 use ratatui::layout::Rect;
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::Node;
 use wardroom_view::{Backend, Capabilities, format, keys, members, time};
 
@@ -12,7 +12,7 @@ use super::parts::list;
 use super::parts::page::{draw_page_title, draw_removed_notice};
 use super::{Canvas, tasks};
 use crate::model::{ListId, Model};
-use crate::rows::details::{Details, when};
+use crate::rows::details::{Details, date_and_age};
 use crate::rows::lists::cluster::nodes::{files_table, status_text};
 use crate::rows::lists::cluster::raft;
 use crate::rows::{lists, selection};
@@ -43,7 +43,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &N
 
 /// The state of a node, when it joined, when its certificate expires, and which disk key it uses.
 fn summary(model: &Model, node: &Node) -> Details {
-    let lost_reason = model.cluster.lost_managers.get(&node.id);
+    let lost_reason = model.cluster.unreachable_managers.get(&node.id);
     // `state_since_ms` refers to the node's session as a worker. It says nothing about a manager's state in Raft.
     let since = if node.runs_tasks && lost_reason.is_none() {
         format!(" since {}", time::clock_or_day(model.now_ms, node.state_since_ms))
@@ -53,12 +53,12 @@ fn summary(model: &Model, node: &Node) -> Details {
     let mut fields = vec![
         ("state", status_text(model, node) + dim(since)),
         ("why", warning(lost_reason.map(String::as_str).unwrap_or_default())),
-        ("joined", when(model, node.created_at_ms)),
+        ("joined", date_and_age(model, node.created_at_ms)),
     ];
 
     let capabilities = Capabilities::of(&model.cluster);
     if capabilities.reports_certificate_expiry {
-        fields.push(("certificate", plain(format!("expires {}", time::date(node.certificate_not_after_ms)))));
+        fields.push(("certificate", plain(format!("expires {}", time::date_and_time(node.certificate_not_after_ms)))));
     }
     if capabilities.reports_disk_keys
         && let Some(manager) = keys::of_manager(&model.cluster, &node.id)
@@ -74,7 +74,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         draw_removed_notice(canvas, area, "node");
         return;
     };
-    let role = members::role_words(node, "becomes");
+    let role = members::role_label(node, "becomes");
     let program = Capabilities::of(&model.cluster).server_name;
     let status = status_text(model, node) + dim(format!("   {role}, {program} {}", node.version));
     let area = draw_page_title(canvas, area, "Nodes", &node.hostname, status);
@@ -93,7 +93,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 
 /// Draws a node that runs no tasks: its log, its disk and its keys, and below them a table of all managers.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
-    let node_details = raft::manager_details(model, &selection::of(model)).unwrap_or_else(|| summary(model, node));
+    let node_details = raft::manager_details(model, &selection::current(model)).unwrap_or_else(|| summary(model, node));
     let area = details::draw(canvas, area, &node_details);
     let tolerance = raft::fault_tolerance(&model.cluster);
     let area = list::draw_static(canvas, area, "All managers", tolerance, &raft::managers_table(model));
@@ -124,7 +124,7 @@ pub fn draw_join(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// Draws how a new machine gets into the cluster through a manager. Returns the area below.
 fn draw_join_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let view = &model.cluster;
-    let manager_name = match model.attached.as_ref().and_then(|id| view.nodes.get(id)) {
+    let manager_name = match model.connected_manager.as_ref().and_then(|id| view.nodes.get(id)) {
         Some(manager) => manager.hostname.as_str(),
         None => "a manager",
     };
@@ -138,7 +138,7 @@ fn draw_join_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect
 
 /// The numbered steps for adding a node. One line is left empty for the join command.
 fn join_steps(model: &Model) -> Vec<Text> {
-    let role = selection::token_role(model).word();
+    let role = selection::token_role(model).label();
     let (install_step, token_step) = if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm {
         ("Install Docker on the new machine.", format!("Replace TOKEN with the token for {role}s."))
     } else {

@@ -9,7 +9,7 @@ use super::parts::layout::{
     BLANK_LINE, MARGIN, below_part, content_width, draw_flowing, first_lines, line_at, scroll_offset,
 };
 use crate::keymap::{self, Offer};
-use crate::model::overlay::{Columns, Reveal, RevealKind, RevealStage, TextPage, word_lines};
+use crate::model::overlay::{Columns, Reveal, RevealKind, RevealStage, TextPage, token_lines};
 use crate::model::{Model, Sort, SortOrder};
 use crate::rows::selection;
 use crate::theme::Tone;
@@ -22,7 +22,7 @@ const REVEAL_HEIGHT: u16 = 16;
 
 /// Draws a scrollable page of text, such as a page of the manual.
 pub fn draw_text_page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
-    let selected_link = page.link.and_then(|index| page.links.get(index));
+    let selected_link = page.selected_link.and_then(|index| page.links.get(index));
     let note = match selected_link {
         Some(link) => dim(format!("enter opens {}", link.section.page().name)),
         None => dim("esc back"),
@@ -32,7 +32,13 @@ pub fn draw_text_page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
     let height = usize::from(inner.height);
     let top = page.top.min(page.lines.len().saturating_sub(height));
     canvas.geometry.text_page_height = Some(height);
-    canvas.lines(inner, page.lines.iter().skip(top).map(|line| line.clone().marked(&page.search).scrolled(page.left)));
+    canvas.lines(
+        inner,
+        page.lines
+            .iter()
+            .skip(top)
+            .map(|line| line.clone().highlight_matches(&page.search).skip_characters(page.scrolled_columns)),
+    );
 
     if let Some(link) = selected_link
         && (top..top + height).contains(&link.line)
@@ -74,13 +80,13 @@ pub fn draw_menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: u
 /// The first key of an action, and its label. `None` if the action has no key.
 fn key_hint(offer: &Offer) -> Option<Text> {
     let first_key = offer.keys.first()?;
-    Some(key(first_key.name()) + plain(format!(" {}", offer.binding.word)))
+    Some(key(first_key.name()) + plain(format!(" {}", offer.binding.label)))
 }
 
 /// The key, the label and the help text of an action. The label is bold if the action changes something.
 fn menu_cells(offer: &Offer) -> Vec<Text> {
     let key_name = offer.keys.first().map(|first_key| first_key.name()).unwrap_or_default();
-    let label = if offer.binding.writes { strong(offer.binding.word) } else { plain(offer.binding.word) };
+    let label = if offer.binding.writes { strong(offer.binding.label) } else { plain(offer.binding.label) };
     vec![key(key_name), label, dim(offer.binding.help)]
 }
 
@@ -98,7 +104,7 @@ pub fn draw_column_picker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, co
             _ => "",
         };
         canvas.text((inner.x + MARGIN, y), content_width(inner), checkbox + plain(title) + dim(sort_note));
-        if index == columns.at {
+        if index == columns.selected {
             canvas.select(line_at(inner, y));
         }
     }
@@ -106,7 +112,7 @@ pub fn draw_column_picker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, co
 
 /// Draws the page that reveals a token or an unlock key: first a caution, and on request the text with a countdown.
 pub fn draw_reveal(canvas: &mut Canvas<'_>, area: Rect, model: &Model, reveal: &Reveal) {
-    let title = match reveal.what {
+    let title = match reveal.kind {
         RevealKind::Token(Role::Manager) => "Join token for managers",
         RevealKind::Token(_) => "Join token for workers",
         RevealKind::UnlockKey => "Unlock key",
@@ -137,7 +143,7 @@ pub fn draw_reveal(canvas: &mut Canvas<'_>, area: Rect, model: &Model, reveal: &
 }
 
 fn caution(reveal: &Reveal) -> &'static str {
-    match reveal.what {
+    match reveal.kind {
         RevealKind::Token(_) => "Anyone with this token can add nodes. It is shown for 30 seconds.",
         RevealKind::RunnerToken => "This token is not stored anywhere. If you lose it, renew the runner.",
         RevealKind::UnlockKey => "This key decrypts the managers' disks. Save it now: it is shown for 30 seconds.",
@@ -146,7 +152,7 @@ fn caution(reveal: &Reveal) -> &'static str {
 
 /// Says what to do with the revealed text. `address` is where a new machine joins.
 fn usage_hint(model: &Model, reveal: &Reveal, address: &str) -> String {
-    match reveal.what {
+    match reveal.kind {
         RevealKind::Token(_) if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm => {
             format!("docker swarm join --token TOKEN {address}")
         }
@@ -160,7 +166,7 @@ fn usage_hint(model: &Model, reveal: &Reveal, address: &str) -> String {
 fn draw_revealed_text(canvas: &mut Canvas<'_>, area: Rect, secret_text: &[u8], usage_hint: String) {
     const COUNTDOWN_HEIGHT: u16 = 1;
 
-    let lines = word_lines(secret_text, area.width.into());
+    let lines = token_lines(secret_text, area.width.into());
     let offset = COUNTDOWN_HEIGHT + BLANK_LINE;
     // A part of the text would be useless, so show all of it or nothing.
     if usize::from(offset) + lines.len() > usize::from(area.height) {
@@ -170,7 +176,7 @@ fn draw_revealed_text(canvas: &mut Canvas<'_>, area: Rect, secret_text: &[u8], u
 
     let mut y = area.y + offset;
     for line in lines {
-        canvas.ascii((area.x, y), area.width, line);
+        canvas.secret_ascii((area.x, y), area.width, line);
         y += 1;
     }
     if y + 1 < area.bottom() {

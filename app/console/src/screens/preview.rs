@@ -47,11 +47,11 @@ pub fn area_below_lists(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Optio
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     // The Health screen has already drawn the details of the selected finding, directly below its list.
-    if model.focused() != ListId::Checks {
+    if model.focused_list() != ListId::Checks {
         draw_selected_row(canvas, area, model);
     }
     if *model.screen() == ScreenId::Checks {
-        let free_area = canvas.unused(area);
+        let free_area = canvas.unused_area(area);
         let is_below_preview = free_area != area;
         health::draw_passed_checks(canvas, below(free_area, blank_line_if(is_below_preview)), model);
     }
@@ -76,7 +76,7 @@ fn draw_selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
         && *screen != ScreenId::Service(service.id.clone())
     {
         service::draw_preview(canvas, area, model, service);
-    } else if let Some(node) = selection::of(model).node
+    } else if let Some(node) = selection::current(model).node
         && node.runs_tasks
         && *screen != ScreenId::Node(node.id.clone())
     {

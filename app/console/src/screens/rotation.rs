@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress, Task, TaskState};
-use wardroom_api::{ClusterView, Word};
-use wardroom_spec::config_name::shown;
+use wardroom_api::{ClusterView, Labeled};
+use wardroom_spec::config_name::display_name;
 use wardroom_view::{Capabilities, copies, format, history, rotations, secrets, time};
 
 use super::charts::diagram::draw_fan;
@@ -21,7 +21,9 @@ use super::{Canvas, logs, secret};
 use crate::model::{ListId, Model};
 use crate::rows::Status;
 use crate::rows::lists;
-use crate::rows::lists::secrets::rotation::{Symbol, Versions, glyph, sign_label, symbols, versions};
+use crate::rows::lists::secrets::rotation::{
+    TaskProgress, Versions, effective_versions, progress_label, progress_symbol, tasks_with_progress,
+};
 use crate::rows::lists::services::service;
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
@@ -44,12 +46,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         draw_removed_notice(canvas, area, "rotation");
         return;
     };
-    let actor = history::who(&model.cluster, &rotation.actor);
+    let actor = history::actor_name(&model.cluster, &rotation.actor);
     let summary = format!("to v{}, started by {actor} at {}", rotation.to, time::clock(rotation.started_at_ms));
     let area = draw_page_title(canvas, area, "Secrets", &rotation.secret_name, dim(summary));
     let Some(list) = model.list(ListId::RotationTasks) else { return };
 
-    let task_symbols = symbols(model, rotation);
+    let task_symbols = tasks_with_progress(model, rotation);
     let tasks_by_worker = strips::group_rows(&list.keys, |task_id| worker_name(model, task_id));
     let strips = Strips::new(ListId::RotationTasks, &tasks_by_worker, area.width);
     let has_task_rows = list.total <= usize::from(area.height / 3);
@@ -96,14 +98,14 @@ fn swarm_rows(model: &Model, rotation: &Rotation) -> Vec<Vec<Text>> {
     if !rotations::is_running(rotation) {
         return Vec::new();
     }
-    let copies = model.cluster.unconfirmed_copies.of(&rotation.secret_id);
+    let copies = model.cluster.unconfirmed_copies.owned_by(&rotation.secret_id);
     lists::services::swarm::rows(&model.cluster, copies::swarm::users(copies))
 }
 
 /// Draws the preview of a rotation: a branch with the tasks of each service, and the versions of the secret.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
     let inner = canvas.section(area, title(rotation), title_note(model, rotation), false);
-    let root = strong(shown(&rotation.secret_name));
+    let root = strong(display_name(&rotation.secret_name));
     let branches = rotation.services.iter().map(|service| service_branch(model, rotation, service));
     let free_area = draw_fan(canvas, inner, root, rotation.services.len(), branches);
 
@@ -194,9 +196,9 @@ fn count_tasks(model: &Model, rotation: &Rotation, only_service: Option<&str>) -
         return count;
     }
 
-    let mut task_symbols = symbols(model, rotation);
+    let mut task_symbols = tasks_with_progress(model, rotation);
     task_symbols.retain(|(task, _)| only_service.is_none_or(|id| id == task.service_id));
-    let updated = task_symbols.iter().filter(|(_, symbol)| *symbol == Symbol::Has).count();
+    let updated = task_symbols.iter().filter(|(_, symbol)| *symbol == TaskProgress::Updated).count();
     TaskCount { updated, total: task_symbols.len() }
 }
 
@@ -207,17 +209,17 @@ pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
     const FREE_COLUMNS: u16 = 2 * MARGIN + 1;
 
     let status = lists::services::tasks::rotation_state(rotation);
-    let Status { tone, word: phase_label, .. } = status;
+    let Status { tone, label: phase_label, .. } = status;
     let TaskCount { updated, total } = count_tasks(model, rotation, None);
     if total == 0 {
-        return status.text() + dim(format!(", {}", lists::services::tasks::without_tasks(rotation)));
+        return status.text() + dim(format!(", {}", lists::services::tasks::no_tasks_note(rotation)));
     }
 
-    let Versions { to, from } = versions(rotation);
+    let Versions { to, from } = effective_versions(rotation);
     let is_rollback = to < from;
     let state = if is_rollback { format!("back on v{to}") } else { phase_label.to_owned() };
     let estimate = match time_to_go(&model.cluster, rotation, model.now_ms) {
-        Some(remaining_ms) => format!("   about {} to go", time::counted(remaining_ms.max(MIN_DURATION_MS))),
+        Some(remaining_ms) => format!("   about {} to go", time::elapsed(remaining_ms.max(MIN_DURATION_MS))),
         None => String::new(),
     };
     let caption = format!("  {updated} of {}, {state}{estimate}", format::count(total, "task"));
@@ -229,7 +231,7 @@ pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
 
 /// The state of one service in the rotation.
 pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgress) -> Text {
-    let Versions { to, from } = versions(rotation);
+    let Versions { to, from } = effective_versions(rotation);
     let TaskCount { updated, total } = count_tasks(model, rotation, Some(&service.service_id));
     let mut active_tasks = model.cluster.tasks_of_service(&service.service_id).filter(|task| format::is_active(task));
 
@@ -261,7 +263,7 @@ pub struct Outcome {
 }
 
 pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
-    let message = format::with_hostnames(&model.cluster, rotations::cause(rotation));
+    let message = format::with_hostnames(&model.cluster, rotations::failure_cause(rotation));
     match rotation.phase() {
         RotationPhase::Failed | RotationPhase::RollingBack | RotationPhase::RolledBack => {
             let reason = if message.is_empty() { "no reason was recorded".to_owned() } else { message };
@@ -286,11 +288,11 @@ fn failure_policy_text(rotation: &Rotation) -> String {
 /// Says how long a successful rotation took, and what has become of the old version.
 fn success_text(model: &Model, rotation: &Rotation) -> String {
     let duration_ms = rotation.finished_at_ms.saturating_sub(rotation.started_at_ms).max(MIN_DURATION_MS);
-    let finished = format!("The rotation to v{} finished within {}.", rotation.to, time::counted(duration_ms));
+    let finished = format!("The rotation to v{} finished within {}.", rotation.to, time::elapsed(duration_ms));
     let old_version = rotation.from;
     if old_version == 0 {
         finished
-    } else if secrets::is_encrypted(&model.cluster, &rotation.secret_id, old_version) {
+    } else if secrets::is_value_stored(&model.cluster, &rotation.secret_id, old_version) {
         format!("{finished} The managers still store v{old_version}.")
     } else {
         format!("{finished} The managers have erased v{old_version}.")
@@ -310,22 +312,22 @@ fn draw_task_strips(
     area: Rect,
     model: &Model,
     rotation: &Rotation,
-    task_symbols: &[(&Task, Symbol)],
+    task_symbols: &[(&Task, TaskProgress)],
     strips: &Strips,
 ) {
     let Some(list) = model.list(ListId::RotationTasks) else { return };
-    let by_id: BTreeMap<&str, (&Task, Symbol)> =
+    let by_id: BTreeMap<&str, (&Task, TaskProgress)> =
         task_symbols.iter().map(|(task, symbol)| (task.id.as_str(), (*task, *symbol))).collect();
     let style = StripStyle {
         title: "WORKER",
         legend: strips_legend(rotation, task_symbols),
         symbol: &|task_id| match by_id.get(task_id) {
-            Some((_, symbol)) => glyph(*symbol),
+            Some((_, symbol)) => progress_symbol(*symbol),
             None => dim(" "),
         },
         urgency: &|task_id| match by_id.get(task_id) {
-            Some((_, Symbol::Failed)) => 2,
-            Some((_, Symbol::Changing)) => 1,
+            Some((_, TaskProgress::Failed)) => 2,
+            Some((_, TaskProgress::Changing)) => 1,
             _ => 0,
         },
         max_urgency: 2,
@@ -338,30 +340,30 @@ fn draw_task_strips(
 }
 
 /// Explains the symbols that at least one task has.
-fn strips_legend(rotation: &Rotation, task_symbols: &[(&Task, Symbol)]) -> Text {
+fn strips_legend(rotation: &Rotation, task_symbols: &[(&Task, TaskProgress)]) -> Text {
     let mut legend = heading("TASKS   ");
-    for symbol in [Symbol::Has, Symbol::Changing, Symbol::Before, Symbol::Failed] {
+    for symbol in [TaskProgress::Updated, TaskProgress::Changing, TaskProgress::NotStarted, TaskProgress::Failed] {
         if task_symbols.iter().any(|(_, task_symbol)| *task_symbol == symbol) {
-            legend = legend + glyph(symbol) + dim(format!(" {}   ", sign_label(rotation, symbol)));
+            legend = legend + progress_symbol(symbol) + dim(format!(" {}   ", progress_label(rotation, symbol)));
         }
     }
     legend
 }
 
 /// The name of a task and its state in the rotation.
-fn task_note(model: &Model, rotation: &Rotation, task: &Task, symbol: Symbol) -> Text {
+fn task_note(model: &Model, rotation: &Rotation, task: &Task, symbol: TaskProgress) -> Text {
     let name = format::with_hostnames(&model.cluster, &task.name);
     // A running task gets the new file in place, so the age of its state has nothing to do with the rotation.
-    let text = if symbol == Symbol::Changing && task.state() != TaskState::Running {
-        let duration = time::counted(model.now_ms.saturating_sub(task.state_since_ms));
-        format!("{name} {}, for {duration}", task.state().word())
+    let text = if symbol == TaskProgress::Changing && task.state() != TaskState::Running {
+        let duration = time::elapsed(model.now_ms.saturating_sub(task.state_since_ms));
+        format!("{name} {}, for {duration}", task.state().label())
     } else {
-        format!("{name} {}", sign_label(rotation, symbol))
+        format!("{name} {}", progress_label(rotation, symbol))
     };
     let tone = match symbol {
-        Symbol::Changing => Tone::Accent,
-        Symbol::Failed => Tone::Bad,
-        Symbol::Has | Symbol::Before => Tone::Dim,
+        TaskProgress::Changing => Tone::Accent,
+        TaskProgress::Failed => Tone::Bad,
+        TaskProgress::Updated | TaskProgress::NotStarted => Tone::Dim,
     };
     styled(text, tone)
 }
@@ -389,7 +391,7 @@ fn update_method(model: &Model, rotation: &Rotation, service_id: &str) -> Text {
         && let Some(spec) = &service.spec
         && let Some(grant) = spec.grants.iter().find(|grant| grant.secret_id == rotation.secret_id)
     {
-        return plain(service::on_rotation(service, grant));
+        return plain(service::rotation_effect(service, grant));
     }
     dim("-")
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, Secret};
-use wardroom_spec::config_name::shown;
-use wardroom_view::copies::{self, Copies, Erasure};
+use wardroom_spec::config_name::display_name;
+use wardroom_view::copies::{self, Copies, ErasureStatus};
 use wardroom_view::{credentials, format, rotations, secrets, time};
 
 use super::charts::axis;
@@ -44,7 +44,7 @@ const MIN_HEIGHT_FOR_BAR_GAP: u16 = 5;
 /// Draws the page of the secret with this id.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(secret) = model.cluster.secrets.get(id) else {
-        let may_be_loading = model.unread.as_ref().is_some_and(|unread| !unread.removed.contains(id));
+        let may_be_loading = model.unread_secrets.as_ref().is_some_and(|unread| !unread.removed.contains(id));
         if may_be_loading {
             canvas.lines(area, [dim("loading this secret")]);
         } else {
@@ -56,7 +56,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 
     let is_spacious = is_spacious_page(area);
     let rotation = recent_rotation(model, secret);
-    let copy_count = model.cluster.unconfirmed_copies.of(id).count() + Copies::of(&model.cluster, id, 0).machines.len();
+    let copy_count = model.cluster.unconfirmed_copies.owned_by(id).count()
+        + Copies::find(&model.cluster, id, 0).suspect_machines.len();
     let versions_height = list::full_height(model, ListId::Versions);
     let rotation_height = rotation.map(|rotation| rotation_height(rotation, is_spacious)).unwrap_or_default();
     let copies_height = if copy_count == 0 { 0 } else { table_height(copy_count.min(MAX_COPIES)) };
@@ -82,7 +83,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     }
 
     // While the readers have the focus, the remaining space is kept for the preview of the selected reader.
-    let may_fill_page = model.focused() != ListId::Readers;
+    let may_fill_page = model.focused_list() != ListId::Readers;
     if may_fill_page {
         history_area.height = area.bottom().saturating_sub(history_area.y);
     }
@@ -147,10 +148,10 @@ fn draw_history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, s
         list::draw_static(canvas, area, "History", Text::default(), &history)
     };
 
-    let people = people::of(model, secret);
+    let people = people::with_access_to(model, secret);
     let overflows = people.len() >= usize::from(people_area.height);
     let note = if overflows { dim("more in the . menu") } else { Text::default() };
-    let table = Table::of(
+    let table = Table::from_objects(
         vec![Column::untitled(); 2],
         people,
         |person| Row::new(person.name.clone(), ""),
@@ -163,7 +164,7 @@ fn draw_history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, s
 fn summary(model: &Model, secret: &Secret) -> Text {
     let mut summary = dim(properties(model, secret).join(", "));
 
-    let mut unfinished = credentials::unfinished(secret);
+    let mut unfinished = credentials::pending_withdrawals(secret);
     unfinished.retain(|credential| !credentials::is_current_again(credential));
     let unretired_versions = secrets::version_names(unfinished.iter().map(|credential| credential.version));
     if !unretired_versions.is_empty() {
@@ -183,7 +184,7 @@ fn properties(model: &Model, secret: &Secret) -> Vec<String> {
     {
         properties.push(format::size(current.size.into()));
     }
-    if let Some(next_value) = secrets::next_value(secret, model.now_ms) {
+    if let Some(next_value) = secrets::describe_next_value(secret, model.now_ms) {
         properties.push(next_value);
     } else if secret.max_age_ms != 0 {
         let max_age_ms = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
@@ -203,15 +204,19 @@ fn properties(model: &Model, secret: &Secret) -> Vec<String> {
 
 /// Names the workers that still have to erase files of the secret, or else counts its files in memory.
 fn files_note(model: &Model, secret: &Secret) -> Text {
-    let files = model.states.files(&secret.id);
+    let files = model.states.files_of_secret(&secret.id);
     if files.erasure_pending > 0 {
         // These files belong to tasks that have ended, so no row of the list shows them.
         let pending = model.states.pending_erasures(&model.cluster, &secret.id);
         let workers: BTreeSet<String> = pending.map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
-        let workers = copies::list(&Vec::from_iter(workers));
+        let workers = copies::abbreviated_list(&Vec::from_iter(workers));
         return bad(format!("{} {} to erase on {workers}", symbol::BAD, format::count(files.erasure_pending, "file")));
     }
-    if files.sum() == 0 { Text::default() } else { dim(format!("{} in memory", format::count(files.sum(), "file"))) }
+    if files.total() == 0 {
+        Text::default()
+    } else {
+        dim(format!("{} in memory", format::count(files.total(), "file")))
+    }
 }
 
 /// Draws the newest versions on their time line. Returns the area below.
@@ -219,7 +224,7 @@ pub fn draw_newest_versions(canvas: &mut Canvas<'_>, area: Rect, model: &Model, 
     if area.height <= TITLE_HEIGHT {
         return below(area, area.height);
     }
-    let inner = canvas.section(area, shown(&secret.name), summary(model, secret), false);
+    let inner = canvas.section(area, display_name(&secret.name), summary(model, secret), false);
     let versions = versions_table(model, &secret.id, area.width);
     let newest = versions.rows().into_iter().take(inner.height.min(MAX_PREVIEW_VERSIONS).into());
     let rows: Vec<Vec<Text>> = newest.map(|row| versions.cells(&row.key)).collect();
@@ -287,13 +292,13 @@ fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
     if !pinned_by(model, &rotation.secret_id, old_version).is_empty() {
         return Some(warning(symbol::WARNING) + plain(format!(" v{old_version} stays, because it is pinned")));
     }
-    let is_still_stored = secrets::is_encrypted(&model.cluster, &rotation.secret_id, old_version);
+    let is_still_stored = secrets::is_value_stored(&model.cluster, &rotation.secret_id, old_version);
     if is_still_stored && !rotations::is_running(rotation) {
         return None;
     }
 
-    let erasure = Erasure::after_rotation(&model.cluster, rotation);
-    Some(if !erasure.lost.is_empty() {
+    let erasure = ErasureStatus::after_rotation(&model.cluster, rotation);
+    Some(if !erasure.lost_locations.is_empty() {
         bad(format!("{} v{old_version} is not erased everywhere", symbol::BAD))
     } else if !erasure.is_complete() {
         dim(format!("{} v{old_version} is still to be erased", symbol::WAITING))

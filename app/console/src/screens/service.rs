@@ -2,7 +2,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{AuditRecord, Port, Service, ServiceSpec};
-use wardroom_api::{Word, service_of};
+use wardroom_api::{Labeled, service_of};
 use wardroom_view::{copies, format, service_status, time};
 
 use super::charts::axis;
@@ -16,11 +16,11 @@ use super::parts::swarm;
 use super::{Canvas, logs, preview, tasks};
 use crate::model::activity::Event;
 use crate::model::screen_cache::Stack;
-use crate::model::size::{WIDEST, left_width};
+use crate::model::size::{WIDEST, lists_width};
 use crate::model::{ListId, Model};
 use crate::rows::details::Details;
 use crate::rows::lists;
-use crate::rows::lists::services::service::{grants_table, image, status_text, tasks_table};
+use crate::rows::lists::services::service::{grants_table, image_name, status_text, tasks_table};
 use crate::rows::lists::services::tasks::{TIME_LINE, recent_period, time_line_width};
 use crate::rows::{Table, selection};
 use crate::theme::Tone;
@@ -45,7 +45,7 @@ pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if preview_area.height < preview::MIN_HEIGHT {
         return;
     }
-    let row = selection::of(model);
+    let row = selection::current(model);
     if let Some(service) = row.service {
         if preview_area.width >= WIDEST {
             draw_wide_preview(canvas, preview_area, model, service);
@@ -70,7 +70,7 @@ fn totals_note(model: &Model) -> Text {
 
 /// Draws the tasks, secrets and settings of a service on the left, and its failures and audit records on the right.
 fn draw_wide_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
-    let [left, right] = split_columns(area, left_width(area.width));
+    let [left, right] = split_columns(area, lists_width(area.width));
     let free_area = draw_tasks(canvas, left, model, service, &tasks_table(model, &service.id, left.width));
     let free_area = list::draw_static(canvas, free_area, "Secrets", Text::default(), &grants_table(model, &service.id));
     draw_settings(canvas, free_area, model, service);
@@ -111,7 +111,7 @@ fn draw_first_rows(canvas: &mut Canvas<'_>, area: Rect, title: &str, table: &Tab
     let note = if rows.len() < total { format!("{} of {}", rows.len(), format::number(total)) } else { String::new() };
     let inner = canvas.section(area, title, dim(note), false);
     if rows.is_empty() {
-        canvas.lines(inner, [dim(table.empty)]);
+        canvas.lines(inner, [dim(table.empty_message)]);
     } else {
         table::draw(canvas, inner, &table.columns, &rows);
     }
@@ -148,7 +148,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 
 /// The rows for the Docker Swarm services that use what this service syncs. Empty if it does not sync a Swarm.
 fn swarm_rows(model: &Model, service: &Service) -> Vec<Vec<Text>> {
-    if !copies::swarm::syncs(service) {
+    if !copies::swarm::is_sync_service(service) {
         return Vec::new();
     }
     let all_users = copies::swarm::users(model.cluster.unconfirmed_copies.values());
@@ -168,7 +168,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service:
 
     let free_area = free_space(canvas, area);
     if free_area.height > TITLE_HEIGHT
-        && let Some(row) = tasks.rows().into_iter().find(|row| !row.is_old)
+        && let Some(row) = tasks.rows().into_iter().find(|row| !row.is_foldable)
         && let Some(task) = model.cluster.tasks.get(&*row.key)
         && task.files.len() < usize::from(free_area.height)
     {
@@ -199,8 +199,8 @@ fn draw_failure(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Se
     let status = service_status::of_service(&model.cluster, service, model.now_ms);
     let Some(failure) = status.failure() else { return area };
     let mut free_area = canvas.paragraph(first_lines(area, MAX_FAILURE_HEIGHT), &failure.reason, Tone::Warning);
-    if !failure.next.is_empty() {
-        free_area = canvas.paragraph(free_area, &failure.next, Tone::Dim);
+    if !failure.advice.is_empty() {
+        free_area = canvas.paragraph(free_area, &failure.advice, Tone::Dim);
     }
     below(area, free_area.y + BLANK_LINE - area.y)
 }
@@ -212,11 +212,11 @@ fn draw_settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &S
         return;
     }
     let run = spec.run.clone().unwrap_or_default();
-    let program = if let Some(image) = image(service) {
+    let program = if let Some(image) = image_name(service) {
         image.to_owned()
     } else if run.take_over {
         "a Swarm sync that replaces existing secrets".to_owned()
-    } else if copies::swarm::syncs(service) {
+    } else if copies::swarm::is_sync_service(service) {
         "a sync into a Docker Swarm".to_owned()
     } else {
         spec.command().join(" ")
@@ -227,7 +227,7 @@ fn draw_settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &S
 
     let has_chart = area.height >= MIN_HEIGHT_FOR_CHART;
     let fields = vec![
-        ("runs", program + dim(format!("  ({})", spec.executor().word()))),
+        ("runs", program + dim(format!("  ({})", spec.executor().label()))),
         ("tasks", plain(placement_text(spec))),
         ("ports", plain(run.ports.iter().map(port_text).collect::<Vec<_>>().join(", "))),
         ("user", plain(&run.user)),
@@ -235,7 +235,7 @@ fn draw_settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &S
         ("last hour", if has_chart { Text::default() } else { inline_activity(model, service) }),
     ];
     let details = Details::new("Settings", fields);
-    let note = if model.read_only() { Text::default() } else { dim("press e to edit") };
+    let note = if model.is_read_only() { Text::default() } else { dim("press e to edit") };
     let inner = canvas.section(area, &details.title, note, false);
     canvas.lines(inner, details.lines(wrap_width(inner)));
     if has_chart {
@@ -266,8 +266,8 @@ fn port_text(port: &Port) -> String {
 fn inline_activity(model: &Model, service: &Service) -> Text {
     let mut text = Text::default();
     for event in [Event::Restart, Event::Read] {
-        if model.activity.of(&service.id, event).iter().flatten().any(|count| *count > 0) {
-            let chart = lists::services::tasks::last_hour(model, &service.id, event).text;
+        if model.activity.counts_per_minute(&service.id, event).iter().flatten().any(|count| *count > 0) {
+            let chart = lists::services::tasks::last_hour_cell(model, &service.id, event).text;
             text = text + plain(event.label()) + chart + "     ".into();
         }
     }

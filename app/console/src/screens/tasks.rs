@@ -2,7 +2,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{AuditRecord, SecretFile, Task};
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::{format, time};
 
 use super::charts::axis;
@@ -13,7 +13,7 @@ use super::{Canvas, logs};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::audit;
-use crate::rows::lists::services::tasks::{event_bars, file_read, file_state, recent_period, status};
+use crate::rows::lists::services::tasks::{event_bars, file_read_state, file_state, recent_period, task_status};
 use crate::rows::{Row, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, below, dim, key, plain, strong};
@@ -42,7 +42,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// Draws a task: its state, its problem if it has one, and a branch for each of its files. Returns the area below.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &Task) -> Rect {
     let view = &model.cluster;
-    let status = status(model, task);
+    let status = task_status(model, task);
     let since = dim(format!(" since {}", time::clock_or_day(model.now_ms, task.state_since_ms)));
     let mut note = status.text() + since;
     if matches!(status.tone, Tone::Bad | Tone::Warning) && !task.files.is_empty() {
@@ -63,12 +63,12 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &T
 }
 
 fn file_cells(model: &Model, task: &Task, file: &SecretFile) -> Vec<Text> {
-    let name = shown(&file.secret_name);
+    let name = display_name(&file.secret_name);
     let target = if file.target == name { Text::default() } else { dim(format!("as {}", file.target)) };
     vec![
         plain(format!("{name} v{}", file.version)),
         file_state(model, task, file),
-        file_read(model, task, file),
+        file_read_state(model, task, file),
         target,
     ]
 }
@@ -94,7 +94,7 @@ pub fn draw_latest_records<'a>(
     let inner = canvas.section(area, title, Text::default(), false);
     let newest_records = model.records().rev().take(MAX_RECORDS_SEARCHED);
     let records = newest_records.filter(|record| is_relevant(record)).take(inner.height.into());
-    let mut lines: Vec<Text> = records.map(|record| audit::line(model, record)).collect();
+    let mut lines: Vec<Text> = records.map(|record| audit::record_line(model, record)).collect();
     if lines.is_empty() {
         lines.push(dim("no recent records"));
     }
@@ -109,7 +109,7 @@ pub fn draw_activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &st
     }
     let events =
         if canvas.capabilities.tracks_reads { vec![Event::Restart, Event::Read] } else { vec![Event::Restart] };
-    let table = Table::of(
+    let table = Table::from_objects(
         vec![Column::untitled(); 3],
         events,
         |event| Row::new(event.label(), event.label()),
@@ -120,7 +120,7 @@ pub fn draw_activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &st
 
 /// The name of an event, a bar for each minute, and the total of the minutes for which the console has data.
 fn activity_cells(model: &Model, id: &str, event: Event) -> Vec<Text> {
-    let minutes = model.activity.of(id, event);
+    let minutes = model.activity.counts_per_minute(id, event);
     let observed_minutes = minutes.iter().flatten().count();
     let sum: u32 = minutes.iter().flatten().sum();
     let total = if observed_minutes == 0 {

@@ -87,7 +87,7 @@ fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> 
         return area;
     }
     let count = bad(format!("{} {} still to be erased", symbol::BAD, format::count(files.len(), "old file")));
-    let locations = copies::list(&copies::places(&model.cluster, files));
+    let locations = copies::abbreviated_list(&copies::locations(&model.cluster, files));
     canvas.lines(area, [count + dim(format!(": {locations}"))]);
     below(area, 1 + BLANK_LINE)
 }
@@ -101,11 +101,11 @@ fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_s
     let inner = canvas.section(area, problem_title(chain, problem), Text::default(), false);
     let mut free_area = canvas.paragraph(inner, chain.text(problem), Tone::Plain);
 
-    if !problem.next.is_empty() && problem.next != problem.command {
+    if !problem.advice.is_empty() && problem.advice != problem.command {
         let label = strong("Fix") + " ".into();
         let label_end = canvas.text((free_area.x + MARGIN, free_area.y), content_width(free_area), label);
         let advice_area = Rect { x: label_end, width: free_area.right().saturating_sub(label_end), ..free_area };
-        let Rect { y, height, .. } = canvas.paragraph(advice_area, &problem.next, Tone::Dim);
+        let Rect { y, height, .. } = canvas.paragraph(advice_area, &problem.advice, Tone::Dim);
         free_area = Rect { y, height, ..free_area };
     }
     // The key `f` applies only to the selected chain.
@@ -117,9 +117,9 @@ fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_s
 }
 
 fn problem_title(chain: &Chain<'_>, problem: &Link) -> String {
-    if matches!(problem.holds, StepResult::NotYet) {
+    if matches!(problem.result, StepResult::Waiting) {
         format!("{} is waiting at the {} step", chain.name, problem.step.name())
-    } else if problem.uses_old() {
+    } else if problem.uses_earlier_version() {
         format!("{} still uses an old value", chain.name)
     } else if problem.step == Step::Read {
         format!("{}: its program has exited", chain.name)
@@ -140,7 +140,7 @@ fn draw_complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -
 fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
     let marker = if chain.is_unverified(link) {
         accent(symbol::UNVERIFIED)
-    } else if matches!(link.holds, StepResult::Open) {
+    } else if matches!(link.result, StepResult::Inconclusive) {
         dim(symbol::NOTHING)
     } else {
         good(symbol::GOOD)

@@ -128,7 +128,7 @@ fn names_cannot_send_terminal_sequences() {
         view.file_records.values_mut().for_each(|file_record| file_record.target = hostile.into());
         view.tasks.values_mut().for_each(|task| task.message = hostile.into());
         view.audit.values_mut().for_each(|record| record.actor = hostile.into());
-        view.lost_managers.insert("id-mgr-3".into(), hostile.into());
+        view.unreachable_managers.insert("id-mgr-3".into(), hostile.into());
         play.model.show_message(crate::model::Level::Bad, hostile);
         play.recount();
         play.keys(keys);

@@ -65,7 +65,7 @@ fn every_command_with_a_key_opens_its_page_or_screen() {
             assert!(command.changes != Changes::Always || has_reacted, "{path}: {keys}\n{}", play.screen());
             continue;
         };
-        let words = page.page.lines()[0].join(" ");
+        let words = page.page.command_lines()[0].join(" ");
         let same = words.starts_with(&path) || path.split(' ').next() == words.split(' ').next();
         // The selected secret is being rotated, so its way back is to cancel that.
         let same = same || (path == "secret rollback" && words.starts_with("rotation cancel"));
@@ -141,7 +141,7 @@ fn a_refused_plan_takes_the_place_of_the_wait_for_it() {
 fn after_a_lost_answer_the_page_does_not_say_that_nothing_has_changed() {
     let mut play = on(ScreenId::Services);
     play.act("scale").keys("<bksp>5").confirm();
-    play.fail(CallError::Timeout("no answer".into()).of_change());
+    play.fail(CallError::Timeout("no answer".into()).for_change());
     play.shows("it is unknown whether the change was made");
     play.shows("outcome unknown");
     play.hides("nothing has changed");
@@ -167,7 +167,7 @@ fn a_node_whose_name_looks_like_an_option_is_changed_by_its_id() {
             play.keys(" a=b");
         }
         let page = play.model.operation.as_ref().unwrap();
-        assert!(page.operation.is_ok() && page.page.shell()[0].ends_with(" id-wrk-1"), "{key}: {page:?}");
+        assert!(page.operation.is_ok() && page.page.shell_commands()[0].ends_with(" id-wrk-1"), "{key}: {page:?}");
     }
 }
 
@@ -214,7 +214,7 @@ fn typed_commands_open_the_same_pages_as_keys() {
     ] {
         let mut play = play(&format!(":{line}<enter>"));
         let page = play.model.operation.as_ref().unwrap_or_else(|| panic!("{line}: {:?}", play.model.messages));
-        assert_eq!(page.page.shell(), [shell]);
+        assert_eq!(page.page.shell_commands(), [shell]);
         play.keys("y");
         assert_eq!(play.changes(), 1, "{line}\n{}", play.screen());
     }
@@ -382,7 +382,7 @@ fn a_typed_rotation_keeps_its_flag() {
         let mut play = play("");
         play.model.cluster.secrets.insert(secret.id.clone(), secret);
         play.keys(&format!(":secret rotate {line}<enter>"));
-        let words = &play.model.operation.as_ref().unwrap().page.lines()[0];
+        let words = &play.model.operation.as_ref().unwrap().page.command_lines()[0];
         assert_eq!(words.iter().any(|word| word == "--erase-old"), erases, "{line}");
     }
 }

@@ -239,7 +239,7 @@ fn a_rotation_stands_between_the_lines_of_output() {
     };
     let mut lines = vec![line(MINUTE, "before"); 50];
     lines.push(line(1_000, "afterwards"));
-    play.send(Msg::Logged(log_request_id(&play), lines));
+    play.send(Msg::LogLines(log_request_id(&play), lines));
     let screen = play.screen();
     let places = ["before", "rotation of db_password to v4", "afterwards"].map(|words| screen.rfind(words).unwrap());
     assert!(places.is_sorted(), "{screen}");

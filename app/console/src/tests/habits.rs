@@ -6,7 +6,7 @@ use super::play::play;
 fn a_habit_with_the_same_meaning_opens_the_page_of_the_command() {
     let play = play(":service delete api --dry-run -y<enter>");
     let operation = play.model.operation.as_ref().unwrap_or_else(|| panic!("{:?}", play.model.messages));
-    assert_eq!(operation.page.shell(), ["wardroom service rm api"]);
+    assert_eq!(operation.page.shell_commands(), ["wardroom service rm api"]);
     assert_eq!(play.changes(), 0);
 }
 

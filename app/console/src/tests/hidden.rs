@@ -180,7 +180,7 @@ fn a_token_is_shown_for_30_seconds_and_then_wiped() {
         let texts = format!("{:?} {:?}", play.model, play.effects);
         assert!(!texts.contains("c4n4ry"), "{texts}");
         play.keys("c");
-        assert!(matches!(play.effects.last(), Some(Effect::CopyHidden(_))));
+        assert!(matches!(play.effects.last(), Some(Effect::CopyConfidential(_))));
         let next = play.model.next_change_ms(play.now_ms).unwrap();
         assert!(next - play.now_ms <= 1000, "it counts");
         play.now_ms += 31_000;
@@ -224,5 +224,5 @@ fn an_answer_that_is_not_a_token_is_not_shown() {
     let token = Some(Confidential::new(b"SWMTKN\x1b[2J".to_vec()));
     play.respond(Ok(Response::JoinToken(JoinTokenResponse { token, ..Default::default() })));
     play.shows("the manager's response is not a token or key");
-    assert!(matches!(play.model.overlay, Some(Overlay::Shown(_))));
+    assert!(matches!(play.model.overlay, Some(Overlay::Reveal(_))));
 }

@@ -60,7 +60,7 @@ fn troubled() -> ClusterView {
     let mut view = cluster();
     status(&mut view, "mgr-2").pending_dek_epoch = 13;
     status(&mut view, "mgr-2").step = "purge".into();
-    view.lost_managers.insert("id-mgr-3".into(), "no answer".into());
+    view.unreachable_managers.insert("id-mgr-3".into(), "no answer".into());
     let order = &mut cluster_keys(&mut view).orders[0];
     order.done.truncate(1);
     order.owing = vec!["id-mgr-2".into(), "id-mgr-3".into()];
@@ -110,7 +110,7 @@ fn select_theft<'a>(play: &'a mut Play, name: &str) -> &'a mut Play {
 }
 
 fn shell(play: &Play) -> String {
-    play.model.operation.as_ref().expect("a page is open").page.shell().join("\n")
+    play.model.operation.as_ref().expect("a page is open").page.shell_commands().join("\n")
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn the_arrows_and_the_filter_choose_the_value_and_r_rotates_it() {
     let mut view = cluster();
     view.secrets.get_mut("s-smtp_key").unwrap().name = "a_spare".into();
     let mut play = keys_of(view);
-    assert_eq!(values::chosen(&play.model).unwrap().name, "db_password", "it is in use");
+    assert_eq!(values::selected_secret(&play.model).unwrap().name, "db_password", "it is in use");
     play.shows("v1: key destroyed");
     play.keys("<right>").shows("pay_tls_cert v1");
     play.filter("spare").shows("a_spare v1");
@@ -268,7 +268,7 @@ fn certificates_that_need_attention_have_their_own_rows_and_the_verdict_of_peopl
     );
     let warned = |list| {
         let rows = lists::table(&play.model, list).rows().into_iter();
-        rows.filter(|row| row.problem && row.key.starts_with("o-")).map(|row| row.key).collect::<Vec<_>>()
+        rows.filter(|row| row.has_problem && row.key.starts_with("o-")).map(|row| row.key).collect::<Vec<_>>()
     };
     assert_eq!(warned(ListId::Certificates), warned(ListId::People));
     assert!(shell(play.select("ben").act("renew")).contains("operator renew"));

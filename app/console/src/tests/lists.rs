@@ -174,7 +174,7 @@ fn the_help_and_the_manual_are_searched() {
     play.keys("/columns");
     play.shows("choose the columns");
     play.keys("<enter>");
-    assert!(matches!(&play.model.overlay, Some(Overlay::Page(page)) if page.typed.is_none()));
+    assert!(matches!(&play.model.overlay, Some(Overlay::Page(page)) if page.search_input.is_none()));
     play.keys("?");
     play.shows("enter opens start");
     play.keys("<tab><enter>");
@@ -189,7 +189,7 @@ fn a_link_of_the_manual_opens_its_section() {
     play.command("manual start");
     let Some(Overlay::Page(page)) = &mut play.model.overlay else { panic!("the manual is not open") };
     let section = wardroom_commands::manual::Section::find("secrets", Some("templates"));
-    page.link = page.links.iter().position(|link| Some(link.section) == section);
+    page.selected_link = page.links.iter().position(|link| Some(link.section) == section);
     play.keys("<enter>");
     play.shows("--template-driver golang");
 }

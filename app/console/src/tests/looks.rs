@@ -209,7 +209,7 @@ fn output(play: &mut Play, lines: Vec<LogLine>) {
         panic!("{:?}", play.effects)
     };
     let request_id = *request_id;
-    play.send(Msg::Logged(request_id, lines));
+    play.send(Msg::LogLines(request_id, lines));
 }
 
 /// Earlier lines arrive task by task. One is longer than every screen.

@@ -182,7 +182,7 @@ fn the_first_finding_is_fixed_with_one_key_from_the_secrets() {
 #[test]
 fn a_click_selects_a_machine() {
     let mut play = showing((120, 40), cluster());
-    let place = play.model.machine_places.last().unwrap().drawn;
+    let place = play.model.machine_areas.last().unwrap().drawn_area;
     play.send(Msg::Mouse(Mouse::Click(place.as_position())));
     assert_eq!(selection::name(&play.model).as_deref(), Some("wrk-2"));
 }

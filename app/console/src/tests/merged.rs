@@ -3,7 +3,7 @@
 use ratatui::layout::Size;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{AuditRecord, Monitoring, Mute};
-use wardroom_spec::compose::NAMESPACE;
+use wardroom_spec::compose::NAMESPACE_LABEL;
 
 use super::fixture::{DAY, MINUTE, NOW, cluster};
 use super::looks::looks;
@@ -26,14 +26,14 @@ fn last_line(play: &mut Play) -> String {
 }
 
 fn command_line(play: &Play) -> String {
-    play.model.operation.as_ref().unwrap().page.lines()[0].join(" ")
+    play.model.operation.as_ref().unwrap().page.command_lines()[0].join(" ")
 }
 
 /// api and edge are in the stack shop.
 fn with_stack() -> ClusterView {
     let mut view = cluster();
     for id in ["v-api", "v-edge"] {
-        view.services.get_mut(id).unwrap().spec.as_mut().unwrap().labels.insert(NAMESPACE.into(), "shop".into());
+        view.services.get_mut(id).unwrap().spec.as_mut().unwrap().labels.insert(NAMESPACE_LABEL.into(), "shop".into());
     }
     view
 }
@@ -71,10 +71,10 @@ fn the_merged_screens_have_their_looks() {
 fn the_names_of_former_tabs_lead_to_their_part() {
     let mut play = showing(with_teams());
     play.command("due");
-    assert_eq!((play.model.screen(), play.model.focused()), (&ScreenId::Checks, ListId::Due));
+    assert_eq!((play.model.screen(), play.model.focused_list()), (&ScreenId::Checks, ListId::Due));
     for line in ["teams", "team ls"] {
         play.keys("1").command(line);
-        assert_eq!(selection::of(&play.model).team.unwrap().name, "pay", "{line}");
+        assert_eq!(selection::current(&play.model).team.unwrap().name, "pay", "{line}");
     }
     play.command("stacks").shows("nothing here yet; press + to create one");
     play.command("refused");
@@ -84,7 +84,7 @@ fn the_names_of_former_tabs_lead_to_their_part() {
 #[test]
 fn a_finding_is_shown_in_full_and_its_name_only_in_the_details() {
     let mut play = on(ScreenId::Checks);
-    let finding = selection::of(&play.model).finding.unwrap().clone();
+    let finding = selection::current(&play.model).finding.unwrap().clone();
     let screen = play.screen();
     assert!(screen.split_whitespace().collect::<Vec<_>>().join(" ").contains(&finding.text()), "{screen}");
     play.hides(&finding.name);
@@ -93,7 +93,7 @@ fn a_finding_is_shown_in_full_and_its_name_only_in_the_details() {
 
 #[test]
 fn muted_findings_come_last() {
-    let first = selection::of(&on(ScreenId::Checks).model).finding.unwrap().name.clone();
+    let first = selection::current(&on(ScreenId::Checks).model).finding.unwrap().name.clone();
     let mut view = cluster();
     let mute = Mute { name: first, until_ms: NOW + DAY, ..Mute::default() };
     view.monitoring = Some(Monitoring { mutes: vec![mute], ..Monitoring::default() });
@@ -186,7 +186,7 @@ fn the_menu_has_fixed_letters_and_no_digits() {
     for keys in ["4.", "4<enter>."] {
         let mut play = play(keys);
         let offers = keymap::menu(&play.model);
-        let mut letters = offers.iter().flat_map(|offer| &offer.keys).filter_map(|key| key.typed());
+        let mut letters = offers.iter().flat_map(|offer| &offer.keys).filter_map(|key| key.typed_char());
         assert!(!letters.any(|letter| letter.is_ascii_digit()));
         assert_eq!(*play.keys("W").model.screen(), ScreenId::Grants, "{keys}");
     }

@@ -105,10 +105,10 @@ fn held_output_does_not_scroll_when_lines_arrive() {
     play.act("logs");
     let Some(Effect::ReadLogs(request_id, _)) = play.effects.last() else { panic!("{:?}", play.effects) };
     let request_id = *request_id;
-    play.send(Msg::Logged(request_id, lines(0, 40)));
+    play.send(Msg::LogLines(request_id, lines(0, 40)));
     play.shows("line 39");
     play.keys(" ");
-    play.send(Msg::Logged(request_id, lines(40, 5040)));
+    play.send(Msg::LogLines(request_id, lines(40, 5040)));
     play.shows("line 39");
     play.shows("5,000 lines unseen");
     play.keys(" ");
@@ -128,7 +128,7 @@ fn a_refusal_takes_the_place_of_the_output() {
 #[test]
 fn ctrl_z_does_not_stop_a_program_that_runs_managers() {
     let mut play = play("");
-    play.model.options.is_own = true;
+    play.model.options.hosts_cluster = true;
     play.send(Msg::Tick).effects.clear();
     play.keys("<ctrl-z>");
     assert!(play.effects.is_empty());

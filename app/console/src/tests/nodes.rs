@@ -70,7 +70,7 @@ fn the_selected_node_says_what_its_loss_means() {
     play.select("wrk-2").shows("no other node runs batch and worker");
     play.shows("other nodes run api and edge");
     let mut view = cluster();
-    view.lost_managers.insert("id-mgr-3".into(), "no answer".into());
+    view.unreachable_managers.insert("id-mgr-3".into(), "no answer".into());
     let mut play = showing(view);
     play.shows("no quorum: nothing can change");
     play.select("mgr-3").shows("2 of 3 managers keep the quorum");

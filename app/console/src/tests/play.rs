@@ -8,7 +8,7 @@ use wardroom_api::v1::{Confidential, PlanAction, WatchMessage, watch_message};
 use wardroom_api::{CallError, ClusterView, FeedEvent};
 use wardroom_commands::nouns::grammar;
 use wardroom_commands::output::{Outcome, Plan, Stage, Transcript};
-use wardroom_view::plan_text::Rotated;
+use wardroom_view::plan_text::PlannedRotation;
 
 use super::fixture::{NOW, cluster};
 use crate::effect::{Effect, RequestId};
@@ -64,15 +64,15 @@ fn parses(line: &str) -> bool {
 impl Play {
     pub fn show(&mut self, view: ClusterView) {
         self.model.link = Link::Live;
-        self.model.attached = Some("id-mgr-1".into());
-        self.model.show(view);
+        self.model.connected_manager = Some("id-mgr-1".into());
+        self.model.replace_view(view);
         rebuild_rows(&mut self.model);
     }
 
     /// Has to be called after a test has changed the view without a message.
     pub fn recount(&mut self) {
         let view = std::mem::take(&mut self.model.cluster);
-        self.model.show(view);
+        self.model.replace_view(view);
     }
 
     pub fn send(&mut self, msg: Msg) -> &mut Self {
@@ -102,7 +102,7 @@ impl Play {
 
     pub(super) fn choose(&mut self, word: &str) -> &mut Self {
         self.keys(".");
-        let position = keymap::menu(&self.model).iter().position(|offer| offer.binding.word == word);
+        let position = keymap::menu(&self.model).iter().position(|offer| offer.binding.label == word);
         let Some(position) = position else { panic!("the menu has no '{word}':\n{}", self.screen()) };
         self.keys(&"j".repeat(position)).keys("<enter>");
         self
@@ -122,7 +122,7 @@ impl Play {
         while let Some((request_id, _)) = self.model.operation.as_ref().and_then(|page| page.planning) {
             let plans = self.last_job().1.requests.iter().map(|request| sample_plan(request, &self.model.cluster));
             let transcripts = plans.map(|plan| Transcript { plans: vec![plan], ..Transcript::default() }).collect();
-            self.send(Msg::Ran(request_id, transcripts));
+            self.send(Msg::JobFinished(request_id, transcripts));
         }
     }
 
@@ -151,7 +151,7 @@ impl Play {
     pub fn ran(&mut self, transcripts: Vec<Transcript>) -> &mut Self {
         let request_id = self.last_job().0;
         self.now_ms += KEY_MS;
-        self.send(Msg::Ran(request_id, transcripts))
+        self.send(Msg::JobFinished(request_id, transcripts))
     }
 
     pub fn succeed(&mut self, outcome: Outcome) -> &mut Self {
@@ -193,8 +193,8 @@ impl Play {
     }
 
     pub fn buffer(&mut self) -> Buffer {
-        if self.model.cluster_moved {
-            self.model.needs(Rebuild::Rows);
+        if self.model.cluster_changed {
+            self.model.request_rebuild(Rebuild::Rows);
         }
         rebuild_rows(&mut self.model);
         let Size { width, height } = self.model.terminal;
@@ -218,7 +218,7 @@ impl Play {
             && page.operation.is_ok()
             && page.page.console_change.is_none()
         {
-            for line in page.page.shell() {
+            for line in page.page.shell_commands() {
                 assert!(parses(&line), "{line}");
             }
         }
@@ -269,8 +269,11 @@ fn sample_plan(request: &Request, view: &ClusterView) -> Plan {
     let mut plan = match (words, words.last()) {
         ([_, verb, name, ..], _) if verb == "rotate" && view.secret_named(name).is_some() => {
             let secrets = vec![view.secret_named(name).unwrap().id.clone()];
-            let rotated =
-                Rotated { secrets, erases_old: words.iter().any(|word| word == "--erase-old"), value_of: None };
+            let rotated = PlannedRotation {
+                secret_ids: secrets,
+                erases_old: words.iter().any(|word| word == "--erase-old"),
+                restored_version: None,
+            };
             Plan { rotated: Some(rotated), ..Plan::new(format!("Rotate {name}"), "rotate it", name) }
         }
         (_, name) => Plan::new("A change", "do it", name.map_or("", String::as_str)),

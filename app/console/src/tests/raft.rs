@@ -39,7 +39,7 @@ fn with_old_leader() -> ClusterView {
     let leader = status(&mut view, "mgr-2");
     leader.last_index = 18_843;
     (leader.followers[0].matched, leader.followers[1].matched) = (0, 18_842);
-    view.lost_managers.insert("id-mgr-1".into(), "no heartbeat".into());
+    view.unreachable_managers.insert("id-mgr-1".into(), "no heartbeat".into());
     view
 }
 

@@ -52,7 +52,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         12 => any_key().prop_map(Step::Key),
         1 => ".{0,12}".prop_map(Step::Paste),
         1 => (0..210_u16, 0..70_u16).prop_map(|(x, y)| Step::Mouse(Mouse::Click(Position::new(x, y)))),
-        1 => prop::sample::select(vec![Mouse::Up, Mouse::Down]).prop_map(Step::Mouse),
+        1 => prop::sample::select(vec![Mouse::WheelUp, Mouse::WheelDown]).prop_map(Step::Mouse),
         1 => (1..210_u16, 1..70_u16).prop_map(|(width, height)| Step::Size(width, height)),
     ]
 }

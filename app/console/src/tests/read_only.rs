@@ -10,7 +10,7 @@ use crate::options::{OperatorIdentity, TuiOptions};
 fn session(read_only: bool, role: Option<&'static str>) -> Play {
     let mut session = empty((80, 24));
     let myself = role.map(|role| OperatorIdentity { id: "o-jo".into(), role });
-    session.model = Model::new("unix:///run/w.sock", Size::new(80, 24), session.now_ms).with(TuiOptions {
+    session.model = Model::new("unix:///run/w.sock", Size::new(80, 24), session.now_ms).with_options(TuiOptions {
         read_only,
         myself,
         ..TuiOptions::default()
@@ -77,7 +77,7 @@ fn the_same_keys_open_pages_in_sessions_with_more_rights() {
 #[test]
 fn the_help_lists_no_keys_that_change_the_cluster() {
     let shown = |play: &Play| match &play.model.overlay {
-        Some(Overlay::Page(page)) => page.lines.iter().map(crate::widgets::Text::string).collect::<String>(),
+        Some(Overlay::Page(page)) => page.lines.iter().map(crate::widgets::Text::to_plain_string).collect::<String>(),
         _ => panic!(),
     };
     let word = "give the secret a new value";

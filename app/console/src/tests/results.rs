@@ -3,14 +3,14 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::TaskState;
 use wardroom_commands::output::{Change, Outcome};
-use wardroom_commands::verdict::Facts;
+use wardroom_commands::verdict::VerdictInputs;
 
 use super::fixture::{NOW, cluster};
 use super::steps::on;
 use crate::model::{FollowedChanges, Level, ScreenId};
 
 fn refresh(followed: &mut FollowedChanges, view: &ClusterView, after_ms: i64) -> Option<(Level, String)> {
-    followed.refresh(&Facts { view, records: Ok(&[]), now_ms: NOW + after_ms, has_stalled: false }, true)
+    followed.refresh(&VerdictInputs { view, records: Ok(&[]), now_ms: NOW + after_ms, has_stalled: false }, true)
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_change_that_has_stalled_is_reported_once_and_then_leaves_the_screen() {
     assert_eq!(refresh(&mut followed, &view, 9_000), None);
     assert_eq!(refresh(&mut followed, &view, 10_000).unwrap().0, Level::Warn);
     assert_eq!(refresh(&mut followed, &view, 80_000), None);
-    assert!(!followed.is_under_way() && !followed.is_shown(NOW + 80_000));
+    assert!(!followed.is_under_way() && !followed.is_visible(NOW + 80_000));
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_change_that_is_complete_does_not_end_the_wait_for_an_earlier_one() {
     let change = Change::Rotation { id: "unknown".into(), secret_id: String::new(), is_cancelled: false };
     play.model.last_change = Some(FollowedChanges::new(vec![Outcome::Accepted(0, change)], NOW));
     play.keys(":scale api 5<enter>y").succeed(Outcome::Done("scaled".into()));
-    assert!(play.model.message().is_some_and(|message| message.text == "scaled"));
+    assert!(play.model.visible_message().is_some_and(|message| message.text == "scaled"));
     assert!(play.model.last_change.is_some_and(|followed| followed.is_under_way()));
 }
 
@@ -58,9 +58,9 @@ fn a_change_reports_its_result_although_a_later_one_has_been_accepted() {
     for change in [stalling, later] {
         play.model.follow_change(FollowedChanges::new(vec![Outcome::Accepted(0, change)], play.model.now_ms));
     }
-    assert_eq!(play.model.message().unwrap().level, Level::Good);
+    assert_eq!(play.model.visible_message().unwrap().level, Level::Good);
     play.model.now_ms += 10_000;
     play.model.refresh_progress();
-    assert_eq!(play.model.message().unwrap().level, Level::Warn);
+    assert_eq!(play.model.visible_message().unwrap().level, Level::Warn);
     assert!(play.model.earlier_changes.is_empty());
 }

@@ -11,7 +11,7 @@ use super::play::{Play, play};
 use crate::model::{ListId, ScreenId};
 use crate::msg::Msg;
 use crate::rows::lists;
-use crate::rows::lists::secrets::search::sort_key;
+use crate::rows::lists::secrets::search::sort_key_from_entry;
 use crate::rows::lists::secrets::secret::SecretColumn;
 
 fn showing(view: ClusterView, screen: ScreenId) -> Play {
@@ -80,7 +80,10 @@ fn the_entries_sort_like_the_cells() {
     let table = lists::table(&play.model, ListId::Secrets);
     for (id, entry) in play.model.secrets.iter() {
         for (at, column) in SecretColumn::ALL.into_iter().enumerate() {
-            assert!(sort_key(column, entry).is_none_or(|key| key == table.sort_key(id, at)), "{id}: {column:?}");
+            assert!(
+                sort_key_from_entry(column, entry).is_none_or(|key| key == table.sort_key(id, at)),
+                "{id}: {column:?}"
+            );
         }
     }
 }

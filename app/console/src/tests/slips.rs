@@ -20,7 +20,7 @@ fn unmarked(play: &mut Play, after_ms: i64, text: &str) {
 }
 
 pub(super) fn shell(play: &Play) -> String {
-    play.model.operation.as_ref().unwrap().page.shell().join("\n")
+    play.model.operation.as_ref().unwrap().page.shell_commands().join("\n")
 }
 
 /// The cluster in which somebody has given the value of `name`.
@@ -52,7 +52,8 @@ fn keys_that_arrive_together_change_copy_and_show_nothing() {
         for text in [PEM, "y\n", "yy", "cy", "pp", "ry\ry", "smtp_key\r", "\r\r", "x\ny\nc4n4ry\n"] {
             let mut play = play(screen);
             unmarked(&mut play, 1_000, text);
-            let copies = play.effects.iter().any(|effect| matches!(effect, Effect::Copy(_) | Effect::CopyHidden(_)));
+            let copies =
+                play.effects.iter().any(|effect| matches!(effect, Effect::Copy(_) | Effect::CopyConfidential(_)));
             assert_eq!((play.changes(), copies), (0, false), "{screen} {text:?}");
             assert_no_canary(&mut play);
         }

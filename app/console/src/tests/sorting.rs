@@ -56,7 +56,7 @@ fn names_are_in_natural_order_unless_another_is_chosen() {
         let mut service = Service { id: name.into(), ..view.services["v-api"].clone() };
         let spec = service.spec.as_mut().unwrap();
         spec.name = name.into();
-        spec.labels.insert(wardroom_spec::compose::NAMESPACE.into(), name.into());
+        spec.labels.insert(wardroom_spec::compose::NAMESPACE_LABEL.into(), name.into());
         view.services.insert(name.into(), service);
         view.operators.insert(format!("o-{name}"), operator(name, OperatorRole::Viewer, DAY));
     }
@@ -95,7 +95,7 @@ fn secrets_that_arrive_together_are_put_between_the_others() {
 fn secrets_are_found_by_a_prefix_that_ends_within_a_number() {
     let names = ["x1", "x1_a", "x2", "x10", "x19", "x20", "x100", "y007", "y008", "y010"];
     let play = showing(with_secrets(names.map(str::to_owned)));
-    let found = |prefix| play.model.secrets.beginning_with(prefix).map(String::as_str).collect::<Vec<_>>();
+    let found = |prefix| play.model.secrets.ids_with_prefix(prefix).map(String::as_str).collect::<Vec<_>>();
     assert_eq!(found("x1"), ["x1", "x1_a", "x10", "x19", "x100"]);
     assert_eq!(found("y00"), ["y007", "y008"]);
     assert_eq!(found("x"), names[..7]);

@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Grant, Operator, OperatorRole, Secret, Service, TaskState, Team, Teams};
-use wardroom_spec::compose::NAMESPACE;
+use wardroom_spec::compose::NAMESPACE_LABEL;
 use wardroom_view::testing;
 
 use super::fixture::{DAY, cluster, operator};
@@ -22,7 +22,7 @@ fn with_stacks() -> ClusterView {
         ..testing::grant(secret.id.clone(), secret.name.clone())
     };
     for stack in STACKS {
-        let label = (NAMESPACE.to_owned(), stack.to_owned());
+        let label = (NAMESPACE_LABEL.to_owned(), stack.to_owned());
         for number in 0..30 {
             let name = format!("{stack}_key_{number}");
             let labels = [label.clone()].into();

@@ -40,11 +40,11 @@ impl Play {
     pub fn focus(&mut self, list: ListId) -> &mut Self {
         assert!(self.model.screen().lists().contains(&list), "{list:?} is not on this screen");
         for _ in self.model.screen().lists() {
-            if self.model.focused() != list {
+            if self.model.focused_list() != list {
                 self.keys("<tab>");
             }
         }
-        assert_eq!(self.model.focused(), list);
+        assert_eq!(self.model.focused_list(), list);
         self
     }
 
@@ -52,7 +52,7 @@ impl Play {
     #[track_caller]
     pub fn select(&mut self, name: &str) -> &mut Self {
         self.keys("g");
-        for _ in 0..self.model.list(self.model.focused()).unwrap().keys.len() {
+        for _ in 0..self.model.list(self.model.focused_list()).unwrap().keys.len() {
             if selection::name(&self.model).as_deref() == Some(name) {
                 return self;
             }
@@ -71,8 +71,8 @@ impl Play {
     /// chosen from the menu.
     #[track_caller]
     pub fn act(&mut self, word: &str) -> &mut Self {
-        let offers = keymap::offers(&self.model, keymap::context(&self.model));
-        let Some(Offer { keys, .. }) = offers.into_iter().find(|offer| offer.binding.word == word) else {
+        let offers = keymap::offers(&self.model, keymap::current_context(&self.model));
+        let Some(Offer { keys, .. }) = offers.into_iter().find(|offer| offer.binding.label == word) else {
             panic!("'{word}' is not offered:\n{}", self.screen());
         };
         match keys.first() {
@@ -119,7 +119,7 @@ impl Play {
     /// Sorts by the column with this title, in the overlay that lists the columns.
     #[track_caller]
     pub fn sort_by(&mut self, title: &str) -> &mut Self {
-        let titles = crate::rows::lists::titles(&self.model, self.model.focused());
+        let titles = crate::rows::lists::titles(&self.model, self.model.focused_list());
         let Some(at) = titles.iter().position(|known| known == title) else { panic!("no {title} in {titles:?}") };
         self.keys("C").keys(&"j".repeat(at)).keys("<enter><esc>")
     }
@@ -127,8 +127,8 @@ impl Play {
     /// The first cell of each row of the list that has the focus.
     pub fn rows(&mut self) -> Vec<String> {
         self.buffer();
-        let list = self.model.focused();
+        let list = self.model.focused_list();
         let table = crate::rows::lists::table(&self.model, list);
-        self.model.list(list).unwrap().keys.iter().map(|key| table.text_of(key, 0)).collect()
+        self.model.list(list).unwrap().keys.iter().map(|key| table.cell_text(key, 0)).collect()
     }
 }

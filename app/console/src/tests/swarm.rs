@@ -14,7 +14,7 @@ fn add_copy(view: &mut ClusterView, secret: &str, version: u32, swarm: SwarmCopy
     let swarm = Some(SwarmCopy { service: "batch".into(), swarm_id: "sw".into(), names: vec![secret.into()], ..swarm });
     let copy = Some(UnconfirmedCopy {
         hostname: "Docker Swarm".into(),
-        place: "the Docker Swarm".into(),
+        location: "the Docker Swarm".into(),
         swarm,
         ..UnconfirmedCopy::default()
     });
@@ -134,7 +134,7 @@ fn a_write_off_is_offered_once_no_service_looks_after_the_copy() {
 
 #[test]
 fn the_pages_of_a_service_have_take_over() {
-    let edited = edit_service::begin(&syncing(1).services["v-batch"]).unwrap();
+    let edited = edit_service::begin_edit(&syncing(1).services["v-batch"]).unwrap();
     assert!(String::from_utf8(edited.text).unwrap().contains("take_over: true"));
     let mut play = showing(cluster());
     play.open(ScreenId::Services).act("new").keys("sync<tab>s<tab><space>");

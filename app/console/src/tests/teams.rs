@@ -40,7 +40,7 @@ fn logs_are_offered_only_to_the_roles_that_may_read_them() {
         let mut play = as_ben(":services<enter>/api<enter>");
         play.model.cluster.operators.get_mut("o-ben").unwrap().set_role(role);
         let offers = crate::keymap::menu(&play.model);
-        assert_eq!(offers.iter().any(|offer| offer.binding.word == "logs"), is_offered, "{role:?}");
+        assert_eq!(offers.iter().any(|offer| offer.binding.label == "logs"), is_offered, "{role:?}");
     }
 }
 
@@ -49,5 +49,5 @@ fn the_page_of_a_team_sends_only_the_patterns_that_have_changed() {
     let mut play = sized((120, 40), "");
     play.show(with_teams());
     play.command("teams").act("edit").keys(" pay.*");
-    assert_eq!(play.model.operation.unwrap().page.lines(), [["team", "update", "pay", "--add", "pay.*"]]);
+    assert_eq!(play.model.operation.unwrap().page.command_lines(), [["team", "update", "pay", "--add", "pay.*"]]);
 }

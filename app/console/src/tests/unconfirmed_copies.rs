@@ -27,7 +27,7 @@ fn a_lost_copy_is_shown_with_its_secret_until_it_is_written_off() {
     };
     view.rotations.insert(rotation.id.clone(), rotation);
     let place = "pay.1 on the removed node wrk-9";
-    let copy = Some(UnconfirmedCopy { hostname: "wrk-9".into(), place: place.into(), ..UnconfirmedCopy::default() });
+    let copy = Some(UnconfirmedCopy { hostname: "wrk-9".into(), location: place.into(), ..UnconfirmedCopy::default() });
     let lost = FileRecord { secret_id, secret_name, version: 1, never_confirmed: true, copy, ..FileRecord::default() };
     view.unconfirmed_copies.insert(lost.id(), lost);
 

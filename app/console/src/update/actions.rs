@@ -3,14 +3,16 @@
 
 use wardroom_commands::advice::quoted;
 use wardroom_commands::nouns::secret::requests::exposed_version;
-use wardroom_view::time::midnight;
+use wardroom_view::time::start_of_day;
 
 use super::operation::{self, edit, grants};
 use super::{columns, command, help, logs, navigation, reveal, text_pages};
 use crate::effect::Effect;
 use crate::input::{Key, LineInput, char_key};
 use crate::keymap::{self, Action, Offer};
-use crate::model::{Access, AuditView, FOLD, Level, ListId, Model, Overlay, Rebuild, RevealKind, ScreenId, Sort};
+use crate::model::{
+    Access, AuditView, Level, ListId, Model, OLDER_ROWS_KEY, Overlay, Rebuild, RevealKind, ScreenId, Sort,
+};
 use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{Call, Operation, OperationId};
 use crate::rows::lists::secrets::prefixes;
@@ -31,7 +33,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Bottom => model.list_mut(list).select_at(usize::MAX),
         Action::PageDown | Action::PageUp => {
             let list = model.list_mut(list);
-            let rows = list.page();
+            let rows = list.page_height();
             list.step(if action == Action::PageDown { rows } else { -rows });
         }
         Action::Left | Action::Right => move_sideways(model, list, action),
@@ -56,19 +58,19 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::QuitHint => model.show_message(Level::Info, "to quit, type :q or press ctrl-c twice; esc goes back"),
         Action::ProblemsOnly => {
             model.problems_only = !model.problems_only;
-            model.needs(Rebuild::Rows);
+            model.request_rebuild(Rebuild::Rows);
         }
         Action::Help => help::open(model),
         Action::Open => open_selected_row(model),
         Action::Details => text_pages::show_details(model),
         Action::Why => text_pages::show_why(model),
         Action::Logs => logs::open(model),
-        Action::Hold => logs::toggle_hold(model),
+        Action::PauseScrolling => logs::toggle_hold(model),
         Action::Join => navigation::show(model, ScreenId::Join),
         Action::Matrix => navigation::show(model, ScreenId::Grants),
         Action::NextGrant | Action::PreviousGrant => select_adjacent_grant(model, action),
         Action::UsedBy => show_services_of_secret(model),
-        Action::AuditOf => show_audit_records(model),
+        Action::ShowHistory => show_audit_records(model),
         Action::Menu => model.overlay = Some(Overlay::Menu(0)),
         Action::Leak => show_leak(model),
         Action::Test => test_source_or_receiver(model),
@@ -112,14 +114,14 @@ pub fn perform(model: &mut Model, action: Action) {
 /// Handles a key that has no action in this list. It either sorts by a column, or shows a message that says what to
 /// press instead.
 pub fn handle_unbound_key(model: &mut Model, key: Key) {
-    let list = model.focused();
+    let list = model.focused_list();
     if let Some(column) = column_to_sort_by(model, list, key) {
         model.list_mut(list).toggle_sort(Sort::Column(column));
-        return model.needs(Rebuild::Rows);
+        return model.request_rebuild(Rebuild::Rows);
     }
 
     // `y` confirms a change. If the user presses it twice, no message must hide the progress of that change.
-    let shows_progress = model.last_change.as_ref().is_some_and(|change| change.is_shown(model.now_ms));
+    let shows_progress = model.last_change.as_ref().is_some_and(|change| change.is_visible(model.now_ms));
     if key == char_key('y') && shows_progress {
         return;
     }
@@ -131,7 +133,7 @@ pub fn handle_unbound_key(model: &mut Model, key: Key) {
 /// As in k9s, a capital letter sorts by the column whose title starts with it. This does not apply to the first column,
 /// or to a letter that starts a change in some other list.
 fn column_to_sort_by(model: &Model, list: ListId, key: Key) -> Option<usize> {
-    let letter = key.typed()?;
+    let letter = key.typed_char()?;
     if !letter.is_uppercase() || keymap::changes_somewhere(&model.options.keys, key) {
         return None;
     }
@@ -150,7 +152,7 @@ fn unbound_key_advice(model: &Model, list: ListId, key: Key) -> String {
         Some(key) => key.name(),
         None => "the . menu".to_owned(),
     };
-    format!("use {current_key} for \"{}\"", binding.word)
+    format!("use {current_key} for \"{}\"", binding.label)
 }
 
 /// Turns the slow motion of a demo on or off. It needs no confirmation, because the same key undoes it.
@@ -159,21 +161,21 @@ fn toggle_slow_motion(model: &mut Model) {
         return model.show_message(Level::Info, "slow motion works only in `wardroom demo` and in lessons");
     }
     let state = if model.is_in_slow_motion() { "off" } else { "on" };
-    match Operation::of_lines(vec![["demo", "slow", state].map(str::to_owned).to_vec()]) {
+    match Operation::from_lines(vec![["demo", "slow", state].map(str::to_owned).to_vec()]) {
         Ok(change) => operation::run_unconfirmed(model, change),
         Err(error) => model.show_message(Level::Warn, error.to_string()),
     }
 }
 
 fn sort(model: &mut Model, list: ListId, action: Action) {
-    let focused = model.focused();
+    let focused = model.focused_list();
     match action {
         Action::SortByName => model.list_mut(focused).toggle_sort(Sort::Name),
         Action::SortByAge => model.list_mut(focused).toggle_sort(Sort::Age),
         Action::SortByColumn => model.list_mut(list).sort_by_next_column(),
         _ => model.list_mut(list).reverse_order(),
     }
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
 }
 
 /// Marks or unmarks all rows, or the selected row and then moves down. A fold stands for all secrets inside it.
@@ -188,31 +190,31 @@ fn toggle_marks(model: &mut Model, id: ListId, action: Action) {
             let secret_ids = secrets.map(|(id, _)| id.clone()).collect();
             model.list_mut(id).toggle_marks(secret_ids);
         } else {
-            model.list_mut(id).mark_all();
+            model.list_mut(id).toggle_all_marks();
         }
     } else {
         if list.prefixes.contains_key(selected_key) {
-            let secret_ids = prefixes::members(model, selected_key).cloned().collect();
+            let secret_ids = prefixes::secret_ids_in_fold(model, selected_key).cloned().collect();
             model.list_mut(id).toggle_marks(secret_ids);
         } else {
-            model.list_mut(id).mark();
+            model.list_mut(id).toggle_mark();
         }
         model.list_mut(id).step(1);
     }
 
     // Each fold keeps a copy of the marks inside it.
     if has_folds {
-        model.needs(Rebuild::Rows);
+        model.request_rebuild(Rebuild::Rows);
     }
 }
 
 /// Opens the page that rotates the key which is selected in the key tree. The default is the unlock key.
 fn open_key_rotation(model: &mut Model) {
-    if selection::of(model).key == lists::access::keys::layers::MASTER {
+    if selection::current(model).key == lists::access::keys::layers::MASTER {
         let text = "the master key is never rotated; you can rotate the keys that protect it";
         return model.show_message(Level::Info, text);
     }
-    let row_key = if model.focused() == ListId::Keys { model.selected(ListId::Keys) } else { None };
+    let row_key = if model.focused_list() == ListId::Keys { model.selected(ListId::Keys) } else { None };
     let rotation = match row_key.unwrap_or_default().split_once('/') {
         Some(("disk", _)) => OperationId::RotateDiskKeys,
         Some(("secret", _)) => OperationId::RotateSecret,
@@ -227,14 +229,14 @@ fn show_audit_records(model: &mut Model) {
     let Some(filter) = selection::history_filter(model) else {
         return model.show_message(Level::Info, "this row has no audit records of its own; press 7 to see all records");
     };
-    let row = selection::of(model);
+    let row = selection::current(model);
     let view = if row.task.is_some() || row.node.is_some() { AuditView::Everything } else { AuditView::People };
     navigation::show_filtered(model, ScreenId::Audit(view), &filter);
 }
 
 /// Runs `source test` or `alert test` for the selected source or receiver.
 fn test_source_or_receiver(model: &mut Model) {
-    let row = selection::of(model);
+    let row = selection::current(model);
     let line = if let Some(source) = row.source {
         format!("source test {}", quoted(source.name()))
     } else if let Some(receiver) = row.receiver {
@@ -252,7 +254,7 @@ fn start_fix(model: &mut Model) {
             Some(page) => operation::open(model, page),
             None => command::run(model, &command_line),
         }
-    } else if selection::of(model).finding.is_some() {
+    } else if selection::current(model).finding.is_some() {
         open_selected_row(model);
     } else {
         model.show_message(Level::Info, "there is no suggested fix for this row; press d for details");
@@ -278,7 +280,7 @@ fn scroll_to_grants(model: &mut Model, action: Action) {
         matches!(action, Action::Down | Action::Up | Action::Top | Action::Bottom | Action::PageDown | Action::PageUp);
     if is_vertical
         && model.staged.is_empty()
-        && let Some(position) = lists::services::grants::grant_to_follow(model)
+        && let Some(position) = lists::services::grants::nearest_grant_column(model)
     {
         model.list_mut(ListId::Matrix).select_at(position);
     }
@@ -286,7 +288,7 @@ fn scroll_to_grants(model: &mut Model, action: Action) {
 
 /// Selects the next or the previous service in the matrix that is granted the selected secret.
 fn select_adjacent_grant(model: &mut Model, action: Action) {
-    if let Some(position) = lists::services::grants::other_grant(model, action == Action::NextGrant) {
+    if let Some(position) = lists::services::grants::adjacent_grant_column(model, action == Action::NextGrant) {
         model.list_mut(ListId::Matrix).select_at(position);
     }
 }
@@ -297,7 +299,7 @@ fn show_leak(model: &mut Model) {
         Some(secret) if !is_config(secret) => secret,
         _ => return model.show_message(Level::Info, "select the leaked secret, or type :leak to find it by its value"),
     };
-    match exposed_version(secret, selection::of(model).version.unwrap_or(0)) {
+    match exposed_version(secret, selection::current(model).version.unwrap_or(0)) {
         Ok(version) => {
             let screen = ScreenId::Leak { secret: secret.name.clone(), version: version.number, is_result: false };
             navigation::show(model, screen);
@@ -329,7 +331,7 @@ fn select_adjacent_day(model: &mut Model, is_later: bool) {
 /// Returns the midnight before the audit record in this row, or 0 if the row has no record.
 fn day_of_row(model: &Model, key: &str) -> i64 {
     match model.record_of(key) {
-        Some(record) => midnight(record.at_ms),
+        Some(record) => start_of_day(record.at_ms),
         None => 0,
     }
 }
@@ -338,7 +340,7 @@ fn day_of_row(model: &Model, key: &str) -> i64 {
 fn move_sideways(model: &mut Model, list: ListId, action: Action) {
     let to_right = action == Action::Right;
     let step = if to_right { 1 } else { -1 };
-    if let Some(horizontal_axis) = lists::of(list).across {
+    if let Some(horizontal_axis) = lists::description(list).horizontal_list {
         return model.list_mut(horizontal_axis).step(step);
     }
 
@@ -364,32 +366,32 @@ fn move_sideways(model: &mut Model, list: ListId, action: Action) {
 
 /// Closes the fold that contains the selected row, and selects the fold. Its own row may be thousands of rows above.
 fn close_enclosing_fold(model: &mut Model) {
-    let name = match (selection::secret(model), prefixes::selected(model)) {
+    let name = match (selection::secret(model), prefixes::selected_fold(model)) {
         (Some(secret), _) => &secret.name,
         (None, Some(fold)) => &fold.text,
         (None, None) => return,
     };
-    let Some(fold_key) = prefixes::around(model, name).map(|(key, _)| key.clone()) else { return };
+    let Some(fold_key) = prefixes::enclosing_fold(model, name).map(|(key, _)| key.clone()) else { return };
     let list = model.list_mut(ListId::Secrets);
     list.open_folds.remove(&fold_key);
     list.select(&fold_key);
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
 }
 
 /// Handles `enter`. Opens or closes a fold. For any other row, shows the screen that it leads to, or else its details.
 fn open_selected_row(model: &mut Model) {
-    let list = model.list_mut(model.focused());
+    let list = model.list_mut(model.focused_list());
     let Some(key) = list.selected.clone() else { return };
-    if key == FOLD {
-        list.unfolded = !list.unfolded;
-        return model.needs(Rebuild::Rows);
+    if key == OLDER_ROWS_KEY {
+        list.shows_older_rows = !list.shows_older_rows;
+        return model.request_rebuild(Rebuild::Rows);
     }
     if list.folds.contains_key(&key) || list.prefixes.contains_key(&key) {
         let was_open = list.open_folds.remove(&key);
         if !was_open {
             list.open_folds.insert(key);
         }
-        return model.needs(Rebuild::Rows);
+        return model.request_rebuild(Rebuild::Rows);
     }
 
     match selection::destination(model) {
@@ -412,11 +414,11 @@ fn copy_selection(model: &mut Model) {
 
 /// Returns the statement that performs the selected step of a leak, else the fix of the selected row, else its name.
 fn text_to_copy(model: &Model) -> Option<String> {
-    if let Some(statement) = lists::secrets::leak::statement(model) {
+    if let Some(statement) = lists::secrets::leak::sql_statement(model) {
         return Some(statement);
     }
     // In the map's list of secrets, the fix belongs to a finding and not to the selected secret.
-    if model.focused() != ListId::Memory
+    if model.focused_list() != ListId::Memory
         && let Some(fix) = selection::fix(model)
     {
         return Some(fix);

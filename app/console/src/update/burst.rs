@@ -17,7 +17,7 @@ const NEXT_PART_MS: i64 = 500;
 pub fn handle(model: &mut Model, keys: &[Key]) {
     let mut remaining_keys = keys;
     while !remaining_keys.is_empty() {
-        let text_length = remaining_keys.iter().take_while(|key| key.text().is_some()).count();
+        let text_length = remaining_keys.iter().take_while(|key| key.pasted_char().is_some()).count();
         let text = &remaining_keys[..text_length];
         let handled_count = if text.is_empty() || starts_with_focus_tab(model, text) {
             type_ahead(model, &remaining_keys[..1])
@@ -31,11 +31,11 @@ pub fn handle(model: &mut Model, keys: &[Key]) {
 }
 
 fn is_line_end(key: &Key) -> bool {
-    matches!(key.text(), Some('\r' | '\n'))
+    matches!(key.pasted_char(), Some('\r' | '\n'))
 }
 
 fn is_text_except_tab(key: &Key) -> bool {
-    key.text().is_some_and(|character| character != '\t')
+    key.pasted_char().is_some_and(|character| character != '\t')
 }
 
 fn is_focus_on_hidden_field(model: &Model) -> bool {
@@ -45,7 +45,7 @@ fn is_focus_on_hidden_field(model: &Model) -> bool {
 /// Whether the text starts with a tab that is meant to move the focus. A leading tab is part of a value only if the
 /// text is too long to be typed, and either goes into a hidden field or continues a paste.
 fn starts_with_focus_tab(model: &Model, text: &[Key]) -> bool {
-    if text.first().is_none_or(|key| key.text() != Some('\t')) {
+    if text.first().is_none_or(|key| key.pasted_char() != Some('\t')) {
         return false;
     }
     let expects_value = is_focus_on_hidden_field(model) || recent_paste(model).is_some();
@@ -65,12 +65,12 @@ fn is_paste(model: &Model, text: &[Key]) -> bool {
         Some(line_end) => text.split_at(line_end + 1),
         None => text.split_at(text.len()),
     };
-    match keymap::context(model) {
+    match keymap::current_context(model) {
         // One line of any length counts as typed here. That is safe for a command, which only opens a page.
-        Context::Line | Context::Lock => !may_be_typed(later_lines),
+        Context::Prompt | Context::Lock => !may_be_typed(later_lines),
         Context::List(_) if opens_input_line(model, first_line) => !may_be_typed(later_lines),
-        Context::Change if continues_name(model, first_line) => !later_lines.is_empty(),
-        Context::Change if keymap::takes_text(model) && !later_lines.is_empty() => true,
+        Context::Operation if continues_name(model, first_line) => !later_lines.is_empty(),
+        Context::Operation if keymap::takes_text(model) && !later_lines.is_empty() => true,
         _ => !may_be_typed(text),
     }
 }
@@ -96,7 +96,7 @@ fn opens_input_line(model: &Model, keys: &[Key]) -> bool {
 /// Whether the keys are the next letters of the name that the user has to type to confirm a change.
 fn continues_name(model: &Model, keys: &[Key]) -> bool {
     let Some(page) = &model.operation else { return false };
-    let new_letters = keys.iter().filter_map(|key| key.typed());
+    let new_letters = keys.iter().filter_map(|key| key.typed_char());
     let typed_name: String = page.confirmation.text().chars().chain(new_letters).collect();
     page.name_to_confirm().is_some_and(|name| name.starts_with(&typed_name))
 }
@@ -117,7 +117,7 @@ fn paste(model: &mut Model, keys: &[Key]) -> usize {
     }
     // The original bytes of a key that is not a character are lost. The replacement character marks the value as
     // binary, so that it is refused.
-    text.extend(keys.iter().map(|key| key.text().unwrap_or(char::REPLACEMENT_CHARACTER)));
+    text.extend(keys.iter().map(|key| key.pasted_char().unwrap_or(char::REPLACEMENT_CHARACTER)));
 
     let has_line_end = follows_line_end || keys.iter().any(is_line_end);
     model.unmarked_paste = Some(UnmarkedPaste { at_ms: model.now_ms, has_line_end });
@@ -131,7 +131,7 @@ fn type_ahead(model: &mut Model, keys: &[Key]) -> usize {
     for key in keys {
         if !is_confirmation(model, *key) {
             super::handle_user_key(model, *key);
-        } else if keymap::context(model) == Context::Change {
+        } else if keymap::current_context(model) == Context::Operation {
             operation::show_warning(model, REFUSAL);
         } else {
             model.show_message(Level::Warn, REFUSAL);
@@ -142,12 +142,12 @@ fn type_ahead(model: &mut Model, keys: &[Key]) -> usize {
 
 /// Whether the key would change the cluster, reveal a key or a token, or replace the clipboard.
 fn is_confirmation(model: &Model, key: Key) -> bool {
-    if key.typed().is_some() && keymap::takes_text(model) {
+    if key.typed_char().is_some() && keymap::takes_text(model) {
         return false;
     }
     match bound_action(model, key) {
         Some(Action::Run | Action::Copy | Action::Change(OperationId::PauseOrResumeRotation)) => true,
-        Some(Action::Accept) if keymap::context(model) == Context::Change => {
+        Some(Action::Accept) if keymap::current_context(model) == Context::Operation => {
             model.operation.as_ref().is_some_and(|page| page.name_to_confirm().is_some())
         }
         _ => false,

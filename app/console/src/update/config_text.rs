@@ -5,7 +5,7 @@ use std::time::Duration;
 use similar::TextDiff;
 use wardroom_api::CallError;
 use wardroom_api::v1::{ReadConfigRequest, ReadConfigResponse};
-use wardroom_view::access::Reach;
+use wardroom_view::access::OperatorAccess;
 use wardroom_view::secrets;
 
 use super::feed::error_with_hint;
@@ -35,9 +35,11 @@ pub fn sync(model: &mut Model) {
 
     let id = config.id.clone();
     // Do not request a config that this operator cannot read: merely browsing must not add refusals to the audit log.
-    let is_forbidden = model.myself().is_some_and(|myself| Reach::of(&model.cluster, myself).way(config).is_none());
+    let is_forbidden = model
+        .current_operator()
+        .is_some_and(|myself| OperatorAccess::new(&model.cluster, myself).reason_for(config).is_none());
     let (request_id, data) = if is_forbidden {
-        (model.request_id(), Some(Err("your team does not own this config".to_owned())))
+        (model.new_request_id(), Some(Err("your team does not own this config".to_owned())))
     } else {
         (model.call(Call::ReadConfig(ReadConfigRequest { reference: id.clone(), version })), None)
     };
@@ -71,7 +73,7 @@ fn request_previous_version(model: &mut Model) {
         .versions
         .iter()
         .map(|version| version.number)
-        .filter(|number| *number < text.version && secrets::is_encrypted(&model.cluster, &text.id, *number))
+        .filter(|number| *number < text.version && secrets::is_value_stored(&model.cluster, &text.id, *number))
         .max();
     let Some(version) = previous_version else { return };
 

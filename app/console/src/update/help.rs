@@ -114,7 +114,7 @@ impl Entry {
         } else {
             ".".to_owned()
         };
-        let label = if binding.word.is_empty() { Text::default() } else { strong(format!("{}: ", binding.word)) };
+        let label = if binding.label.is_empty() { Text::default() } else { strong(format!("{}: ", binding.label)) };
         Self { term, meaning: label + plain(binding.help) }
     }
 
@@ -125,7 +125,7 @@ impl Entry {
 
 /// Opens the help. It explains the symbols, every key that works here, the commands, and the terms on the screens.
 pub fn open(model: &mut Model) {
-    let offers = keymap::offers(model, keymap::context(model));
+    let offers = keymap::offers(model, keymap::current_context(model));
     let mut sections = Vec::new();
     for group in [Group::Change, Group::Look, Group::Find, Group::Move] {
         let offers_of_group = offers.iter().filter(|offer| group_of(offer.binding) == Some(group));

@@ -13,14 +13,16 @@ use super::{actions, bound_action, rebuild_rows};
 use crate::effect::{Effect, RequestId};
 use crate::input::{Code, Key, key};
 use crate::keymap::{self, Action, Context};
-use crate::lesson::file::{self, Format, Line, Outcome};
-use crate::lesson::{LESSONS, Opened, Request, RequestError, WATCHER, next_after, numbered, route, table};
+use crate::lesson::file::{self, CommandLine, Format, Outcome};
+use crate::lesson::{
+    LESSONS, OpenedLesson, Request, RequestError, WATCHER, by_number, first_unfinished, table, training_suggestion,
+};
 use crate::model::lesson_state::{DemoReset, LessonStage, LessonState};
 use crate::model::operation::LastKey;
 use crate::model::overlay::{Overlay, TextPage};
-use crate::model::size::{LESSON_AT_SIDE_FROM, LESSON_WIDTH};
+use crate::model::size::{LESSON_AT_SIDE_MIN_WIDTH, LESSON_WIDTH};
 use crate::model::{Dirty, History, Level, Link, Model, Rebuild};
-use crate::rows::lesson::facts;
+use crate::rows::lesson::fact_source;
 use crate::widgets::Text;
 
 /// The pause after each step of a demonstration, so that the user can see its effect. It must be longer than the time
@@ -58,7 +60,7 @@ pub fn run_command(model: &mut Model, args: &[&str]) {
     if matches!(args, ["list" | "--list"]) {
         return show_lesson_list(model);
     }
-    if !model.is_demo || model.read_only() {
+    if !model.is_demo || model.is_read_only() {
         return model.show_message(Level::Info, "lessons need their own cluster: run `wardroom learn` in a shell");
     }
     if is_preparing(model) {
@@ -74,7 +76,7 @@ pub fn run_command(model: &mut Model, args: &[&str]) {
     }
 
     let lesson = match args {
-        [] => Some(next_after(&model.finished_lessons)),
+        [] => Some(first_unfinished(&model.finished_lessons)),
         [number] => number.parse().ok().and_then(built_in_lesson),
         _ => None,
     };
@@ -93,25 +95,25 @@ fn count_nodes(view: &ClusterView, role: Role) -> usize {
 
 fn show_lesson_list(model: &mut Model) {
     let table = table(&model.finished_lessons).render();
-    let text = format!("{table}\n{}\nType :learn and a number to open a lesson.", route());
+    let text = format!("{table}\n{}\nType :learn and a number to open a lesson.", training_suggestion());
     model.overlay = Some(Overlay::Page(TextPage::new("Lessons", text.lines().map(Text::from).collect())));
 }
 
 /// Makes this lesson the current one. Keys of earlier releases in it are translated to the current keys.
-fn set_lesson(model: &mut Model, mut opened: Opened, stage: LessonStage) {
+fn set_lesson(model: &mut Model, mut opened: OpenedLesson, stage: LessonStage) {
     keymap::legacy::translate(&mut opened.lesson);
     model.lesson_state = Some(Box::new(LessonState::new(opened, stage)));
 }
 
-fn built_in_lesson(number: usize) -> Option<Opened> {
-    numbered(number).map(|lesson| Opened { lesson, number: Some(number) })
+fn built_in_lesson(number: usize) -> Option<OpenedLesson> {
+    by_number(number).map(|lesson| OpenedLesson { lesson, number: Some(number) })
 }
 
 /// Handles the function keys that control a lesson or reset a demo. Returns false for any other key.
 pub fn handle_key(model: &mut Model, key: Key) -> bool {
     let Some(lesson_state) = &mut model.lesson_state else { return handle_demo_reset_key(model, key) };
     // Any key of the user stops a running demonstration.
-    lesson_state.typing.clear();
+    lesson_state.pending_keys.clear();
 
     match key.code {
         Code::F(1) => lesson_state.shows_hint = !lesson_state.shows_hint,
@@ -132,7 +134,7 @@ pub fn handle_key(model: &mut Model, key: Key) -> bool {
 
 /// Resets a demo to its samples when F4 is pressed twice in a row. Returns false for any other key.
 fn handle_demo_reset_key(model: &mut Model, key: Key) -> bool {
-    let is_reset_key = key.code == Code::F(4) && model.is_demo && !model.read_only() && model.lock.is_none();
+    let is_reset_key = key.code == Code::F(4) && model.is_demo && !model.is_read_only() && model.lock.is_none();
     match model.demo_reset {
         DemoReset::Idle if is_reset_key => {
             let text = "press F4 again to remove everything from this demo and recreate its samples";
@@ -140,7 +142,7 @@ fn handle_demo_reset_key(model: &mut Model, key: Key) -> bool {
             model.demo_reset = DemoReset::AwaitingConfirmation;
         }
         DemoReset::AwaitingConfirmation if is_reset_key => {
-            let request_id = model.request_id();
+            let request_id = model.new_request_id();
             let request = Request::Samples { before: reset_commands(&model.cluster) };
             model.effects.push(Effect::Lesson(request_id, request));
             model.show_message(Level::Info, "the samples are being created");
@@ -162,13 +164,13 @@ fn demonstrate_goal(model: &mut Model) {
     }
 
     // Close the open pages first, because they would receive the keys.
-    lesson_state.typing = std::iter::repeat_n((key(Code::Esc), STEP_PAUSE_MS), esc_count).collect();
+    lesson_state.pending_keys = std::iter::repeat_n((key(Code::Esc), STEP_PAUSE_MS), esc_count).collect();
     for step in &steps {
-        let keys = file::keys(step);
+        let keys = file::step_to_keys(step);
         let last_index = keys.len() - 1;
         for (index, key) in keys.into_iter().enumerate() {
             let pause_ms = if index == last_index { STEP_PAUSE_MS } else { LETTER_PAUSE_MS };
-            lesson_state.typing.push_back((key, pause_ms));
+            lesson_state.pending_keys.push_back((key, pause_ms));
         }
     }
     lesson_state.next_key_at_ms = model.now_ms;
@@ -227,13 +229,13 @@ fn prepare_lesson(model: &mut Model) {
         return model.show_message(Level::Info, STILL_PREPARING);
     }
 
-    let request_id = model.request_id();
+    let request_id = model.new_request_id();
     let Some(lesson_state) = &mut model.lesson_state else { return };
     let is_new_cluster = lesson_state.stage == LessonStage::Starting;
     lesson_state.stage = LessonStage::Preparing(request_id);
     // The real index is known once the demo is prepared. Until then, no change belongs to the lesson.
     lesson_state.start_index = u64::MAX;
-    lesson_state.reached = 0;
+    lesson_state.goals_reached = 0;
     lesson_state.shows_hint = false;
 
     let mut lines = reset_commands(&model.cluster);
@@ -249,11 +251,11 @@ fn prepare_lesson(model: &mut Model) {
     model.operation = None;
     model.history = History::default();
     model.staged.clear();
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
 }
 
 /// Returns the commands that end all faults, restore the settings, and remove everything that lessons create.
-fn reset_commands(view: &ClusterView) -> Vec<Line> {
+fn reset_commands(view: &ClusterView) -> Vec<CommandLine> {
     let mut lines = fault_recovery_commands(view);
 
     for node in view.nodes.values().filter(|node| node.availability() != Availability::Active) {
@@ -285,10 +287,10 @@ fn reset_commands(view: &ClusterView) -> Vec<Line> {
 }
 
 /// Returns the commands that end the simulated faults of all nodes.
-fn fault_recovery_commands(view: &ClusterView) -> Vec<Line> {
+fn fault_recovery_commands(view: &ClusterView) -> Vec<CommandLine> {
     let mut lines = Vec::new();
     for node in view.nodes.values() {
-        let is_unreachable = view.lost_managers.contains_key(&node.id) || node.state() != NodeState::Ready;
+        let is_unreachable = view.unreachable_managers.contains_key(&node.id) || node.state() != NodeState::Ready;
         if is_unreachable {
             // The view does not say which fault the node has, so try every recovery. The wrong ones are refused.
             for recovery in ["start", "thaw", "join"] {
@@ -303,8 +305,8 @@ fn fault_recovery_commands(view: &ClusterView) -> Vec<Line> {
     lines
 }
 
-fn command_line(expected_outcome: Outcome, args: &[&str]) -> Line {
-    Line { words: args.iter().map(|arg| (*arg).to_owned()).collect(), outcome: expected_outcome }
+fn command_line(expected_outcome: Outcome, args: &[&str]) -> CommandLine {
+    CommandLine { args: args.iter().map(|arg| (*arg).to_owned()).collect(), outcome: expected_outcome }
 }
 
 /// Handles the result of a request that has prepared a lesson, reset the demo, or recorded a lesson as finished.
@@ -332,7 +334,7 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<u6
     } else if let Err(error) = response {
         model.show_message(Level::Warn, error.to_string());
     }
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
 }
 
 /// Advances the lesson to its next stage or goal, if the cluster is ready for that. Must be called after every message.
@@ -340,10 +342,10 @@ pub fn check_progress(model: &mut Model) {
     let Some(mut lesson_state) = model.lesson_state.take() else { return };
     let should_prepare = lesson_state.stage == LessonStage::Starting && is_cluster_ready(model);
     let previous_stage = lesson_state.stage.clone();
-    let previous_goal_count = lesson_state.reached;
+    let previous_goal_count = lesson_state.goals_reached;
 
     advance(model, &mut lesson_state);
-    let has_advanced = lesson_state.stage != previous_stage || lesson_state.reached != previous_goal_count;
+    let has_advanced = lesson_state.stage != previous_stage || lesson_state.goals_reached != previous_goal_count;
     if has_advanced
         && lesson_state.stage == LessonStage::Ended
         && let Some(number) = lesson_state.number
@@ -356,15 +358,15 @@ pub fn check_progress(model: &mut Model) {
         prepare_lesson(model);
     }
     if has_advanced || should_prepare {
-        model.wants_frame(Dirty::Now);
+        model.request_frame(Dirty::Now);
     }
 }
 
 /// Starts a prepared lesson once the view has caught up, or moves a running lesson past every goal that is reached.
 fn advance(model: &Model, lesson_state: &mut LessonState) {
-    let fact_source = facts(model);
+    let fact_source = fact_source(model);
     // A page accepts no keys while its change is running, so the user could not start on the next goal yet.
-    let is_change_running = model.operation.as_ref().is_some_and(|page| page.sent.is_some());
+    let is_change_running = model.operation.as_ref().is_some_and(|page| page.running_job.is_some());
     match lesson_state.stage {
         LessonStage::CatchingUp(index) if model.cluster.index >= index && is_cluster_ready(model) => {
             for goal in &mut lesson_state.lesson.goals {
@@ -374,10 +376,10 @@ fn advance(model: &Model, lesson_state: &mut LessonState) {
         }
         LessonStage::Running if model.link == Link::Live && !is_change_running => {
             while lesson_state.goal().is_some_and(|goal| goal.until.holds(&fact_source)) {
-                lesson_state.reached += 1;
+                lesson_state.goals_reached += 1;
                 lesson_state.shows_hint = false;
             }
-            if lesson_state.reached == lesson_state.lesson.goals.len() {
+            if lesson_state.goals_reached == lesson_state.lesson.goals.len() {
                 lesson_state.stage = LessonStage::Ended;
             }
         }
@@ -390,7 +392,7 @@ fn record_as_finished(model: &mut Model, number: usize) {
     let Some((name, _)) = LESSONS.get(number - 1) else { return };
     let is_first_time = model.finished_lessons.insert((*name).to_owned());
     if is_first_time {
-        let request_id = model.request_id();
+        let request_id = model.new_request_id();
         model.effects.push(Effect::Lesson(request_id, Request::Finish((*name).to_owned())));
     }
 }
@@ -410,14 +412,15 @@ pub fn tick(model: &mut Model) {
     if model.next_lesson_key_ms().is_none_or(|due_ms| due_ms > model.now_ms) {
         return;
     }
-    let is_page_busy = model.operation.as_ref().is_some_and(|page| page.planning.is_some() || page.sent.is_some());
+    let is_page_busy =
+        model.operation.as_ref().is_some_and(|page| page.planning.is_some() || page.running_job.is_some());
     let Some(lesson_state) = &mut model.lesson_state else { return };
     if is_page_busy {
         lesson_state.next_key_at_ms = model.now_ms + STEP_PAUSE_MS;
         return;
     }
 
-    let Some((key, pause_ms)) = lesson_state.typing.pop_front() else { return };
+    let Some((key, pause_ms)) = lesson_state.pending_keys.pop_front() else { return };
     lesson_state.next_key_at_ms = model.now_ms + pause_ms;
     let format = lesson_state.lesson.format;
     press_demonstration_key(model, key, format);
@@ -440,7 +443,7 @@ fn press_demonstration_key(model: &mut Model, key: Key, format: Format) {
         }
         // Bypass the protection against accidental confirmations. A lesson types nothing by mistake, and may have been
         // written for a release that accepted a confirmation in more places.
-        Some(Action::Run) if keymap::context(model) == Context::Change => {
+        Some(Action::Run) if keymap::current_context(model) == Context::Operation => {
             if let Some(page) = &mut model.operation {
                 page.last_key = LastKey::Other;
             }
@@ -452,7 +455,7 @@ fn press_demonstration_key(model: &mut Model, key: Key, format: Format) {
 
 /// Returns the action that the key had here in earlier releases, if that differs from its current action.
 fn former_action(model: &Model, key: Key) -> Option<Action> {
-    match keymap::context(model) {
+    match keymap::current_context(model) {
         Context::List(list) => keymap::legacy::action(list, key),
         Context::Menu => {
             let offers = keymap::menu(model);
@@ -467,9 +470,9 @@ fn former_action(model: &Model, key: Key) -> Option<Action> {
 /// Sets the size of the screens to that of the terminal, minus the width of a lesson that is shown beside them.
 pub fn fit_screen(model: &mut Model) {
     let Size { width, height } = model.terminal;
-    let has_lesson_at_side = model.shown_lesson().is_some() && width >= LESSON_AT_SIDE_FROM;
+    let has_lesson_at_side = model.visible_lesson().is_some() && width >= LESSON_AT_SIDE_MIN_WIDTH;
     let screen_width = if has_lesson_at_side { width - LESSON_WIDTH } else { width };
     model.size = Size::new(screen_width, height);
-    model.needs(Rebuild::Rows);
-    model.wants_frame(Dirty::Now);
+    model.request_rebuild(Rebuild::Rows);
+    model.request_frame(Dirty::Now);
 }

@@ -9,7 +9,7 @@ use super::feed;
 use crate::effect::{Effect, RequestId};
 use crate::input::Key;
 use crate::keymap::Action;
-use crate::model::{Dirty, Level, Link, Locked, Model, PendingRequest};
+use crate::model::{Dirty, Level, Link, Model, PendingRequest, UnlockScreen};
 use crate::operations::{Call, Response};
 
 /// Handles a call that was refused because the manager is locked: opens the unlock screen and requests the status.
@@ -23,7 +23,7 @@ pub fn on_refused_as_locked(model: &mut Model) {
 
 /// Opens the unlock screen. Closes any overlay, and wipes the secret input on the page of an operation.
 fn open_unlock_screen(model: &mut Model) {
-    model.lock = Some(Box::new(Locked::new()));
+    model.lock = Some(Box::new(UnlockScreen::new()));
     model.overlay = None;
     if let Some(page) = &mut model.operation {
         page.wipe();
@@ -32,7 +32,7 @@ fn open_unlock_screen(model: &mut Model) {
             model.operation = None;
         }
     }
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
 }
 
 /// Handles the manager's confirmation that this console has locked it.
@@ -44,7 +44,7 @@ pub fn on_locked(model: &mut Model, status: LockStatus) {
 
 /// Requests the status of the lock, unless another request is running.
 fn request_status(model: &mut Model) {
-    let request_id = model.request_id();
+    let request_id = model.new_request_id();
     if let Some(locked) = &mut model.lock
         && locked.pending.is_none()
     {
@@ -68,7 +68,7 @@ pub fn on_connected(model: &mut Model) {
 
 /// Closes the unlock screen because the manager is unreachable, unless that manager has just been unlocked.
 pub fn on_connection_lost(model: &mut Model) {
-    if model.lock.as_ref().is_some_and(|locked| !locked.opened) {
+    if model.lock.as_ref().is_some_and(|locked| !locked.is_unlocked) {
         model.lock = None;
     }
 }
@@ -83,11 +83,11 @@ pub fn wipe_input(model: &mut Model) {
 /// Redraws the screen when the wait that follows wrong keys is over.
 pub fn tick(model: &mut Model) {
     if let Some(locked) = &mut model.lock
-        && locked.until_ms > 0
-        && model.now_ms >= locked.until_ms
+        && locked.retry_at_ms > 0
+        && model.now_ms >= locked.retry_at_ms
     {
-        locked.until_ms = 0;
-        model.wants_frame(Dirty::Now);
+        locked.retry_at_ms = 0;
+        model.request_frame(Dirty::Now);
     }
 }
 
@@ -99,10 +99,10 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     let Some(locked) = &mut model.lock else { return };
     locked.note = None;
     match action {
-        Some(Action::Erase) => locked.input.erase(),
+        Some(Action::Erase) => locked.input.erase_last_char(),
         Some(Action::Clear) => locked.input.clear(),
         _ => {
-            if let Some(character) = key.typed() {
+            if let Some(character) = key.typed_char() {
                 type_character(locked, character);
             }
         }
@@ -110,7 +110,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
 }
 
 /// Appends a character to the typed key, or shows why it cannot be part of a key.
-fn type_character(locked: &mut Locked, character: char) {
+fn type_character(locked: &mut UnlockScreen, character: char) {
     if !character.is_ascii_graphic() {
         return locked.set_note(Level::Warn, "an unlock key has only ASCII letters, digits and symbols, and no spaces");
     }
@@ -130,11 +130,11 @@ pub fn paste(model: &mut Model, text: Vec<u8>) {
 
 /// Sends the typed key or share to the manager, and wipes it from the input field.
 fn send_key(model: &mut Model) {
-    let request_id = model.request_id();
+    let request_id = model.new_request_id();
     let now_ms = model.now_ms;
-    let is_read_only = model.read_only();
+    let is_read_only = model.is_read_only();
     let Some(locked) = &mut model.lock else { return };
-    if locked.is_sending() || locked.opened {
+    if locked.is_sending() || locked.is_unlocked {
         return;
     }
     if is_read_only {
@@ -144,7 +144,7 @@ fn send_key(model: &mut Model) {
     }
     if let Some(reason) = locked.refusal(now_ms) {
         // Keep a key that was only sent too early. Wipe any other refused input.
-        if now_ms >= locked.until_ms {
+        if now_ms >= locked.retry_at_ms {
             locked.input.clear();
         }
         return locked.set_note(Level::Warn, reason);
@@ -177,22 +177,22 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
             apply_status(model, status);
         }
         Err(error) if was_unlock_attempt => {
-            model.wants_frame(Dirty::Now);
+            model.request_frame(Dirty::Now);
             on_attempt_refused(model, &error);
         }
         // Show the error only if there is no status to show. The watch stream will report when the manager is unlocked.
-        Err(error) if locked.facts.is_none() => {
+        Err(error) if locked.status.is_none() => {
             let text = format!("{}; run `wardroom swarm unlock` on its machine", error_text(&error));
             locked.set_note(Level::Bad, text);
-            model.wants_frame(Dirty::Now);
+            model.request_frame(Dirty::Now);
         }
         Ok(_) | Err(_) => {}
     }
 }
 
 /// Sets the note that says what an accepted key or share has achieved. `status` is the status after the attempt.
-fn describe_accepted_attempt(locked: &mut Locked, status: &LockStatus) {
-    let previously_locked = locked.facts.as_ref().map(|previous| previous.managers.len()).unwrap_or_default();
+fn describe_accepted_attempt(locked: &mut UnlockScreen, status: &LockStatus) {
+    let previously_locked = locked.status.as_ref().map(|previous| previous.managers.len()).unwrap_or_default();
     let still_locked = status.managers.len();
     let text = if !status.locked || still_locked == 0 {
         "unlocked: loading the log".to_owned()
@@ -210,11 +210,11 @@ fn describe_accepted_attempt(locked: &mut Locked, status: &LockStatus) {
 /// Stores the status of the lock, and reconnects the watch stream if the manager has just been unlocked.
 fn apply_status(model: &mut Model, status: LockStatus) {
     let Some(locked) = &mut model.lock else { return };
-    let is_newly_unlocked = !status.locked && !locked.opened;
-    locked.opened = !status.locked;
+    let is_newly_unlocked = !status.locked && !locked.is_unlocked;
+    locked.is_unlocked = !status.locked;
     let needs_redraw = locked.apply_status(status, model.now_ms);
     if needs_redraw || is_newly_unlocked {
-        model.wants_frame(Dirty::Now);
+        model.request_frame(Dirty::Now);
     }
     if is_newly_unlocked {
         model.effects.push(Effect::Reconnect);
@@ -227,7 +227,7 @@ fn on_attempt_refused(model: &mut Model, error: &CallError) {
     if error.kind() == CallKind::Precondition {
         // The manager was unlocked by another client meanwhile.
         locked.set_note(Level::Good, error_text(error));
-        locked.opened = true;
+        locked.is_unlocked = true;
         return model.effects.push(Effect::Reconnect);
     }
     locked.set_note(Level::Bad, error_text(error));

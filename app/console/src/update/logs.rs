@@ -36,7 +36,7 @@ pub enum Direction {
 pub fn sync_stream(model: &mut Model) {
     match (&model.logs, needed_subject(model)) {
         (None, None) => {}
-        (Some(logs), Some(subject)) if logs.about == subject => {}
+        (Some(logs), Some(subject)) if logs.subject == subject => {}
         (Some(_), None) => {
             model.logs = None;
             model.effects.push(Effect::StopLogs);
@@ -104,10 +104,10 @@ fn newest_failure_per_slot<'a>(failed_tasks: impl Iterator<Item = &'a Task>) -> 
 }
 
 fn start_stream(model: &mut Model, subject: Subject) {
-    let request_id = model.request_id();
+    let request_id = model.new_request_id();
     let request = logs_request(&subject, Some(TAIL_LINES), 0);
     model.logs = Some(Box::new(Logs::new(subject, request_id)));
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
     model.effects.push(Effect::ReadLogs(request_id, request));
 }
 
@@ -126,7 +126,7 @@ fn logs_request(subject: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequ
 
 /// Continues an interrupted stream after its last line, once the console is connected again.
 pub fn resume_stream(model: &mut Model) {
-    let request_id = model.request_id();
+    let request_id = model.new_request_id();
     let Some(logs) = &mut model.logs else { return };
     if !matches!(logs.stream, Stream::Broken(_)) {
         return;
@@ -135,8 +135,8 @@ pub fn resume_stream(model: &mut Model) {
     logs.stream = Stream::Open;
     let request = match logs.newest_ms() {
         // No line has arrived yet, so start like a new stream.
-        0 => logs_request(&logs.about, Some(TAIL_LINES), 0),
-        newest_ms => logs_request(&logs.about, None, newest_ms.saturating_add(1)),
+        0 => logs_request(&logs.subject, Some(TAIL_LINES), 0),
+        newest_ms => logs_request(&logs.subject, None, newest_ms.saturating_add(1)),
     };
     model.effects.push(Effect::ReadLogs(request_id, request));
 }
@@ -147,8 +147,8 @@ pub fn append(model: &mut Model, request_id: RequestId, lines: Vec<LogLine>) {
         && logs.request_id == request_id
     {
         logs.append(lines);
-        model.cluster_moved = true;
-        model.wants_frame(Dirty::Background);
+        model.cluster_changed = true;
+        model.request_frame(Dirty::Background);
     }
 }
 
@@ -157,33 +157,33 @@ pub fn on_stream_ended(model: &mut Model, request_id: RequestId, result: Result<
         && logs.request_id == request_id
     {
         logs.stream = match result {
-            Ok(()) => Stream::Over,
+            Ok(()) => Stream::Ended,
             Err(error) => Stream::Broken(feed::error_with_hint(&error)),
         };
-        model.wants_frame(Dirty::Background);
+        model.request_frame(Dirty::Background);
     }
 }
 
 /// Switches between holding the view still and following new lines.
 pub fn toggle_hold(model: &mut Model) {
     if let Some(logs) = &mut model.logs {
-        logs.hold(!logs.is_held());
-        model.needs(Rebuild::Rows);
+        logs.set_held(!logs.is_held());
+        model.request_rebuild(Rebuild::Rows);
     }
 }
 
 /// Holds the view when the user scrolls up to older lines, and follows new lines again when the user goes to the end.
 pub fn hold_or_follow(model: &mut Model, action: Action) {
     let Some(logs) = &mut model.logs else { return };
-    if !matches!(logs.about, Subject::Screen(_)) {
+    if !matches!(logs.subject, Subject::Screen(_)) {
         return;
     }
     match action {
-        Action::Up | Action::PageUp | Action::Top if !logs.is_held() => logs.hold(true),
-        Action::Bottom if logs.is_held() => logs.hold(false),
+        Action::Up | Action::PageUp | Action::Top if !logs.is_held() => logs.set_held(true),
+        Action::Bottom if logs.is_held() => logs.set_held(false),
         _ => return,
     }
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
 }
 
 /// Turns the wrapping of long lines on or off, or scrolls them to the right or to the left.
@@ -192,19 +192,19 @@ pub fn adjust_view(model: &mut Model, action: Action) {
     match action {
         Action::Wrap => {
             logs.wraps = !logs.wraps;
-            logs.shift = 0;
+            logs.scrolled_columns = 0;
         }
         Action::Right => {
             logs.wraps = false;
-            logs.shift += SCROLL_COLUMNS;
+            logs.scrolled_columns += SCROLL_COLUMNS;
         }
-        _ => logs.shift = logs.shift.saturating_sub(SCROLL_COLUMNS),
+        _ => logs.scrolled_columns = logs.scrolled_columns.saturating_sub(SCROLL_COLUMNS),
     }
 }
 
 pub fn set_search(model: &mut Model, text: &str) {
     if let Some(logs) = &mut model.logs {
-        logs.find(text);
+        logs.set_search(text);
     }
 }
 
@@ -212,7 +212,7 @@ pub fn set_search(model: &mut Model, text: &str) {
 pub fn select_next_hit(model: &mut Model, direction: Direction) {
     let position = model.list(ListId::Logs).and_then(List::position).unwrap_or(0);
     let Some(logs) = &mut model.logs else { return };
-    let selected_line = logs.numbers().start + u64::try_from(position).unwrap_or(0);
+    let selected_line = logs.line_numbers().start + u64::try_from(position).unwrap_or(0);
     let hits = logs.hits();
     let (Some(oldest_hit), Some(newest_hit)) = (hits.first(), hits.last()) else {
         let text = if logs.search().is_empty() { "/ searches the logs" } else { "no line contains this text" };
@@ -224,8 +224,8 @@ pub fn select_next_hit(model: &mut Model, direction: Direction) {
     };
 
     if !logs.is_held() {
-        logs.hold(true);
-        model.needs(Rebuild::Rows);
+        logs.set_held(true);
+        model.request_rebuild(Rebuild::Rows);
         rebuild_rows(model);
     }
     model.list_mut(ListId::Logs).select(&next_hit.to_string());
@@ -233,7 +233,7 @@ pub fn select_next_hit(model: &mut Model, direction: Direction) {
 
 /// Opens the logs of the selected task, or else of the selected service.
 pub fn open(model: &mut Model) {
-    let screen = if let Some(task) = selection::of(model).task {
+    let screen = if let Some(task) = selection::current(model).task {
         ScreenId::Logs { service: task.service_id.clone(), task: Some(task.id.clone()) }
     } else if let Some(service) = selection::service(model) {
         ScreenId::Logs { service: service.id.clone(), task: None }

@@ -3,7 +3,7 @@
 use ratatui::layout::{Position, Rect};
 
 use crate::keymap::Action;
-use crate::model::map::MachinePlace;
+use crate::model::map::MachineArea;
 use crate::model::{List, ListId, Model, Rebuild, ScreenId};
 
 /// Handles the arrow keys that move between the machines and lists of the map. Returns false if the action should be
@@ -21,7 +21,7 @@ pub fn handle_movement(model: &mut Model, action: Action) -> bool {
     let is_at_last_task = task_position.is_none_or(|position| position + 1 == task_count);
     let shows_tasks = task_count > 0 && selected_machine(model).is_some_and(|machine| machine.shows_tasks);
 
-    match (model.focused(), action) {
+    match (model.focused_list(), action) {
         (ListId::Memory, Action::Right) => focus(model, ListId::Machines),
         (ListId::Memory, Action::Left) => {}
         (ListId::Attention, Action::Left | Action::Right) => focus(model, ListId::Memory),
@@ -45,13 +45,13 @@ pub fn handle_movement(model: &mut Model, action: Action) -> bool {
 /// the selected worker, and their order depends on the selected secret.
 pub fn refresh_machine_tasks(model: &mut Model) {
     if *model.screen() == ScreenId::Cluster && model.rebuild == Rebuild::Nothing {
-        model.list_mut(ListId::MachineTasks).searched.clear();
-        model.needs(Rebuild::Filter(ListId::MachineTasks));
+        model.list_mut(ListId::MachineTasks).search_cache.clear();
+        model.request_rebuild(Rebuild::Filter(ListId::MachineTasks));
     }
 }
 
 fn focus(model: &mut Model, list: ListId) {
-    model.history.here_mut().focus = focus_index(list);
+    model.history.current_mut().focus = focus_index(list);
 }
 
 /// Returns the index of a list among the lists of the map.
@@ -59,9 +59,9 @@ pub fn focus_index(list: ListId) -> usize {
     ScreenId::Cluster.lists().iter().position(|id| *id == list).unwrap_or(0)
 }
 
-fn selected_machine(model: &Model) -> Option<&MachinePlace> {
+fn selected_machine(model: &Model) -> Option<&MachineArea> {
     let key = model.selected(ListId::Machines)?;
-    model.machine_places.iter().find(|machine| machine.key == key)
+    model.machine_areas.iter().find(|machine| machine.key == key)
 }
 
 /// Selects the nearest machine in this direction. If there is none, moves the focus to the list on that side.
@@ -72,7 +72,7 @@ fn go_to_neighbour(model: &mut Model, direction: Action) {
         return model.list_mut(ListId::Machines).step(if is_forward { 1 } else { -1 });
     };
 
-    let candidates = model.machine_places.iter().filter(|machine| lies_in_direction(direction, origin, machine.area));
+    let candidates = model.machine_areas.iter().filter(|machine| lies_in_direction(direction, origin, machine.area));
     let nearest = candidates.min_by_key(|machine| {
         let vertical_distance = machine.area.y.abs_diff(origin.y);
         let horizontal_distance = centre_x(machine.area).abs_diff(centre_x(origin));
@@ -105,6 +105,6 @@ fn lies_in_direction(direction: Action, origin: Rect, other: Rect) -> bool {
 
 /// Returns the row, in the list of machines, of the machine that is drawn at this position.
 pub fn machine_row_at(model: &Model, position: Position) -> Option<usize> {
-    let machine = model.machine_places.iter().find(|machine| machine.drawn.contains(position))?;
+    let machine = model.machine_areas.iter().find(|machine| machine.drawn_area.contains(position))?;
     model.list(ListId::Machines)?.keys.iter().position(|key| *key == machine.key)
 }

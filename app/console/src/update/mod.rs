@@ -55,8 +55,8 @@ pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
 
 /// Stores the layout of the frame that was just drawn from this model. It causes no effect and requests no frame.
 pub fn store_geometry(model: &mut Model, geometry: Geometry) {
-    model.tab_places = geometry.tabs;
-    model.machine_places = geometry.machines;
+    model.tab_areas = geometry.tabs;
+    model.machine_areas = geometry.machines;
     for (id, viewport) in geometry.viewports {
         model.list_mut(id).viewport = viewport;
     }
@@ -66,9 +66,9 @@ pub fn store_geometry(model: &mut Model, geometry: Geometry) {
         page.height = height;
     }
     if let Some(page) = &mut model.operation
-        && let Some(max_top) = geometry.plan_last_top
+        && let Some(max_top) = geometry.plan_max_top
     {
-        page.last_top = max_top;
+        page.max_top = max_top;
     }
 }
 
@@ -78,7 +78,7 @@ fn dispatch(model: &mut Model, msg: Msg) {
         Msg::Key(key) => handle_user_key(model, key),
         Msg::Burst(keys) => {
             if !drop_if_rest_of_paste(model) {
-                model.wants_frame(Dirty::Now);
+                model.request_frame(Dirty::Now);
                 burst::handle(model, &keys);
             }
         }
@@ -90,13 +90,13 @@ fn dispatch(model: &mut Model, msg: Msg) {
         Msg::Resize(size) => {
             model.terminal = size;
             lesson::fit_screen(model);
-            model.wants_frame(Dirty::Now);
+            model.request_frame(Dirty::Now);
             // Redraw even if the size is unchanged. The terminal may have been smaller for a moment that was too short
             // to be noticed here, and that has cut off parts of the screen.
             model.effects.push(Effect::Redraw);
         }
         Msg::Resumed => {
-            model.wants_frame(Dirty::Now);
+            model.request_frame(Dirty::Now);
             model.effects.push(Effect::Redraw);
         }
         Msg::Feed(event) => {
@@ -106,12 +106,12 @@ fn dispatch(model: &mut Model, msg: Msg) {
             }
         }
         Msg::Response(request_id, response) => feed::on_response(model, request_id, response),
-        Msg::Ran(request_id, transcripts) => operation::on_job_finished(model, request_id, transcripts),
-        Msg::PathSeen(request_id, info) => operation::paths::on_lookup_result(model, request_id, info),
+        Msg::JobFinished(request_id, transcripts) => operation::on_job_finished(model, request_id, transcripts),
+        Msg::PathLookedUp(request_id, info) => operation::paths::on_lookup_result(model, request_id, info),
         Msg::Edited(response) => edit::on_editor_closed(model, response),
         Msg::Tick => tick(model),
         Msg::Progress(request_id, text) => operation::show_progress(model, request_id, text),
-        Msg::Logged(request_id, lines) => logs::append(model, request_id, lines),
+        Msg::LogLines(request_id, lines) => logs::append(model, request_id, lines),
         Msg::LogsEnded(request_id, result) => logs::on_stream_ended(model, request_id, result),
         Msg::Lesson(request_id, response) => lesson::on_response(model, request_id, response),
     }
@@ -128,8 +128,8 @@ fn tick(model: &mut Model) {
     model.refresh_states();
     model.refresh_progress();
     lesson::tick(model);
-    model.cluster_moved = true;
-    model.wants_frame(Dirty::Background);
+    model.cluster_changed = true;
+    model.request_frame(Dirty::Background);
 }
 
 /// Handles a key that the user has pressed. The keys that control a lesson take precedence.
@@ -148,7 +148,7 @@ fn handle_key(model: &mut Model, key: Key) {
     if drop_if_rest_of_paste(model) {
         return;
     }
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
     // A key must act on current rows. Letters in an input line skip this, so that the next frame builds the rows only
     // once for all of them.
     if !is_letter_for_input_line(model, key) {
@@ -157,7 +157,7 @@ fn handle_key(model: &mut Model, key: Key) {
     }
 
     let was_quit_armed = std::mem::take(&mut model.quit_armed);
-    if let Some(action) = keymap::always(key) {
+    if let Some(action) = keymap::fixed_action(key) {
         return perform_global_action(model, action, was_quit_armed);
     }
     if is_terminal_too_small(model) {
@@ -172,8 +172,8 @@ fn handle_key(model: &mut Model, key: Key) {
 
 /// Passes a key to the page, overlay or list that has the focus.
 fn dispatch_key(model: &mut Model, key: Key) {
-    let context = keymap::context(model);
-    let binding = keymap::binding(&model.options.keys, context, key);
+    let context = keymap::current_context(model);
+    let binding = keymap::find_binding(&model.options.keys, context, key);
     let action = binding.map(|binding| binding.action);
 
     // A digit switches the screen even while a page is open, unless the page needs the digit or would lose something.
@@ -187,14 +187,14 @@ fn dispatch_key(model: &mut Model, key: Key) {
 
     match context {
         Context::Menu => menu::handle_key(model, action, key),
-        Context::Line => command::handle_key(model, action, key),
+        Context::Prompt => command::handle_key(model, action, key),
         Context::Text => text_pages::handle_key(model, action),
         Context::Columns => columns::handle_key(model, action),
         Context::Reveal => reveal::handle_key(model, action),
         Context::Lock => lock::handle_key(model, action, key),
-        Context::Change => operation::handle_key(model, action, key),
+        Context::Operation => operation::handle_key(model, action, key),
         Context::List(_) => match binding {
-            Some(binding) if binding.writes && model.read_only() => model.warn_read_only(),
+            Some(binding) if binding.writes && model.is_read_only() => model.warn_read_only(),
             Some(binding) => actions::perform(model, binding.action),
             None => actions::handle_unbound_key(model, key),
         },
@@ -202,17 +202,17 @@ fn dispatch_key(model: &mut Model, key: Key) {
 }
 
 fn is_letter_for_input_line(model: &Model, key: Key) -> bool {
-    keymap::context(model) == Context::Line && key.typed().is_some()
+    keymap::current_context(model) == Context::Prompt && key.typed_char().is_some()
 }
 
 /// Returns the action that a key has in the current context.
 fn bound_action(model: &Model, key: Key) -> Option<Action> {
-    keymap::binding(&model.options.keys, keymap::context(model), key).map(|binding| binding.action)
+    keymap::find_binding(&model.options.keys, keymap::current_context(model), key).map(|binding| binding.action)
 }
 
 /// Returns the index of the main screen that this key would open if no page or overlay were open.
 fn main_screen_of_key(model: &Model, key: Key) -> Option<usize> {
-    let binding = keymap::binding(&model.options.keys, Context::List(model.focused()), key)?;
+    let binding = keymap::find_binding(&model.options.keys, Context::List(model.focused_list()), key)?;
     if let Action::Tab(index) = binding.action { Some(index) } else { None }
 }
 
@@ -222,9 +222,9 @@ fn can_digit_close_page(model: &Model) -> bool {
         return false;
     }
     match &model.overlay {
-        Some(Overlay::Page(page)) => page.typed.is_none(),
+        Some(Overlay::Page(page)) => page.search_input.is_none(),
         // A runner's token cannot be shown again.
-        Some(Overlay::Shown(reveal)) => reveal.what != RevealKind::RunnerToken || reveal.until_ms().is_none(),
+        Some(Overlay::Reveal(reveal)) => reveal.kind != RevealKind::RunnerToken || reveal.until_ms().is_none(),
         Some(Overlay::Columns(_)) => true,
         Some(_) => false,
         None => model.operation.as_deref().is_some_and(is_idle_without_input),
@@ -233,7 +233,10 @@ fn can_digit_close_page(model: &Model) -> bool {
 
 /// Whether the page of an operation has neither fields nor an edited text, and has not sent its change.
 fn is_idle_without_input(page: &OperationPage) -> bool {
-    page.page.form.fields.is_empty() && page.page.console_change.is_none() && !page.takes_text() && page.sent.is_none()
+    page.page.form.fields.is_empty()
+        && page.page.console_change.is_none()
+        && !page.takes_text()
+        && page.running_job.is_none()
 }
 
 fn is_terminal_too_small(model: &Model) -> bool {
@@ -254,14 +257,14 @@ fn drop_if_rest_of_paste(model: &mut Model) -> bool {
 
 /// Passes pasted text to the field that has the focus.
 fn handle_paste(model: &mut Model, mut text: Confidential) {
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
     if is_terminal_too_small(model) {
         return;
     }
-    match keymap::context(model) {
-        Context::Line => command::paste(model, &to_zeroizing_string(&text)),
+    match keymap::current_context(model) {
+        Context::Prompt => command::paste(model, &to_zeroizing_string(&text)),
         Context::Lock => lock::paste(model, text.take()),
-        Context::Change => operation::paste(model, &to_zeroizing_string(&text)),
+        Context::Operation => operation::paste(model, &to_zeroizing_string(&text)),
         _ => model.show_message(Level::Info, "there is no field to paste into"),
     }
 }
@@ -274,7 +277,7 @@ fn to_zeroizing_string(text: &Confidential) -> Zeroizing<String> {
 /// `was_quit_armed` says whether this is the second time.
 fn perform_global_action(model: &mut Model, action: Action, was_quit_armed: bool) {
     match action {
-        Action::Suspend if model.options.is_own => {
+        Action::Suspend if model.options.hosts_cluster => {
             let text = "ctrl-z would also stop the managers, which run in this process. Open another terminal instead";
             model.show_message(Level::Warn, text);
         }

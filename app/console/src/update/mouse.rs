@@ -15,23 +15,23 @@ use crate::screens;
 const WHEEL_ROWS: isize = 3;
 
 pub fn handle(model: &mut Model, event: Mouse) {
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
     if let Mouse::Click(position) = event
         && let Some(key) = screens::key_at(model, position)
     {
         return press_clicked_key(model, key);
     }
 
-    match (event, keymap::context(model)) {
-        (Mouse::Up | Mouse::Down, Context::Text) => {
+    match (event, keymap::current_context(model)) {
+        (Mouse::WheelUp | Mouse::WheelDown, Context::Text) => {
             if let Some(Overlay::Page(page)) = &mut model.overlay {
-                let step = if event == Mouse::Up { -WHEEL_ROWS } else { WHEEL_ROWS };
-                page.top = page.top.saturating_add_signed(step).min(page.last_top());
+                let step = if event == Mouse::WheelUp { -WHEEL_ROWS } else { WHEEL_ROWS };
+                page.top = page.top.saturating_add_signed(step).min(page.max_top());
             }
         }
-        (Mouse::Up | Mouse::Down, Context::List(_)) => {
+        (Mouse::WheelUp | Mouse::WheelDown, Context::List(_)) => {
             rebuild_rows(model);
-            let action = if event == Mouse::Up { Action::Up } else { Action::Down };
+            let action = if event == Mouse::WheelUp { Action::Up } else { Action::Down };
             for _ in 0..WHEEL_ROWS {
                 actions::perform(model, action);
             }
@@ -39,7 +39,7 @@ pub fn handle(model: &mut Model, event: Mouse) {
         (Mouse::Click(position), Context::List(_)) => {
             if let Some(index) = screens::tab_at(model.terminal.width, position) {
                 navigation::show_main_screen(model, index);
-            } else if let Some((_, screen)) = model.tab_places.iter().find(|(area, _)| area.contains(position)) {
+            } else if let Some((_, screen)) = model.tab_areas.iter().find(|(area, _)| area.contains(position)) {
                 navigation::switch_tab(model, screen.clone());
             } else {
                 click_list(model, position);
@@ -69,12 +69,12 @@ fn click_list(model: &mut Model, position: Position) {
     rebuild_rows(model);
     if let Some((list, column)) = heading_at(model, position) {
         model.list_mut(list).toggle_sort(Sort::Column(column));
-        return model.needs(Rebuild::Rows);
+        return model.request_rebuild(Rebuild::Rows);
     }
 
     let Some(ClickedRow { list, focus, row }) = row_at(model, position) else { return };
-    let was_selected = model.history.here().focus == focus && model.list(list).and_then(List::position) == Some(row);
-    model.history.here_mut().focus = focus;
+    let was_selected = model.history.current().focus == focus && model.list(list).and_then(List::position) == Some(row);
+    model.history.current_mut().focus = focus;
     model.list_mut(list).select_at(row);
     map::refresh_machine_tasks(model);
     if was_selected {

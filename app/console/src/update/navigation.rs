@@ -15,9 +15,9 @@ pub fn show(model: &mut Model, screen: ScreenId) {
     }
     if *model.screen() != screen {
         model.history.visit(screen);
-        model.history.here_mut().opened_ms = model.now_ms;
+        model.history.current_mut().opened_ms = model.now_ms;
         model.opened_ms = model.now_ms;
-        model.needs(Rebuild::Rows);
+        model.request_rebuild(Rebuild::Rows);
     }
 }
 
@@ -38,8 +38,8 @@ pub fn step_tab(model: &mut Model, step: isize) {
 /// stays and `esc` still leaves the audit log.
 pub fn switch_tab(model: &mut Model, screen: ScreenId) {
     if matches!((model.screen(), &screen), (ScreenId::Audit(_), ScreenId::Audit(_))) {
-        model.history.here_mut().screen = screen;
-        model.needs(Rebuild::Rows);
+        model.history.current_mut().screen = screen;
+        model.request_rebuild(Rebuild::Rows);
     } else {
         show(model, screen);
     }
@@ -60,7 +60,7 @@ pub fn wrapping_step(index: usize, step: isize, count: usize) -> usize {
 
 /// The list that `/` filters. It is the focused list, unless that list's description names another one.
 pub fn list_to_filter(model: &Model) -> ListId {
-    lists::of(model.focused()).filters.unwrap_or(model.focused())
+    lists::description(model.focused_list()).filter_target.unwrap_or(model.focused_list())
 }
 
 /// Shows a screen, clears the filter of its first list, and selects the row with this key there.
@@ -69,7 +69,7 @@ pub fn show_with_selection(model: &mut Model, screen: ScreenId, key: &str) {
     show(model, screen);
     model.list_mut(list).filter = Filter::default();
     model.list_mut(list).selected = Some(key.to_owned());
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
 }
 
 /// Shows the screen or the list that a tab stands for, with a filter.
@@ -91,10 +91,13 @@ pub fn show_filtered(model: &mut Model, screen: ScreenId, filter: &str) {
 pub fn show_list(model: &mut Model, screen: ScreenId, target: ListId, filter: &str) {
     show(model, screen);
     let ids = model.screen().lists();
-    let Some(focus) = ids.iter().position(|id| *id == target || lists::of(*id).groups == Some(target)) else { return };
+    let Some(focus) = ids.iter().position(|id| *id == target || lists::description(*id).group_list == Some(target))
+    else {
+        return;
+    };
     let focused_list = ids[focus];
 
-    let visit = model.history.here_mut();
+    let visit = model.history.current_mut();
     visit.focus = focus;
     visit.needs_initial_focus = false;
     filter.clone_into(&mut visit.initial_filter);
@@ -102,7 +105,7 @@ pub fn show_list(model: &mut Model, screen: ScreenId, target: ListId, filter: &s
     let list = model.list_mut(focused_list);
     list.filter = Filter::new(filter);
     list.select_at(0);
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
     if focused_list != target {
         select_first_group(model, focused_list);
     }
@@ -123,13 +126,13 @@ fn select_first_group(model: &mut Model, id: ListId) {
 /// Handles `esc`, which undoes one thing at a time: the marks, else a typed filter, else the restriction to problems.
 /// If there is none of these, goes back to the previous screen.
 pub fn go_back(model: &mut Model) {
-    let marks = &mut model.list_mut(model.focused()).marked;
+    let marks = &mut model.list_mut(model.focused_list()).marked;
     if !marks.is_empty() {
         marks.clear();
         return;
     }
 
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
     if clear_typed_filter(model) {
         return;
     }
@@ -146,7 +149,7 @@ pub fn go_back(model: &mut Model) {
 
 /// Clears a filter that the user has typed, but not one that the screen was opened with. Returns whether it did.
 fn clear_typed_filter(model: &mut Model) -> bool {
-    let initial_filter = model.history.here().initial_filter.clone();
+    let initial_filter = model.history.current().initial_filter.clone();
     // In the matrix, either axis may have the filter.
     for id in [list_to_filter(model), ListId::Matrix, ListId::MatrixSecrets] {
         if !model.screen().lists().contains(&id) {
@@ -164,10 +167,10 @@ fn clear_typed_filter(model: &mut Model) -> bool {
 /// Moves the focus to the next (`step` is 1) or the previous (-1) list of the screen that can have the focus.
 pub fn step_focus(model: &mut Model, step: isize) {
     let ids = model.screen().lists();
-    let visit = model.history.here_mut();
+    let visit = model.history.current_mut();
     for _ in ids {
         visit.focus = wrapping_step(visit.focus, step, ids.len());
-        if lists::of(ids[visit.focus]).is_part {
+        if lists::description(ids[visit.focus]).is_focusable {
             break;
         }
     }
@@ -191,5 +194,5 @@ pub fn select_created(model: &mut Model) {
     for list in lists {
         model.list_mut(*list).selected = Some(key.clone());
     }
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
 }

@@ -1,6 +1,6 @@
 //! Rebuilds the rows of the current screen. This happens once before a frame or a key, and not after every message.
 
-use wardroom_view::attention::{attention_with, summed};
+use wardroom_view::attention::{summarize, visible_findings_with_index};
 use wardroom_view::history;
 
 use crate::model::screen_cache::ScreenCache;
@@ -21,21 +21,21 @@ pub fn rebuild_rows(model: &mut Model) {
 
 /// Rebuilds the cache and all lists of the current screen.
 fn rebuild_screen(model: &mut Model) {
-    if std::mem::take(&mut model.cluster_moved) {
-        model.problems = summed(attention_with(&model.cluster, &model.states, model.now_ms));
-        model.broken_record = history::chain(&model.cluster).err();
+    if std::mem::take(&mut model.cluster_changed) {
+        model.problems = summarize(visible_findings_with_index(&model.cluster, &model.states, model.now_ms));
+        model.broken_record = history::verify_audit_chain(&model.cluster).err();
         model.activity.observe(&model.cluster, model.now_ms);
     }
 
     // Some lists keep their default row selected as that row changes, until the user selects another one. This has to
     // be decided before the cache is replaced.
-    let focused = model.focused();
-    let description = lists::of(focused);
+    let focused = model.focused_list();
+    let description = lists::description(focused);
     let follows_default_row =
-        description.follows_first_row && model.selected(focused) == (description.first_row)(model).as_deref();
+        description.follows_initial_row && model.selected(focused) == (description.initial_row)(model).as_deref();
 
     let mut screen_cache = ScreenCache::default();
-    for list in lists::shown(model) {
+    for list in lists::on_current_screen(model) {
         (list.gather)(model, &mut screen_cache);
     }
     model.screen_cache = screen_cache;
@@ -48,17 +48,17 @@ fn rebuild_screen(model: &mut Model) {
 
 /// Rebuilds the rows of one list, and decides which of them is selected.
 fn rebuild_list(model: &mut Model, id: ListId, follows_default_row: bool) {
-    let description = lists::of(id);
-    let list = model.history.here_mut().lists.remove(&id).unwrap_or_default();
+    let description = lists::description(id);
+    let list = model.history.current_mut().lists.remove(&id).unwrap_or_default();
     let was_at_top = list.position().is_none_or(|position| position == 0);
     let selects_default_row = list.selected.is_none() || follows_default_row;
-    let mut list = filtering::with_rows(model, id, list, usize::MAX);
+    let mut list = filtering::rebuild_list(model, id, list, usize::MAX);
 
-    if selects_default_row && let Some(default_key) = (description.first_row)(model) {
+    if selects_default_row && let Some(default_key) = (description.initial_row)(model) {
         list.select(&default_key);
     }
     // The list of versions stays on the newest one, and a list without the focus stays at its top.
-    let sticks_to_top = id == ListId::Versions || (model.focused() != id && !description.keeps_selection);
+    let sticks_to_top = id == ListId::Versions || (model.focused_list() != id && !description.keeps_selection);
     if was_at_top && sticks_to_top {
         list.select_at(0);
     }
@@ -66,12 +66,12 @@ fn rebuild_list(model: &mut Model, id: ListId, follows_default_row: bool) {
     if id == ListId::Logs && model.logs.as_ref().is_some_and(|logs| !logs.is_held()) {
         list.select_at(usize::MAX);
     }
-    model.history.here_mut().lists.insert(id, list);
+    model.history.current_mut().lists.insert(id, list);
 }
 
 /// Moves the focus of a newly opened screen to its first list that has rows, as soon as there is one.
 fn set_initial_focus(model: &mut Model) {
-    let visit = model.history.here_mut();
+    let visit = model.history.current_mut();
     if visit.needs_initial_focus
         && let Some(index) = visit.screen.lists().iter().position(|id| !visit.lists[id].keys.is_empty())
     {
@@ -82,12 +82,12 @@ fn set_initial_focus(model: &mut Model) {
 
 /// Applies the changed filter of one list. Uses the list's cached rows if they are complete.
 fn apply_filter(model: &mut Model, id: ListId) {
-    let mut list = model.history.here_mut().lists.remove(&id).unwrap_or_default();
-    let has_complete_cache = !list.searched.is_empty() && !list.has_more;
+    let mut list = model.history.current_mut().lists.remove(&id).unwrap_or_default();
+    let has_complete_cache = !list.search_cache.is_empty() && !list.has_more;
     if has_complete_cache && !list.filter.is_empty() {
-        list.search();
+        list.filter_cached_rows();
     } else {
-        list = filtering::with_rows(model, id, list, SEARCHED_ROWS_MAX);
+        list = filtering::rebuild_list(model, id, list, SEARCHED_ROWS_MAX);
     }
-    model.history.here_mut().lists.insert(id, list);
+    model.history.current_mut().lists.insert(id, list);
 }

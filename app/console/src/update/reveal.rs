@@ -6,25 +6,25 @@ use wardroom_api::v1::{Confidential, GetJoinTokenRequest, GetUnlockKeyRequest, R
 use super::feed;
 use crate::effect::{Effect, RequestId};
 use crate::keymap::Action;
-use crate::model::overlay::{REVEAL_MS, Reveal, RevealKind, RevealStage, word};
+use crate::model::overlay::{REVEAL_MS, Reveal, RevealKind, RevealStage, validate_token};
 use crate::model::{Dirty, Level, Model, Overlay};
 use crate::operations::{Call, Response};
 
 /// Opens the page for a token or key. The text is not requested until the user confirms.
 pub fn open(model: &mut Model, kind: RevealKind) {
-    if model.read_only() {
+    if model.is_read_only() {
         return model.warn_read_only();
     }
-    model.overlay = Some(Overlay::Shown(Reveal::new(kind)));
+    model.overlay = Some(Overlay::Reveal(Reveal::new(kind)));
 }
 
 /// Handles a key on the page that reveals a token or key.
 pub fn handle_key(model: &mut Model, action: Option<Action>) {
-    let request_id = model.request_id();
-    let Some(Overlay::Shown(reveal)) = &mut model.overlay else { return };
+    let request_id = model.new_request_id();
+    let Some(Overlay::Reveal(reveal)) = &mut model.overlay else { return };
     match (action, &reveal.stage) {
         (Some(Action::Run), RevealStage::Hidden(_)) => {
-            let call = match reveal.what {
+            let call = match reveal.kind {
                 RevealKind::Token(role) => Call::GetJoinToken(GetJoinTokenRequest { role: role.into() }),
                 RevealKind::UnlockKey => Call::GetUnlockKey(GetUnlockKeyRequest::default()),
                 RevealKind::RunnerToken => return reveal.hide("the token cannot be shown again"),
@@ -33,7 +33,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
             model.effects.push(Effect::Call(request_id, call));
         }
         // The user confirms that the key is stored safely, so the managers may start to require it.
-        (Some(Action::Run), RevealStage::Open { epoch, .. }) if reveal.what == RevealKind::UnlockKey => {
+        (Some(Action::Run), RevealStage::Open { epoch, .. }) if reveal.kind == RevealKind::UnlockKey => {
             let call = Call::KeepUnlockKey(*epoch);
             reveal.stage = RevealStage::Waiting(request_id);
             model.effects.push(Effect::Call(request_id, call));
@@ -42,10 +42,10 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
             let copy = text.clone();
             let message = "sent to the terminal's clipboard, if it has one: paste it in a safe place";
             model.show_message(Level::Info, message);
-            model.effects.push(Effect::CopyHidden(copy));
+            model.effects.push(Effect::CopyConfidential(copy));
         }
         (Some(Action::Next), RevealStage::Hidden(_)) => {
-            if let RevealKind::Token(role) = reveal.what {
+            if let RevealKind::Token(role) = reveal.kind {
                 let other_role = if role == Role::Manager { Role::Worker } else { Role::Manager };
                 *reveal = Reveal::new(RevealKind::Token(other_role));
             }
@@ -57,14 +57,14 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
 
 /// Whether the page waits for the response to this request.
 pub fn awaits(model: &Model, request_id: RequestId) -> bool {
-    let Some(Overlay::Shown(reveal)) = &model.overlay else { return false };
+    let Some(Overlay::Reveal(reveal)) = &model.overlay else { return false };
     matches!(reveal.stage, RevealStage::Waiting(id) if id == request_id)
 }
 
 /// Shows the token or key that has arrived, or closes the page once the managers have accepted the confirmation.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let until_ms = model.now_ms.saturating_add(REVEAL_MS);
-    let Some(Overlay::Shown(reveal)) = &mut model.overlay else { return };
+    let Some(Overlay::Reveal(reveal)) = &mut model.overlay else { return };
     match response {
         Ok(Response::JoinToken(response)) => reveal.stage = open_stage(response.token, response.address, 0, until_ms),
         Ok(Response::UnlockKey(response)) if response.key.is_some() => {
@@ -82,7 +82,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
 
 /// Returns the stage that shows the text until `until_ms`. Text that cannot be a token or key gives an error instead.
 fn open_stage(text: Option<Confidential>, address: String, epoch: u32, until_ms: i64) -> RevealStage {
-    match word(text) {
+    match validate_token(text) {
         Some(text) => RevealStage::Open { text, address, epoch, until_ms },
         None => RevealStage::Hidden("the manager's response is not a token or key: check the manager's log".to_owned()),
     }
@@ -90,17 +90,17 @@ fn open_stage(text: Option<Confidential>, address: String, epoch: u32, until_ms:
 
 /// Hides the text when its time is over.
 pub fn tick(model: &mut Model) {
-    if let Some(Overlay::Shown(reveal)) = &mut model.overlay
+    if let Some(Overlay::Reveal(reveal)) = &mut model.overlay
         && reveal.until_ms().is_some_and(|until_ms| model.now_ms >= until_ms)
     {
         reveal.hide("it is hidden again");
-        model.wants_frame(Dirty::Now);
+        model.request_frame(Dirty::Now);
     }
 }
 
 /// Hides the text at once. A response that is still on its way will be ignored.
 pub fn hide(model: &mut Model) {
-    if let Some(Overlay::Shown(reveal)) = &mut model.overlay
+    if let Some(Overlay::Reveal(reveal)) = &mut model.overlay
         && !matches!(reveal.stage, RevealStage::Hidden(_))
     {
         reveal.hide("it is hidden");

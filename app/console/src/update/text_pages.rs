@@ -12,7 +12,7 @@ use crate::input::{Key, LineInput};
 use crate::keymap::Action;
 use crate::model::overlay::{Link, Overlay, TextPage};
 use crate::model::{Level, ListId, Message, Model, ScreenId};
-use crate::operations::Pair;
+use crate::operations::GrantCell;
 use crate::rows::details::Details;
 use crate::rows::{lists, selection};
 use crate::widgets::{SafeText, Text, accent, dim, key as key_text, plain, strong, styled, wrap};
@@ -33,11 +33,11 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
     let width = page_width(model);
     let Some(Overlay::Page(page)) = &mut model.overlay else { return };
     match action {
-        Some(Action::NextHit) => page.scroll_to_next_hit(page.top.min(page.last_top()) + 1),
+        Some(Action::NextHit) => page.scroll_to_next_hit(page.top.min(page.max_top()) + 1),
         Some(Action::Next) if !page.links.is_empty() => step_link(page, 1),
         Some(Action::Previous) if !page.links.is_empty() => step_link(page, -1),
         Some(Action::Open) => {
-            if let Some(index) = page.link
+            if let Some(index) = page.selected_link
                 && let Some(link) = page.links.get(index)
             {
                 let section = link.section;
@@ -47,8 +47,8 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
         Some(Action::Back) if is_manual_page(page) => show_manual(model, ""),
         Some(Action::Back) => model.overlay = None,
         Some(Action::Filter) => {
-            page.typed = Some(LineInput::default());
-            page.top = page.top.min(page.last_top());
+            page.search_input = Some(LineInput::default());
+            page.top = page.top.min(page.max_top());
         }
         _ => scroll(page, action, width),
     }
@@ -61,7 +61,7 @@ fn is_manual_page(page: &TextPage) -> bool {
 
 /// Scrolls a page that is `width` columns wide as the action says, but never past the end of its text.
 fn scroll(page: &mut TextPage, action: Option<Action>, width: usize) {
-    let max_top = page.last_top();
+    let max_top = page.max_top();
     let top = page.top.min(max_top);
     let new_top = match action {
         Some(Action::Down) => top + 1,
@@ -75,22 +75,22 @@ fn scroll(page: &mut TextPage, action: Option<Action>, width: usize) {
     page.top = new_top.min(max_top);
 
     let new_left = match action {
-        Some(Action::Left) => page.left.saturating_sub(SCROLL_COLUMNS),
-        Some(Action::Right) => page.left + SCROLL_COLUMNS,
+        Some(Action::Left) => page.scrolled_columns.saturating_sub(SCROLL_COLUMNS),
+        Some(Action::Right) => page.scrolled_columns + SCROLL_COLUMNS,
         _ => return,
     };
     let widest_line = page.lines.iter().map(Text::width).max().unwrap_or(0);
-    page.left = new_left.min(widest_line.saturating_sub(width));
+    page.scrolled_columns = new_left.min(widest_line.saturating_sub(width));
 }
 
 /// Selects the next (`step` is 1) or the previous (-1) link. If no link is selected yet, selects the first one that is
 /// not above the visible lines.
 fn step_link(page: &mut TextPage, step: isize) {
-    let next = match page.link {
+    let next = match page.selected_link {
         Some(index) => navigation::wrapping_step(index, step, page.links.len()),
         None => page.links.iter().position(|link| link.line >= page.top).unwrap_or(0),
     };
-    page.link = Some(next);
+    page.selected_link = Some(next);
     page.scroll_into_view(page.links[next].line);
 }
 
@@ -105,11 +105,11 @@ pub fn handle_search_key(mut page: TextPage, mut input: LineInput, action: Optio
         }
         Some(Action::Erase) if input.text().is_empty() => return page,
         Some(Action::Clear) => input.clear(),
-        _ => input.input(key),
+        _ => input.handle_key(key),
     }
     page.search = input.text().to_ascii_lowercase();
     page.scroll_to_next_hit(page.top);
-    page.typed = Some(input);
+    page.search_input = Some(input);
     page
 }
 
@@ -175,7 +175,7 @@ pub fn show_manual(model: &mut Model, name: &str) {
     let page = match manual::page(name) {
         Some(page) => manual_text_page(name, page.styled_lines(page_width(model))),
         // The first link is selected, so that enter opens it at once.
-        None => TextPage { link: Some(0), ..manual_text_page(CONTENTS_TITLE, table_of_contents()) },
+        None => TextPage { selected_link: Some(0), ..manual_text_page(CONTENTS_TITLE, table_of_contents()) },
     };
     model.overlay = Some(Overlay::Page(page));
 }
@@ -201,7 +201,7 @@ fn manual_text_page(title: &str, styled_lines: Vec<Vec<(String, Style)>>) -> Tex
         }
         text_lines.push(line);
     }
-    TextPage::new(title, text_lines).linked(links)
+    TextPage::new(title, text_lines).with_links(links)
 }
 
 /// Shows the earlier messages, newest first.
@@ -220,15 +220,15 @@ fn message_line(message: &Message) -> Text {
 /// Shows everything about the selected row on a text page. A row without details of its own is shown as `inspect`
 /// would print it.
 pub fn show_details(model: &mut Model) {
-    if model.focused() == ListId::Why {
+    if model.focused_list() == ListId::Why {
         return show_chain_steps(model);
     }
-    if model.focused() == ListId::Configs {
+    if model.focused_list() == ListId::Configs {
         let title = selection::name(model).unwrap_or_default();
         let lines = lists::secrets::secret::config_lines(model, usize::MAX);
         return show_page(model, title, lines);
     }
-    if let Some(details) = selection::details(model).map(Details::in_full) {
+    if let Some(details) = selection::details(model).map(Details::expanded) {
         let lines = details.lines(page_width(model));
         return show_page(model, details.title, lines);
     }
@@ -237,14 +237,14 @@ pub fn show_details(model: &mut Model) {
         return model.show_message(Level::Info, "there are no further details for this row");
     };
     let title = selection::name(model).unwrap_or_default();
-    let lines = wrap_to_page(model, &inspect::readable(&document));
+    let lines = wrap_to_page(model, &inspect::to_readable_text(&document));
     show_page(model, title, lines);
 }
 
 /// Returns the `inspect` document of the selected rotation, secret, service or node, in that order of preference.
 fn inspect_selection(model: &Model) -> Option<Value> {
     let view = &model.cluster;
-    if model.focused() == ListId::Rotations
+    if model.focused_list() == ListId::Rotations
         && let Some(id) = model.selected(ListId::Rotations)
         && let Some(rotation) = view.rotations.get(id)
     {
@@ -256,7 +256,7 @@ fn inspect_selection(model: &Model) -> Option<Value> {
     if let Some(service) = selection::service(model) {
         return Some(inspect::service::service(service));
     }
-    let node = selection::of(model).node?;
+    let node = selection::current(model).node?;
     let leader_id = view.leader().map(|leader| leader.node_id.as_str()).unwrap_or_default();
     Some(inspect::node(node, leader_id))
 }
@@ -267,18 +267,18 @@ pub fn show_why(model: &mut Model) {
     let screen = match (selection::service(model), selection::secret(model)) {
         (Some(service), secret) => {
             let pairs = match (secret, &service.spec) {
-                (Some(secret), _) => vec![Pair::new(&service.id, &secret.id)],
+                (Some(secret), _) => vec![GrantCell::new(&service.id, &secret.id)],
                 (None, Some(spec)) => {
-                    spec.grants.iter().map(|grant| Pair::new(&service.id, &grant.secret_id)).collect()
+                    spec.grants.iter().map(|grant| GrantCell::new(&service.id, &grant.secret_id)).collect()
                 }
                 (None, None) => Vec::new(),
             };
-            ScreenId::Why { pairs, task: selection::of(model).task.map(|task| task.id.clone()) }
+            ScreenId::Why { pairs, task: selection::current(model).task.map(|task| task.id.clone()) }
         }
         (None, Some(secret)) => {
             let mut services: Vec<_> = model.cluster.services_granted(&secret.id).collect();
             services.sort_by_key(|service| Natural(service_name(service)));
-            let pairs = services.into_iter().map(|service| Pair::new(&service.id, &secret.id)).collect();
+            let pairs = services.into_iter().map(|service| GrantCell::new(&service.id, &secret.id)).collect();
             ScreenId::Why { pairs, task: None }
         }
         (None, None) => return model.show_message(Level::Info, "select a service, or one of its tasks or secrets"),
@@ -290,9 +290,9 @@ pub fn show_why(model: &mut Model) {
 fn show_chain_steps(model: &mut Model) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
     let Some(chain) = lists::services::why::selected_chain(model) else { return };
-    let Some(pair) = pairs.get(chain.pair) else { return };
-    let task_id = selection::of(model).task.map(|task| task.id.as_str());
-    let why = wardroom_view::why::why(&model.cluster, &pair.service_id, &pair.secret_id, task_id);
+    let Some(pair) = pairs.get(chain.pair_index) else { return };
+    let task_id = selection::current(model).task.map(|task| task.id.as_str());
+    let why = wardroom_view::why::explain(&model.cluster, &pair.service_id, &pair.secret_id, task_id);
     let lines = wrap_to_page(model, &inspect::why::page(&why, model.now_ms, &model.options.advice));
     show_page(model, "Every step from the grant to the program", lines);
 }

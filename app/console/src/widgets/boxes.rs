@@ -15,8 +15,7 @@ pub enum Border {
 
 impl<G> Canvas<'_, G> {
     /// Draws a box with a title in its top line, and a note there if it fits. Returns the area inside the border.
-    // RENAME: draw_box
-    pub fn boxed(&mut self, area: Rect, border: Border, title: Text, note: Text) -> Rect {
+    pub fn draw_box(&mut self, area: Rect, border: Border, title: Text, note: Text) -> Rect {
         if area.width < 6 || area.height < 2 {
             return Rect { height: 0, ..area };
         }
@@ -26,7 +25,7 @@ impl<G> Canvas<'_, G> {
         let title_end = self.text((area.x + indent, area.y), area.width - indent - 1, between_spaces(title));
         let space_for_note = area.right().saturating_sub(title_end + 3);
         if note.width() > 0 && to_u16(note.width() + 2) <= space_for_note {
-            self.right((title_end + 1, area.y), space_for_note, between_spaces(note));
+            self.text_right_aligned((title_end + 1, area.y), space_for_note, between_spaces(note));
         }
         area.inner(Margin::new(1, 1))
     }

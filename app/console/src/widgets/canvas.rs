@@ -34,8 +34,7 @@ impl<'a, G> Canvas<'a, G> {
     }
 
     /// Sets whether the following drawing is dimmed, to show that its data is out of date.
-    // RENAME: set_faded
-    pub fn fade(&mut self, is_faded: bool) {
+    pub fn set_faded(&mut self, is_faded: bool) {
         self.is_faded = is_faded;
     }
 
@@ -87,8 +86,7 @@ impl<'a, G> Canvas<'a, G> {
     }
 
     /// Writes right-aligned within `width` columns. Returns the column where the text begins.
-    // RENAME: text_right_aligned
-    pub fn right(&mut self, (x, y): (u16, u16), width: u16, text: impl Into<Text>) -> u16 {
+    pub fn text_right_aligned(&mut self, (x, y): (u16, u16), width: u16, text: impl Into<Text>) -> u16 {
         let text = text.into();
         let text_width = to_u16(text.width()).min(width);
         let start_x = x.saturating_add(width - text_width);
@@ -98,8 +96,7 @@ impl<'a, G> Canvas<'a, G> {
 
     /// Writes printable ASCII cell by cell, for secret text that must leave no copy on the heap. Other bytes become
     /// `?`.
-    // RENAME: secret_ascii
-    pub fn ascii(&mut self, (x, y): (u16, u16), width: u16, bytes: &[u8]) {
+    pub fn secret_ascii(&mut self, (x, y): (u16, u16), width: u16, bytes: &[u8]) {
         let style = self.theme.style(Tone::Strong);
         for (x, byte) in (x..x.saturating_add(width)).zip(bytes) {
             let character = if byte.is_ascii_graphic() { char::from(*byte) } else { '?' };
@@ -144,8 +141,7 @@ impl<'a, G> Canvas<'a, G> {
     }
 
     /// The part of the area below the last row on which anything is drawn.
-    // RENAME: unused_area
-    pub fn unused(&self, area: Rect) -> Rect {
+    pub fn unused_area(&self, area: Rect) -> Rect {
         let area = area.intersection(self.area());
         let used_height = match area.rows().rfind(|row| !self.is_blank(*row)) {
             Some(last_used_row) => last_used_row.bottom() - area.y,
@@ -218,7 +214,7 @@ impl<'a, G> Canvas<'a, G> {
     /// Draws a line that is being typed, and returns the column after it. If the line is too long, shows the part
     /// around the cursor.
     pub fn input(&mut self, (x, y): (u16, u16), width: u16, line: &LineInput, focused: bool) -> u16 {
-        let (before, after) = line.parts();
+        let (before, after) = line.split_at_cursor();
         // Keep one column free for a cursor after the last character.
         let head = SafeText::new(before).tail(usize::from(width.saturating_sub(1)));
         let cursor = self.text((x, y), width, head);
@@ -276,7 +272,7 @@ mod tests {
             let inner = canvas.section(Rect::new(0, 0, 200, 100), "a title that is long", "note".into(), true);
             canvas.text((inner.x, inner.y), 500, "text");
             canvas.text((u16::MAX, u16::MAX), u16::MAX, "text");
-            canvas.right((0, 0), u16::MAX, "right");
+            canvas.text_right_aligned((0, 0), u16::MAX, "right");
             canvas.select(Rect::new(5, 5, 100, 100));
         }
     }
@@ -293,9 +289,9 @@ mod tests {
         for (text, keys, shown, at) in
             [("abc", "<left>", "abc", 2), ("abcdefgh", "", "defgh", 5), ("abcdefgh", "<home>", "abcde…", 0)]
         {
-            let mut line = LineInput::with(text);
+            let mut line = LineInput::with_text(text);
             for key in Key::script(keys) {
-                line.input(key);
+                line.handle_key(key);
             }
             let mut buffer = Buffer::empty(Rect::new(0, 0, 8, 1));
             let mut canvas = Canvas::<()>::new(&mut buffer, Theme::default());

@@ -11,4 +11,6 @@ pub use boxes::Border;
 pub use canvas::{Canvas, below, to_u16, wrap};
 pub use safe_text::SafeText;
 pub use table::Column;
-pub use text::{Text, accent, bad, bar, dim, good, heading, key, line, plain, span, spark, strong, styled, warning};
+pub use text::{
+    Text, accent, bad, bar, dim, good, heading, key, line, plain, span, sparkline, strong, styled, warning,
+};

@@ -31,8 +31,7 @@ impl SafeText {
     }
 
     /// Returns the text between two byte offsets, or an empty text if they are not valid.
-    // RENAME: slice
-    pub fn part(&self, start: usize, end: usize) -> Self {
+    pub fn slice(&self, start: usize, end: usize) -> Self {
         Self(self.0.get(start..end).unwrap_or_default().to_owned())
     }
 

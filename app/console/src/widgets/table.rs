@@ -58,8 +58,7 @@ impl Column {
     }
 
     /// The first word of the title, by which a filter names the column.
-    // RENAME: filter_name
-    pub fn word(&self) -> &str {
+    pub fn filter_name(&self) -> &str {
         self.title.split(' ').next().unwrap_or_default()
     }
 }
@@ -335,7 +334,7 @@ impl FittedTable<'_> {
             let next_x = cell_end.saturating_add(self.spacing.gap);
 
             if column.is_right_aligned {
-                canvas.right((x, y), width, cell.clone());
+                canvas.text_right_aligned((x, y), width, cell.clone());
             } else {
                 let text_end = canvas.text((x, y), width, self.fit_cell(index, cell, usize::from(width)));
                 let links_to_next_cell = self.is_linked && kind == RowKind::Data && index > 0 && !is_last_cell;
@@ -367,12 +366,12 @@ impl FittedTable<'_> {
 /// list several names. Also returns 0 for text with spaces, such as a command, because that would be unrecognizable
 /// without its start.
 fn common_prefix_length(rows: &[Vec<Text>], column_index: usize, width: u16) -> usize {
-    let cells: Vec<String> = column_cells(rows, column_index).map(Text::string).collect();
+    let cells: Vec<String> = column_cells(rows, column_index).map(Text::to_plain_string).collect();
     let all_cells_fit = cells.iter().all(|cell| SafeText::new(cell).width() <= usize::from(width));
     if all_cells_fit || listed_names(&cells).any(|name| name.contains(' ')) {
         return 0;
     }
-    format::common_start(listed_names(&cells))
+    format::common_prefix_len(listed_names(&cells))
 }
 
 /// Splits comma-separated cells into names. Placeholders without a letter or digit are skipped.
@@ -386,13 +385,13 @@ fn lookalike_prefix_length(rows: &[Vec<Text>], column_index: usize, cell: &Text,
     if cell.width() <= width {
         return 0;
     }
-    let name = cell.string();
+    let name = cell.to_plain_string();
     if name.trim_start().contains(' ') {
         return 0;
     }
 
     let mut longest_prefix = 0;
-    for other_name in column_cells(rows, column_index).map(Text::string) {
+    for other_name in column_cells(rows, column_index).map(Text::to_plain_string) {
         if other_name == name || other_name.contains(", ") {
             continue;
         }
@@ -411,7 +410,7 @@ fn without_prefix(cell: &Text, width: usize, prefix_length: usize) -> Text {
         return cell.clone();
     }
 
-    let names = cell.string();
+    let names = cell.to_plain_string();
     let prefix = names.char_indices().take_while(|(offset, _)| *offset < prefix_length);
     let separators = prefix.clone().filter(|(_, character)| !character.is_alphanumeric());
     let cuts_after_separators = separators.map(|(offset, separator)| offset + separator.len_utf8());

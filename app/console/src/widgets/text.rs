@@ -42,20 +42,17 @@ impl Text {
     }
 
     /// The text without its tones.
-    // RENAME: to_plain_string
-    pub fn string(&self) -> String {
+    pub fn to_plain_string(&self) -> String {
         self.0.iter().map(|(text, _)| text.as_str()).collect()
     }
 
     /// Whether the text contains `search`, which must be in lower case. An empty search matches nothing.
-    // RENAME: matches_search
-    pub fn has(&self, search: &str) -> bool {
-        !search.is_empty() && self.string().to_ascii_lowercase().contains(search)
+    pub fn matches_search(&self, search: &str) -> bool {
+        !search.is_empty() && self.to_plain_string().to_ascii_lowercase().contains(search)
     }
 
     /// Highlights every occurrence of `search`, which must be in lower case.
-    // RENAME: highlight_matches
-    pub fn marked(self, search: &str) -> Self {
+    pub fn highlight_matches(self, search: &str) -> Self {
         if search.is_empty() {
             return self;
         }
@@ -65,18 +62,17 @@ impl Text {
             let mut previous_end = 0;
             for (start, _) in lowercase.match_indices(search) {
                 let end = start + search.len();
-                parts.push((text.part(previous_end, start), tone));
-                parts.push((text.part(start, end), Tone::Hit));
+                parts.push((text.slice(previous_end, start), tone));
+                parts.push((text.slice(start, end), Tone::Hit));
                 previous_end = end;
             }
-            parts.push((text.part(previous_end, lowercase.len()), tone));
+            parts.push((text.slice(previous_end, lowercase.len()), tone));
         }
         Self(parts)
     }
 
     /// Removes the first `count` characters, as scrolling to the right does.
-    // RENAME: skip_characters
-    pub fn scrolled(mut self, mut count: usize) -> Self {
+    pub fn skip_characters(mut self, mut count: usize) -> Self {
         for (text, _) in &mut self.0 {
             let whole_part = text.as_str();
             let start = match whole_part.char_indices().nth(count) {
@@ -84,7 +80,7 @@ impl Text {
                 None => whole_part.len(),
             };
             count = count.saturating_sub(whole_part.chars().count());
-            *text = text.part(start, whole_part.len());
+            *text = text.slice(start, whole_part.len());
         }
         self
     }
@@ -140,8 +136,7 @@ fn repeat(glyph: char, count: usize) -> String {
 }
 
 /// Returns a sparkline with one bar for each count, scaled so that the highest bar is full. `None` leaves a blank.
-// RENAME: sparkline
-pub fn spark(counts: &[Option<u32>], tone: Tone) -> Text {
+pub fn sparkline(counts: &[Option<u32>], tone: Tone) -> Text {
     let highest = counts.iter().flatten().max().copied().unwrap_or(0);
     let bars: String = counts
         .iter()
@@ -196,8 +191,7 @@ impl Track {
     }
 
     /// Returns the index of the cell that shows this time. A time outside the period gets the first or the last cell.
-    // RENAME: cell_index
-    pub fn place(&self, at_ms: i64) -> usize {
+    pub fn cell_index(&self, at_ms: i64) -> usize {
         let Range { start, end } = self.period;
         let Some(last_index) = self.cells.len().checked_sub(1) else { return 0 };
         let elapsed_ms = at_ms.clamp(start, end) - start;
@@ -207,8 +201,8 @@ impl Track {
 
     /// Draws the glyph into every cell from the start of `times` to its end, including both.
     pub fn fill(&mut self, times: Range<i64>, glyph: char, tone: Tone) {
-        let first = self.place(times.start);
-        let last = self.place(times.end).max(first);
+        let first = self.cell_index(times.start);
+        let last = self.cell_index(times.end).max(first);
         if let Some(cells) = self.cells.get_mut(first..=last) {
             cells.fill((glyph, tone));
         }
@@ -256,9 +250,9 @@ mod tests {
 
     #[test]
     fn a_bar_is_empty_only_at_zero_and_full_only_at_the_end() {
-        let drawn = |part, whole, width| bar(part, whole, width, Tone::Good).string();
+        let drawn = |part, whole, width| bar(part, whole, width, Tone::Good).to_plain_string();
         assert_eq!(drawn(5, 10, 10), "━━━━━─────");
-        assert_eq!(bar_with_pending(2, 3, 10, 10, Tone::Good).string(), "━━╌╌╌─────");
+        assert_eq!(bar_with_pending(2, 3, 10, 10, Tone::Good).to_plain_string(), "━━╌╌╌─────");
         assert_eq!(drawn(1, 1000, 10), "━─────────");
         assert_eq!(drawn(999, 1000, 10), "━━━━━━━━━─");
         assert_eq!((drawn(0, 0, 4), drawn(9, 3, 4)), ("────".to_owned(), "━━━━".to_owned()));
@@ -268,7 +262,7 @@ mod tests {
     fn many_dots_keep_the_one_that_differs() {
         let drawn = |failed, well| {
             let failed = Dots { count: failed, symbol: symbol::BAD, tone: Tone::Bad };
-            dots(&[failed, Dots { count: well, symbol: symbol::GOOD, tone: Tone::Good }], 5).string()
+            dots(&[failed, Dots { count: well, symbol: symbol::GOOD, tone: Tone::Good }], 5).to_plain_string()
         };
         assert_eq!(drawn(1, 2), "✕●●");
         assert_eq!(drawn(1, 1999), "✕●●●● 2,000");
@@ -277,7 +271,7 @@ mod tests {
 
     #[test]
     fn searched_text_is_marked() {
-        let parts = (plain("ERROR db: Timeout!") + dim(" timeout")).marked("timeout").0;
+        let parts = (plain("ERROR db: Timeout!") + dim(" timeout")).highlight_matches("timeout").0;
         let parts = parts.into_iter().filter(|(part, _)| part.width() > 0);
         let parts: Vec<(String, Tone)> = parts.map(|(part, tone)| (part.as_str().to_owned(), tone)).collect();
         let expected = [
@@ -292,14 +286,14 @@ mod tests {
 
     #[test]
     fn counts_are_bars_in_proportion() {
-        let drawn = |counts: &[Option<u32>]| spark(counts, Tone::Bad).string();
+        let drawn = |counts: &[Option<u32>]| sparkline(counts, Tone::Bad).to_plain_string();
         assert_eq!(drawn(&[None, Some(0), Some(1), Some(50), Some(100)]), " ▁▂▅█");
         assert_eq!(drawn(&[Some(0), Some(0)]), "▁▁");
     }
 
     #[test]
     fn spans_start_and_end_in_proportion() {
-        let drawn = |time, start, end, width| span(time, start, end, width, Tone::Good).string();
+        let drawn = |time, start, end, width| span(time, start, end, width, Tone::Good).to_plain_string();
         assert_eq!(drawn(0..9, 0, Some(4), 10), "━━━━╸     ");
         assert_eq!(drawn(0..9, 5, None, 10), "     ━━━━▶");
         assert_eq!(drawn(0..9, -5, Some(90), 3), "━━╸");

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status, Streaming};
 use wardroom_api::channel::MESSAGE_BYTES_MAX;
 use wardroom_api::v1;
 use wardroom_api::v1::daemon_server::{Daemon, DaemonServer};
-use wardroom_manager::actor_of;
+use wardroom_manager::request_actor;
 use wardroom_manager::state::command::Actor;
 
 use super::self_test::{self, Connections};
@@ -97,7 +97,7 @@ impl Daemon for DaemonService {
 
 /// Returns the user who sent the request, or the system if there is none.
 fn caller<T>(request: &Request<T>) -> Actor {
-    actor_of(request).unwrap_or_else(system_actor)
+    request_actor(request).unwrap_or_else(system_actor)
 }
 
 /// Receives the options and the backup file of a restore request, which arrive as a stream of chunks.

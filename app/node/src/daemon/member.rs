@@ -69,7 +69,7 @@ impl Retry {
 
     /// Records a failed attempt, and returns the pause until the next one.
     pub fn record_failure(&mut self) -> Duration {
-        let pause = self.backoff.fail();
+        let pause = self.backoff.record_failure();
         self.not_before = Some(Instant::now() + pause);
         pause
     }
@@ -142,7 +142,7 @@ impl Member {
 
     /// Returns the state that `swarm info` reports for this node.
     pub fn membership(&self, now_ms: i64) -> MembershipState {
-        if self.tls.facts().not_after_ms <= now_ms {
+        if self.tls.certificate_info().not_after_ms <= now_ms {
             return MembershipState::Error(format!(
                 "{} Or run `wardroom swarm join` here with a token: the node then keeps its id.",
                 messages::CERTIFICATES_EXPIRED
@@ -250,10 +250,11 @@ impl Member {
         if let Some(old_timer) = self.renewal_timer.take() {
             old_timer.abort();
         }
-        let due_ms = renewal_time_ms(&self.tls.facts(), random_renewal_percent(&*environment.random));
+        let due_ms = renewal_time_ms(&self.tls.certificate_info(), random_renewal_percent(&*environment.random));
         // If the clock is set back to before the certificate is valid, a manager renews at once, because it can issue
         // its own certificate. A worker cannot, and the managers would refuse its request.
-        let earliest_ms = if self.role() == Role::Manager { self.tls.facts().not_before_ms } else { i64::MIN };
+        let earliest_ms =
+            if self.role() == Role::Manager { self.tls.certificate_info().not_before_ms } else { i64::MIN };
 
         let clock = environment.clock.clone();
         let events = self.events.clone();

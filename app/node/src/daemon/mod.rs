@@ -30,4 +30,4 @@ pub(crate) mod supervisor;
 #[allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 mod tests;
 
-pub use run::{DaemonOptions, asked_to_end, end_tasks, run};
+pub use run::{DaemonOptions, end_tasks, run, shutdown_signal};

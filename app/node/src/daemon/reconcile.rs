@@ -157,7 +157,7 @@ impl Supervisor {
         let Node::Member(member) = &mut self.node else { return };
         self.router.add_manager(&manager);
         if let Some(event) = self.pending_unlock_event.take() {
-            manager.note(event);
+            manager.audit_in_background(event);
         }
         member.attach_manager(manager, self.state_dir.manager_dir(), &self.environment);
         self.replace_refused_certificate();
@@ -168,16 +168,17 @@ impl Supervisor {
     pub fn replace_refused_certificate(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
         let Some(manager) = &member.manager else { return };
-        let certificate = member.tls.facts();
+        let certificate = member.tls.certificate_info();
         let now_ms = self.environment.clock.now_ms();
         let node_id = &member.manifest.node_id;
         let random = &*self.environment.random;
 
-        let result = match issuer::replacement(manager, node_id, member.role(), Some(&certificate), now_ms, random) {
-            Ok(None) => return,
-            Ok(Some((files, _))) => install_own_certificate(member, &self.environment, &self.state_dir, &files),
-            Err(error) => Err(explain(&error)),
-        };
+        let result =
+            match issuer::reissue_if_refused(manager, node_id, member.role(), Some(&certificate), now_ms, random) {
+                Ok(None) => return,
+                Ok(Some((files, _))) => install_own_certificate(member, &self.environment, &self.state_dir, &files),
+                Err(error) => Err(explain(&error)),
+            };
         match result {
             Ok(()) => {
                 tracing::warn!("this manager's certificate was not valid; the manager has issued a new one for itself");
@@ -260,7 +261,7 @@ fn should_start_manager(member: &Member) -> bool {
 fn certificate_state(member: &Member) -> CertificateState {
     CertificateState {
         role: member.role(),
-        is_from_newest_root: member.tls.facts().issuer == member.tls.root_key_id(),
+        is_from_newest_root: member.tls.certificate_info().issuer == member.tls.root_key_id(),
         is_due: member.is_renewal_due(),
         is_voter_with_leader: member.manager.as_ref().is_some_and(is_voter_with_leader),
     }
@@ -273,7 +274,7 @@ fn is_voter_with_leader(manager: &Manager) -> bool {
 /// Trusts new root certificates, and saves them.
 fn install_roots(member: &mut Member, identity_dir: &std::path::Path, roots_pem: String) -> Result<(), Report> {
     // Trusting the roots also checks them. It comes first, so that the roots of another cluster are never saved.
-    member.tls.trust(&roots_pem).map_err(|error| explain(&error))?;
+    member.tls.set_trusted_roots(&roots_pem).map_err(|error| explain(&error))?;
     NodeFiles::save_roots(identity_dir, &roots_pem).map_err(|error| explain(&error))?;
     member.roots_pem = roots_pem;
     Ok(())
@@ -303,7 +304,7 @@ pub fn install_certificate(
     let keys = if role == NodeRole::Manager { member.keys.as_ref() } else { None };
     state_dir.save_files(files, keys)?;
 
-    member.tls.trust(&files.root_pem).map_err(|error| explain(&error))?;
+    member.tls.set_trusted_roots(&files.root_pem).map_err(|error| explain(&error))?;
     member.tls.reload(&files.certificate_pem, &files.key).map_err(|error| explain(&error))?;
     member.roots_pem.clone_from(&files.root_pem);
     Ok(())

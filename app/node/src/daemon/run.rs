@@ -84,7 +84,7 @@ fn service_paths_dir(socket: &Path) -> PathBuf {
 /// Opens the state directory and the sockets, then runs the node until a signal, a panic or a fatal error. Returns the
 /// exit code.
 async fn serve(options: DaemonOptions) -> Result<u8, Report> {
-    let stop_signal = asked_to_end()?;
+    let stop_signal = shutdown_signal()?;
     let first_panic = panics::first_panic();
 
     let mut environment = DaemonEnvironment::real()?;
@@ -193,8 +193,7 @@ fn absolute(path: &Path) -> Result<PathBuf, Report> {
 }
 
 /// Installs handlers for SIGTERM, SIGINT and SIGHUP. The returned future completes with the first signal that arrives.
-// RENAME: shutdown_signal
-pub fn asked_to_end() -> Result<impl Future<Output = SignalKind> + Send, Report> {
+pub fn shutdown_signal() -> Result<impl Future<Output = SignalKind> + Send, Report> {
     let mut terminate = listen_for(SignalKind::terminate())?;
     let mut interrupt = listen_for(SignalKind::interrupt())?;
     let mut hangup = listen_for(SignalKind::hangup())?;

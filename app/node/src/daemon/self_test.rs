@@ -37,7 +37,7 @@ pub async fn run_at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
     for trial in test.trials.iter().filter(|trial| !trial.problem.is_empty()) {
         tracing::warn!("this node cannot {}: {}", trial.ability().action(), trial.problem);
     }
-    test.trials.iter().filter_map(v1::Trial::fact).collect()
+    test.trials.iter().filter_map(v1::Trial::problem_fact).collect()
 }
 
 /// Runs the self-test for `wardroom doctor`, including containers and the connections to the managers. The response

@@ -28,7 +28,7 @@ use crate::unlocking::Locks;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Path of the running program. It stays valid when the program's file is replaced.
 pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
-/// See [`ManagerConfig::kept_entries`].
+/// See [`ManagerConfig::retained_log_entries`].
 const KEPT_ENTRIES: u64 = 1000;
 
 /// The settings of a node, and the clock, randomness and network that its manager and agent use.
@@ -87,7 +87,7 @@ impl DaemonEnvironment {
             clock: Arc::clone(&self.clock),
             random: Arc::clone(&self.random),
             net: Arc::clone(&self.net),
-            disk: Arc::new(disk.full_while(Arc::clone(&self.faults.is_disk_full))),
+            disk: Arc::new(disk.simulate_full_while(Arc::clone(&self.faults.is_disk_full))),
             spawn: Spawn::Thread,
             hooks: Arc::new(DirectoryHooks::new(hooks_dir)),
         })
@@ -102,7 +102,7 @@ impl DaemonEnvironment {
             listen: manifest.listen.clone(),
             advertise: manifest.advertise.clone(),
             timing: self.timing,
-            kept_entries: KEPT_ENTRIES,
+            retained_log_entries: KEPT_ENTRIES,
             is_embedded: self.is_embedded,
         }
     }
@@ -163,7 +163,7 @@ impl DaemonEnvironment {
     /// For a node whose agent cannot run yet: stops those tasks of an earlier process that the agent could not adopt.
     /// Returns how many tasks keep running.
     pub fn keep_adoptable_tasks(&self, manifest: &Manifest) -> usize {
-        self.host(manifest).keep_tasks().unwrap_or_else(|error| {
+        self.host(manifest).keep_adoptable_tasks().unwrap_or_else(|error| {
             tracing::error!(%error, "secrets that an earlier process left in memory could not be erased");
             0
         })
@@ -178,7 +178,7 @@ impl DaemonEnvironment {
             version: VERSION.to_owned(),
             managers: managers_for_agent(manifest),
             shim: PathBuf::from(OWN_EXECUTABLE),
-            pace: TaskTimings::default(),
+            timings: TaskTimings::default(),
             facts: self.machine_info.clone(),
         };
         let host = self.host(manifest);

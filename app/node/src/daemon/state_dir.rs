@@ -172,7 +172,7 @@ impl StateDir {
 fn prepare_dir(path: &Path) -> io::Result<PathBuf> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     let dir = path.canonicalize()?;
-    private_file::close_if_empty(&dir)?;
+    private_file::make_private_if_empty(&dir)?;
     Ok(dir)
 }
 

@@ -6,7 +6,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::service::Routes;
-use wardroom_agent::manager_client::chain;
+use wardroom_agent::manager_client::error_chain;
 use wardroom_manager::LockEvent;
 use wardroom_report::Report;
 
@@ -314,7 +314,7 @@ impl Supervisor {
         match &self.node {
             Node::None => machine,
             Node::Member(member) => {
-                let certificate_not_after_ms = member.tls.facts().not_after_ms;
+                let certificate_not_after_ms = member.tls.certificate_info().not_after_ms;
                 machine.with_node(&member.manifest, member.membership(now_ms), certificate_not_after_ms)
             }
             Node::Locked { manifest, certificate_not_after_ms, kept_tasks, .. } => NodeStatus {
@@ -395,7 +395,7 @@ pub async fn stop_agent(member: &mut Member) {
 
 fn log_failed_erasure(result: Result<(), impl std::error::Error>) {
     if let Err(error) = result {
-        let error = chain(&error);
+        let error = error_chain(&error);
         tracing::error!(error, "the agent could not erase all its files; it retries at its next start");
     }
 }

@@ -192,7 +192,7 @@ fn leading_term(node: &ClusterNode) -> Option<u64> {
     let manager = node.router.manager()?;
     let receiver = manager.leadership();
     let leadership = receiver.borrow();
-    if leadership.mine { Some(leadership.term) } else { None }
+    if leadership.leads_here { Some(leadership.term) } else { None }
 }
 
 /// Refuses a fault that makes no sense in the node's current state. The error lists the faults that do.
@@ -240,7 +240,7 @@ async fn report_election(router: &ControlRouter, text: &str) -> FaultResponse {
         let text = format!("{text}; it was the leader, and no write was accepted for {} s", RECOVERY_TIMEOUT.as_secs());
         return FaultResponse { text, gap_ms: 0 };
     };
-    let gap = time::precise(gap_ms);
+    let gap = time::precise_duration(gap_ms);
     let text = format!("{text}; {successor} replaced it as the leader, after {gap} without a leader");
     FaultResponse { text, gap_ms }
 }

@@ -4,19 +4,19 @@
 use wardroom_api::{CallError, Client};
 
 use super::*;
-use crate::embedded::embedded_cluster::Embedded;
+use crate::embedded::embedded_cluster::EmbeddedCluster;
 use crate::embedded::embedded_cluster::fixture::{DEADLINE, started};
 
 async fn cause(client: &Client, fault: Fault, node: &str) -> Result<FaultResponse, CallError> {
     client.call_within(DEADLINE, FaultRequest { node: node.to_owned(), fault: fault.into() }).await
 }
 
-async fn leader(cluster: &Embedded) -> String {
+async fn leader(cluster: &EmbeddedCluster) -> String {
     let leads = async {
         loop {
             let managers = cluster.managers();
             // A manager that was cut off may still believe that it leads.
-            let leading = managers.iter().filter(|manager| manager.leadership().borrow().mine);
+            let leading = managers.iter().filter(|manager| manager.leadership().borrow().leads_here);
             if let Some(leader) = leading.max_by_key(|manager| manager.leadership().borrow().term) {
                 return leader.status().borrow().hostname.clone();
             }
@@ -38,7 +38,8 @@ async fn another_manager_replaces_a_leader_with_a_fault() {
         let election =
             statuses.filter(|status| status.hostname == successor).find_map(|status| status.elections.last().cloned());
         assert_eq!(caused.gap_ms, election.unwrap().gap_ms, "the console shows the same figure");
-        let replaced = format!("{successor} replaced it as the leader, after {}", time::precise(caused.gap_ms));
+        let replaced =
+            format!("{successor} replaced it as the leader, after {}", time::precise_duration(caused.gap_ms));
         assert!(successor != node && caused.text.starts_with(&node) && caused.text.contains(&replaced), "{caused:?}");
         let refused = cause(&client, fault, &node).await.unwrap_err().to_string();
         assert!(refused.contains("available actions: "), "{refused}");

@@ -41,11 +41,9 @@ pub struct ClusterDir {
 }
 
 /// The result of opening the directory of a cluster.
-// RENAME: OpenOutcome
-pub enum Opened {
+pub enum OpenOutcome {
     /// This process has locked the directory, and may run the cluster.
-    // RENAME: Acquired
-    Mine(Box<ClusterDir>),
+    Acquired(Box<ClusterDir>),
     /// Another process runs this cluster. `pid` is 0 if it is unknown.
     Running { pid: u32, socket: PathBuf },
 }
@@ -76,7 +74,7 @@ impl ClusterDir {
 
 /// Opens the cluster in `dir`. If the directory is empty or does not exist, creates the cluster that `spec` describes.
 /// After an error, the directories that this call has created are removed again.
-pub fn open(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<Opened, Report> {
+pub fn open(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<OpenOutcome, Report> {
     let missing_dirs: Vec<&Path> = dir.ancestors().take_while(|ancestor| !ancestor.exists()).collect();
     let result = create_dir_and_open(dir, spec, random);
     if result.is_err() {
@@ -89,7 +87,7 @@ pub fn open(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<Opened
 }
 
 /// Creates `dir` if it does not exist, and opens the cluster in it unless another process has locked it.
-fn create_dir_and_open(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<Opened, Report> {
+fn create_dir_and_open(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<OpenOutcome, Report> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| cannot_write(dir, &error))?;
     let dir = dir.canonicalize().map_err(|error| cannot_write(dir, &error))?;
 
@@ -101,15 +99,19 @@ fn create_dir_and_open(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Re
     }
 
     match dir_lock::try_lock(&dir).map_err(|error| cannot_write(&dir, &error))? {
-        LockOutcome::Acquired(lock) => enter(&dir, lock, spec, random).map(Opened::Mine),
-        LockOutcome::Held(pid) => Ok(Opened::Running { pid, socket }),
+        LockOutcome::Acquired(lock) => open_with_lock(&dir, lock, spec, random).map(OpenOutcome::Acquired),
+        LockOutcome::Held(pid) => Ok(OpenOutcome::Running { pid, socket }),
     }
 }
 
 /// Opens or creates the cluster in a directory whose lock is held. `dir` must be absolute. The directory is only read
 /// under the lock, because another process could be creating a cluster in it.
-// RENAME: open_with_lock
-pub fn enter(dir: &Path, lock: Lock, spec: &NewCluster, random: &dyn Random) -> Result<Box<ClusterDir>, Report> {
+pub fn open_with_lock(
+    dir: &Path,
+    lock: Lock,
+    spec: &NewCluster,
+    random: &dyn Random,
+) -> Result<Box<ClusterDir>, Report> {
     match read_or_create(dir, spec, random) {
         Ok((manifest, first_change)) => {
             let is_new = first_change.is_some();
@@ -213,7 +215,7 @@ mod tests {
 
     use super::*;
 
-    fn open_with_one_manager(dir: &Path) -> Result<Opened, Report> {
+    fn open_with_one_manager(dir: &Path) -> Result<OpenOutcome, Report> {
         let spec = NewCluster { name: "test".into(), managers: 1, workers: 0, age: Duration::ZERO };
         open(dir, &spec, &SeededRandom::new(1))
     }
@@ -222,21 +224,23 @@ mod tests {
     fn a_cluster_is_created_once_and_then_reopened() {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path().join("a/b");
-        let Opened::Mine(cluster_dir) = open_with_one_manager(&dir).unwrap() else {
+        let OpenOutcome::Acquired(cluster_dir) = open_with_one_manager(&dir).unwrap() else {
             panic!("another process has the lock")
         };
         assert!(cluster_dir.first_change.is_some());
         cluster_dir.mark_finished().unwrap();
         let id = cluster_dir.manifest.cluster_id.clone();
         match open_with_one_manager(&dir).unwrap() {
-            Opened::Running { pid, socket } => {
+            OpenOutcome::Running { pid, socket } => {
                 assert_eq!(pid, std::process::id());
                 assert!(socket.ends_with(SOCKET));
             }
-            Opened::Mine(_) => panic!("opened twice"),
+            OpenOutcome::Acquired(_) => panic!("opened twice"),
         }
         drop(cluster_dir);
-        let Opened::Mine(cluster_dir) = open_with_one_manager(&dir).unwrap() else { panic!("the lock is not free") };
+        let OpenOutcome::Acquired(cluster_dir) = open_with_one_manager(&dir).unwrap() else {
+            panic!("the lock is not free")
+        };
         assert!(cluster_dir.first_change.is_none());
         assert_eq!(cluster_dir.manifest.cluster_id, id);
     }
@@ -252,7 +256,10 @@ mod tests {
             panic!("another process has the lock")
         };
         fs::write(&letter, "dear").unwrap();
-        assert!(matches!(open_with_one_manager(&dir), Ok(Opened::Running { .. })), "the other process has the lock");
+        assert!(
+            matches!(open_with_one_manager(&dir), Ok(OpenOutcome::Running { .. })),
+            "the other process has the lock"
+        );
         assert!(dir.join(LOCK_FILE).exists());
         drop(theirs);
         assert!(open_with_one_manager(&dir).is_err(), "the other process has ended without a cluster");
@@ -274,7 +281,7 @@ mod tests {
         fs::write(scratch.path().join(CLUSTER_MANIFEST), text).unwrap();
         fs::create_dir(scratch.path().join(LEGACY_CREATION_MARKER)).unwrap();
         for round in 0..2 {
-            let Opened::Mine(cluster_dir) = open_with_one_manager(scratch.path()).unwrap() else {
+            let OpenOutcome::Acquired(cluster_dir) = open_with_one_manager(scratch.path()).unwrap() else {
                 panic!("the lock is not free")
             };
             assert!(cluster_dir.first_change.is_none() && cluster_dir.manifest.has_current_format());

@@ -49,8 +49,7 @@ const WORKER_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_QUEUE_LENGTH: usize = 4;
 
 /// A handle to an embedded cluster that runs in its own task.
-// RENAME: EmbeddedCluster
-pub struct Embedded {
+pub struct EmbeddedCluster {
     clock: EarlierClock,
     is_ready: watch::Receiver<bool>,
     locks: Locks,
@@ -95,7 +94,7 @@ pub fn start(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
     connections: ConnectionQueue,
-) -> BoxFuture<'static, Result<Embedded, Report>> {
+) -> BoxFuture<'static, Result<EmbeddedCluster, Report>> {
     let clock = Arc::new(cluster_dir.clock.clone());
     start_with_clock(cluster_dir, options, connections, clock).boxed()
 }
@@ -106,7 +105,7 @@ async fn start_with_clock(
     options: DemoOptions,
     connections: ConnectionQueue,
     clock: Arc<dyn Clock>,
-) -> Result<Embedded, Report> {
+) -> Result<EmbeddedCluster, Report> {
     let mut cluster = Cluster::new(cluster_dir, options, connections, &clock);
     let locks = cluster.locks.clone();
     let router = cluster.router.clone();
@@ -129,7 +128,7 @@ async fn start_with_clock(
             let _ = failure_sender.send(report);
         }
     });
-    Ok(Embedded { clock, is_ready, locks, router, stop, task, failure: Some(failure) })
+    Ok(EmbeddedCluster { clock, is_ready, locks, router, stop, task, failure: Some(failure) })
 }
 
 impl Cluster {
@@ -247,7 +246,7 @@ impl Cluster {
         let leader = self.wait_for_leader().await?;
         // The leader's own node enables calls too, but perhaps only after the cluster counts as ready.
         for node in &self.nodes {
-            if node.router.manager().is_some_and(|manager| manager.leadership().borrow().mine) {
+            if node.router.manager().is_some_and(|manager| manager.leadership().borrow().leads_here) {
                 node.router.enable_calls();
             }
         }
@@ -428,7 +427,7 @@ async fn wait_for_node_failure(nodes: &mut [ClusterNode]) -> (usize, Report) {
     first_failure
 }
 
-impl Embedded {
+impl EmbeddedCluster {
     /// Returns a future that completes with the reason when the cluster fails. It never completes if the cluster is
     /// stopped normally, or if this method was called before.
     pub fn failure(&mut self) -> impl Future<Output = Report> + use<> {
@@ -461,8 +460,7 @@ impl Embedded {
     }
 
     /// Waits until the cluster has a leader and its workers run. Never returns if the cluster stops before that.
-    // RENAME: wait_until_ready
-    pub fn led(&self) -> BoxFuture<'_, ()> {
+    pub fn wait_until_ready(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if self.is_ready.clone().wait_for(|is_ready| *is_ready).await.is_err() {
                 pending::<()>().await;

@@ -17,7 +17,7 @@ use crate::files::manifest::Manifest as NodeManifest;
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
 /// Starts a cluster with one manager.
-async fn started(dir: &Path) -> (Embedded, Client) {
+async fn started(dir: &Path) -> (EmbeddedCluster, Client) {
     let (client, streams) = in_process_client::open("embedded".to_owned());
     (start(open(dir, 1, 0), DemoOptions::default(), streams).await.unwrap(), client)
 }
@@ -56,7 +56,7 @@ async fn a_cluster_is_created_even_if_its_first_manager_is_not_the_leader() {
 }
 
 /// Starts a cluster and stops its worker.
-async fn started_without_worker(dir: &Path, clock: &Arc<ManualClock>) -> (Embedded, Client) {
+async fn started_without_worker(dir: &Path, clock: &Arc<ManualClock>) -> (EmbeddedCluster, Client) {
     let (cluster, client) = started_at(dir, true, clock.clone()).await;
     client.call(v1::FaultRequest { node: "worker-1".into(), fault: v1::Fault::Stop.into() }).await.unwrap();
     (cluster, client)
@@ -74,7 +74,7 @@ fn certificates(dir: &Path) -> BTreeMap<NodeId, CertificateInfo> {
 
 /// Waits until the state has the certificate in every node's directory, and all of them are valid. Returns the earliest
 /// expiry.
-async fn recorded(dir: &Path, cluster: &Embedded, clock: &ManualClock) -> i64 {
+async fn recorded(dir: &Path, cluster: &EmbeddedCluster, clock: &ManualClock) -> i64 {
     let managers = cluster.managers();
     let replica = managers[0].replica();
     let all_are = async {

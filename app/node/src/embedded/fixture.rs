@@ -7,7 +7,7 @@ use wardroom_keys::OsRandom;
 use wardroom_manager::state::State;
 
 use super::*;
-use crate::embedded::cluster_dir::{self, Opened};
+use crate::embedded::cluster_dir::{self, OpenOutcome};
 use crate::embedded::create_cluster::NewCluster;
 use crate::embedded::in_process_client;
 
@@ -16,17 +16,17 @@ pub const DEADLINE: Duration = Duration::from_secs(60);
 pub fn open(dir: &Path, managers: u8, workers: u8) -> Box<ClusterDir> {
     let spec = NewCluster { name: "test".into(), managers, workers, age: Duration::ZERO };
     match cluster_dir::open(dir, &spec, &OsRandom).unwrap() {
-        Opened::Mine(cluster_dir) => cluster_dir,
-        Opened::Running { .. } => panic!("another process has the lock"),
+        OpenOutcome::Acquired(cluster_dir) => cluster_dir,
+        OpenOutcome::Running { .. } => panic!("another process has the lock"),
     }
 }
 
 /// Starts a cluster with three managers and a worker.
-pub async fn started(dir: &Path, has_faults: bool) -> (Embedded, Client) {
+pub async fn started(dir: &Path, has_faults: bool) -> (EmbeddedCluster, Client) {
     started_at(dir, has_faults, Arc::new(SystemClock)).await
 }
 
-pub async fn started_at(dir: &Path, has_faults: bool, clock: Arc<dyn Clock>) -> (Embedded, Client) {
+pub async fn started_at(dir: &Path, has_faults: bool, clock: Arc<dyn Clock>) -> (EmbeddedCluster, Client) {
     let (client, streams) = in_process_client::open("embedded".to_owned());
     let options = DemoOptions { seed: None, has_faults };
     (start_with_clock(open(dir, 3, 1), options, streams, clock).await.unwrap(), client)
@@ -34,10 +34,10 @@ pub async fn started_at(dir: &Path, has_faults: bool, clock: Arc<dyn Clock>) -> 
 
 pub async fn list<T: ClusterObject>(client: &Client) -> Vec<T> {
     let message = v1::ListRequest { kind: T::KIND.into(), ..v1::ListRequest::default() };
-    client.call(message).await.unwrap().objects.into_iter().filter_map(T::of).collect()
+    client.call(message).await.unwrap().objects.into_iter().filter_map(T::from_object).collect()
 }
 
-impl Embedded {
+impl EmbeddedCluster {
     /// Returns the managers of a cluster that has a leader.
     pub fn managers(&self) -> Vec<Manager> {
         assert!(*self.is_ready.borrow(), "the cluster has no leader");
@@ -54,7 +54,7 @@ impl Embedded {
     pub async fn state_is(&self, what: &str, condition: impl Fn(&State) -> bool) {
         let managers = self.managers();
         let replica = managers[0].replica();
-        let mut moving = replica.indices();
+        let mut moving = replica.subscribe_index();
         let settles = async {
             // Do not read the state while the index is borrowed: an apply locks the state and then waits for the index.
             while !replica.read(&condition) {

@@ -16,7 +16,7 @@ use crate::server::local_server::{self, ConnectionQueue};
 pub fn open(address: String) -> (Client, ConnectionQueue) {
     let queue = local_server::connection_queue();
     let sender = queue.sender.clone();
-    let client = Client::over(address.clone(), move || connect(sender.clone(), address.clone()));
+    let client = Client::with_connector(address.clone(), move || connect(sender.clone(), address.clone()));
     (client, queue)
 }
 

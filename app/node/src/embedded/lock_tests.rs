@@ -10,13 +10,13 @@ use wardroom_keys::{KeyringFile, OsRandom, UnlockKey};
 use wardroom_manager::state::State;
 use wardroom_manager::{Manager, StatusEntry};
 
-use crate::embedded::embedded_cluster::Embedded;
+use crate::embedded::embedded_cluster::EmbeddedCluster;
 use crate::embedded::embedded_cluster::fixture::{DEADLINE, list, started};
 use crate::files::key_store::KEYRING;
 use crate::messages;
 
 /// Turns autolock on. Returns the unlock key once all managers' disks need it.
-async fn lock(cluster: &Embedded, client: &Client, dir: &Path) -> Vec<u8> {
+async fn lock(cluster: &EmbeddedCluster, client: &Client, dir: &Path) -> Vec<u8> {
     let message = v1::UpdateClusterRequest { autolock: Some(true), ..v1::UpdateClusterRequest::default() };
     client.call(message).await.unwrap();
     let key = confirmed_key(client, 2).await;
@@ -42,7 +42,7 @@ async fn set_role(client: &Client, hostname: &str, role: v1::Role) {
 }
 
 /// Waits until exactly these nodes are managers, and all of them vote, run here and hear each other.
-async fn managers_are(cluster: &Embedded, hostnames: &[&str]) {
+async fn managers_are(cluster: &EmbeddedCluster, hostnames: &[&str]) {
     let settles = async {
         loop {
             let managers = cluster.managers();
@@ -114,7 +114,7 @@ fn keyring(dir: &Path, number: u8) -> KeyringFile {
 }
 
 /// Waits until the audit log has this record.
-async fn wait_for_audit_record(cluster: &Embedded, action: &str, object: &str, detail: &str) {
+async fn wait_for_audit_record(cluster: &EmbeddedCluster, action: &str, object: &str, detail: &str) {
     let expected_record = (action, object, detail);
     let exists = |state: &State| {
         let mut records = state.audit();
@@ -126,11 +126,11 @@ async fn wait_for_audit_record(cluster: &Embedded, action: &str, object: &str, d
 
 /// Waits until every manager's keyring is locked under `epoch`, and no node key is or was in plaintext. After that no
 /// manager writes its keyring.
-async fn all_locked(cluster: &Embedded, dir: &Path, epoch: u32) {
+async fn all_locked(cluster: &EmbeddedCluster, dir: &Path, epoch: u32) {
     let have_followed = |state: &State| {
         let keys = state.keys();
-        let is_kept = keys.kept_unlock_key().0 == epoch;
-        is_kept && keys.unfinished_orders().next().is_none() && state.on_earlier_unlock_key().is_empty()
+        let is_kept = keys.confirmed_unlock_key().0 == epoch;
+        is_kept && keys.unfinished_orders().next().is_none() && state.managers_on_earlier_unlock_key().is_empty()
     };
     cluster.state_is("all managers have applied the key change", have_followed).await;
     for number in 1..=3 {
@@ -162,8 +162,8 @@ async fn all_open(client: &Client) {
     tokio::time::timeout(DEADLINE, settles).await.expect("all managers are unlocked");
 }
 
-async fn led(cluster: &Embedded) {
-    tokio::time::timeout(DEADLINE, cluster.led()).await.expect("the cluster has a leader");
+async fn led(cluster: &EmbeddedCluster) {
+    tokio::time::timeout(DEADLINE, cluster.wait_until_ready()).await.expect("the cluster has a leader");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,8 +200,8 @@ async fn a_manager_under_an_earlier_key_is_unlocked_with_the_key_that_the_others
     client.call(v1::RotateUnlockKeyRequest::default()).await.unwrap();
     let second = confirmed_key(&client, 3).await;
     let only_one_owes = |state: &State| {
-        let behind = state.on_earlier_unlock_key();
-        behind.len() == 1 && state.owing(state.keys().last_order) == behind
+        let behind = state.managers_on_earlier_unlock_key();
+        behind.len() == 1 && state.pending_managers(state.keys().last_dek_order) == behind
     };
     cluster.state_is("the other managers have applied the key change", only_one_owes).await;
     cluster.shutdown().await;

@@ -55,7 +55,7 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> I
     }
     let Some(manager) = router.managers().pop() else { return pending().await };
 
-    let mut indices = manager.replica().indices();
+    let mut indices = manager.replica().subscribe_index();
     loop {
         while let Some((epoch, key)) = find_stored_key(&manager, &epochs) {
             epochs.retain(|other| *other != epoch);
@@ -97,7 +97,7 @@ pub async fn replace_refused_certificate(
     let now_ms = worker.environment.clock.now_ms();
     let random = &*worker.environment.random;
     let replacement =
-        issuer::replacement(leader, &identity.node_id, CertificateRole::Worker, old_certificate, now_ms, random)
+        issuer::reissue_if_refused(leader, &identity.node_id, CertificateRole::Worker, old_certificate, now_ms, random)
             .map_err(|error| explain(&error))?;
     let Some((files, certificate)) = replacement else { return Ok(()) };
     files.save(&identity_dir, &KeyStorage::Clear).map_err(|error| explain(&error))?;
@@ -115,8 +115,8 @@ pub async fn replace_refused_certificate(
 pub async fn let_workers_run_tasks(router: &ControlRouter) -> Infallible {
     loop {
         let leader = router.leader().await;
-        let mut indices = leader.replica().indices();
-        while leader.leadership().borrow().mine {
+        let mut indices = leader.replica().subscribe_index();
+        while leader.leadership().borrow().leads_here {
             if let Some(command) = leader.replica().read(command_to_enable_tasks) {
                 if let Err(error) = leader.proposer().propose(system_actor(), command).await {
                     tracing::warn!(%error, "a demoted manager cannot run tasks yet; retrying");

@@ -59,15 +59,13 @@ impl TempClusterDir {
     }
 
     /// Hands the directory's lock over to the caller. Returns `None` if the lock was already taken.
-    // RENAME: take_lock
-    pub fn lock(&mut self) -> Option<Lock> {
+    pub fn take_lock(&mut self) -> Option<Lock> {
         self.lock.take()
     }
 }
 
 /// Marks a temporary directory as permanent. The caller must hold its lock.
-// RENAME: make_permanent
-pub fn retain(dir: &Path) -> io::Result<()> {
+pub fn make_permanent(dir: &Path) -> io::Result<()> {
     durable_file::remove(&dir.join(EPHEMERAL))
 }
 
@@ -121,7 +119,7 @@ mod tests {
 
     /// Simulates a killed process: no destructor runs, and the kernel releases the lock.
     fn killed(mut scratch: TempClusterDir) -> PathBuf {
-        drop(scratch.lock());
+        drop(scratch.take_lock());
         let path = scratch.path().to_owned();
         std::mem::forget(scratch);
         fs::create_dir(path.join("manager-1")).unwrap();
@@ -136,7 +134,7 @@ mod tests {
         let dead = killed(create(false));
         let kept = killed(create(true));
         let retained = killed(create(false));
-        retain(&retained).unwrap();
+        make_permanent(&retained).unwrap();
         let live = create(false);
         let foreign = parent.path().join("wardroom-letters");
         fs::create_dir(&foreign).unwrap();

@@ -4,12 +4,12 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::Path;
 
-use wardroom_ca::durable_file::{overwrite, remove, sync_folder_of};
+use wardroom_ca::durable_file::{overwrite, remove, sync_parent_dir};
 
 /// Deletes a file if it exists, and syncs the deletion to disk.
 pub fn delete_file(path: &Path) -> io::Result<()> {
     remove(path)?;
-    sync_folder_of(path)
+    sync_parent_dir(path)
 }
 
 /// Deletes a file, or a directory with its contents, and syncs the deletion to disk. Each file is overwritten first.
@@ -36,5 +36,5 @@ pub fn shred(path: &Path) -> io::Result<()> {
     }
     File::open(path)?.sync_all()?;
     fs::remove_dir(path)?;
-    sync_folder_of(path)
+    sync_parent_dir(path)
 }

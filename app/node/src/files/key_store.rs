@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
-use wardroom_agent::manager_client::chain;
+use wardroom_agent::manager_client::error_chain;
 use wardroom_ca::{FilesError, KeyEncryption, KeyStorage, NodeFiles, durable_file};
 use wardroom_keys::{Dek, KeyStore, Keyring, KeyringError, KeyringFile, Random, SecretBytes, SharedKeyring, UnlockKey};
 use wardroom_log::{Disk, DiskKeyring};
@@ -39,7 +39,7 @@ impl OpenManagerKeys {
             node_key: Mutex::new(None),
             is_key_exposed: watch::Sender::new(false),
         });
-        if let Err(error) = store.keyring.sweep() {
+        if let Err(error) = store.keyring.wipe_temporary_file() {
             tracing::warn!(%error, "temporary files next to the keyring could not be removed; the next start retries");
         }
         let keyring = SharedKeyring::new(keyring, Arc::<DiskKeyStore>::clone(&store));
@@ -87,7 +87,7 @@ impl OpenManagerKeys {
         if let Err(error) = self.store.rewrite_node_key(&key, encrypt_with) {
             // The node can run anyway, and the manager's key rotation tries again.
             tracing::error!(
-                error = chain(&error),
+                error = error_chain(&error),
                 "the node's key could not be saved in the form that autolock requires"
             );
         }
@@ -144,7 +144,7 @@ impl DiskKeyStore {
 
     /// Stores the node's existing key encrypted with `dek`, or in plaintext if that is `None`.
     fn rewrite_node_key(&self, key: &SecretBytes, dek: Option<&Dek>) -> Result<(), FilesError> {
-        NodeFiles::rest_key(&self.identity_dir, key, &self.key_storage(dek))?;
+        NodeFiles::store_key(&self.identity_dir, key, &self.key_storage(dek))?;
         self.publish_key_exposure();
         Ok(())
     }
@@ -166,7 +166,7 @@ impl KeyStore for DiskKeyStore {
     fn save_node_key(&self, dek: Option<&Dek>) -> io::Result<()> {
         let node_key = self.lock_node_key();
         let key = node_key.as_ref().ok_or_else(|| io::Error::other("this node has no identity yet"))?;
-        self.rewrite_node_key(key, dek).map_err(|error| io::Error::other(chain(&error)))
+        self.rewrite_node_key(key, dek).map_err(|error| io::Error::other(error_chain(&error)))
     }
 }
 

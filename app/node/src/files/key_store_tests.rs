@@ -105,7 +105,7 @@ fn turning_autolock_on_encrypts_the_node_key_and_requests_a_new_one() {
     lock(&keys, &key);
     let mut exposed = keys.watch_key_exposure();
     assert!(!*exposed.borrow_and_update());
-    keys.keyring().rest_node_key().unwrap();
+    keys.keyring().save_node_key().unwrap();
     assert!(exposed.has_changed().unwrap() && *exposed.borrow_and_update());
     assert_nowhere(fixture.dir.path(), &files.key.expose()[16..]);
     // After a crash before the renewal, the next start also requests a new key.
@@ -122,7 +122,7 @@ fn turning_autolock_on_encrypts_the_node_key_and_requests_a_new_one() {
             true
         })
         .unwrap();
-    again.keyring().rest_node_key().unwrap();
+    again.keyring().save_node_key().unwrap();
     assert!(fixture.has("key.der") && !fixture.has("key.sealed"));
 }
 
@@ -184,7 +184,7 @@ fn a_node_key_that_does_not_match_the_keyring_is_reported() {
         assert!(shared_keyring.change(turn).unwrap());
     }
     let again = fixture.reopen(&shared_keyring.unlock_key());
-    let text = chain(&again.load_node_files().err().unwrap());
+    let text = error_chain(&again.load_node_files().err().unwrap());
     assert!(text.contains("restore both files from the same backup"), "{text}");
 }
 

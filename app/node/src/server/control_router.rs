@@ -227,7 +227,7 @@ fn end_body_on_cancel(body: AxumBody, token: CancellationToken) -> AxumBody {
 /// Returns `manager` once it is the leader. Never returns if the manager stops before that.
 async fn wait_until_leading(manager: Manager) -> Manager {
     let mut leadership = manager.leadership();
-    let has_stopped = leadership.wait_for(|leadership| leadership.mine).await.is_err();
+    let has_stopped = leadership.wait_for(|leadership| leadership.leads_here).await.is_err();
     if has_stopped {
         std::future::pending::<()>().await;
     }

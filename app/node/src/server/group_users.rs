@@ -10,7 +10,7 @@ use axum::middleware::{self, Next};
 use tonic::Status;
 use tonic::service::Routes;
 use wardroom_ca::durable_file;
-use wardroom_manager::{Replica, is_by_group};
+use wardroom_manager::{Replica, is_from_group_user};
 
 use crate::server::control_router::ControlRouter;
 
@@ -38,7 +38,7 @@ pub fn with_role_check(services: Routes, router: ControlRouter, manager_dir: &Pa
 /// Checks the role of a caller who only has access through the socket's group. If no manager runs to look up the role,
 /// the call is refused if the `marker` file exists.
 fn authorize(request: &mut Request, router: &ControlRouter, marker: &Path) -> Result<(), Status> {
-    if !is_by_group(request) || UNRESTRICTED_METHODS.contains(&request.uri().path()) {
+    if !is_from_group_user(request) || UNRESTRICTED_METHODS.contains(&request.uri().path()) {
         return Ok(());
     }
     match router.manager() {
@@ -53,8 +53,8 @@ fn authorize(request: &mut Request, router: &ControlRouter, marker: &Path) -> Re
 
 /// Waits until the cluster has group members who are not admins, then writes the marker file.
 pub async fn write_marker_when_needed(replica: Replica, manager_dir: PathBuf) {
-    let mut indices = replica.indices();
-    while !replica.read(|state| state.teams().limits_group()) {
+    let mut indices = replica.subscribe_index();
+    while !replica.read(|state| state.teams().restricts_group_admins()) {
         if indices.changed().await.is_err() {
             return;
         }
@@ -66,5 +66,5 @@ pub async fn write_marker_when_needed(replica: Replica, manager_dir: PathBuf) {
 
 fn write_marker(path: &Path) -> std::io::Result<()> {
     std::fs::write(path, "")?;
-    durable_file::sync_folder_of(path)
+    durable_file::sync_parent_dir(path)
 }

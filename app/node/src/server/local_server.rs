@@ -136,11 +136,11 @@ async fn serve_docker(
     while let Some(LocalConnection { stream, mut user }) = clients.recv().await {
         if access != Access::Full {
             // The read-only socket has a group and limits of its own, so the rules for wardroom's group do not apply.
-            user.is_by_group = false;
+            user.is_admitted_by_group = false;
         }
         let api_queue = api_queue.clone();
-        let client = Client::over("docker.sock", move || connect_in_memory(api_queue.clone(), user.clone()));
-        tokio::spawn(wardroom_docker::api::answer(stream, client, engine.clone(), access));
+        let client = Client::with_connector("docker.sock", move || connect_in_memory(api_queue.clone(), user.clone()));
+        tokio::spawn(wardroom_docker::api::serve_connection(stream, client, engine.clone(), access));
     }
 }
 

@@ -50,7 +50,7 @@ fn former_name<'a>(uids: &'a UidsByName, name: &str, uid: u32) -> Option<&'a str
 
 /// Records the user ids of the accounts that have a role: when the manager starts, and whenever these accounts change.
 pub async fn keep_uids_recorded(replica: Replica, manager_dir: PathBuf) {
-    let mut indices = replica.indices();
+    let mut indices = replica.subscribe_index();
     let mut recorded_names: Vec<String> = Vec::new();
     loop {
         let changed_names = replica.read(|state| {
@@ -62,7 +62,7 @@ pub async fn keep_uids_recorded(replica: Replica, manager_dir: PathBuf) {
             let manager_dir = manager_dir.clone();
             let names = recorded_names.clone();
             // Looking up a user can block, because the name service may be on another machine.
-            let task = tokio::task::spawn_blocking(move || record_uids(&manager_dir, names, LocalUser::id_of));
+            let task = tokio::task::spawn_blocking(move || record_uids(&manager_dir, names, LocalUser::find_uid));
             if let Ok(Err(error)) = task.await {
                 tracing::warn!(%error, "could not record the ids of Unix users; a renamed account may become an admin");
             }
@@ -98,8 +98,12 @@ mod tests {
     fn a_renamed_account_is_refused_until_its_new_name_has_a_role() -> io::Result<()> {
         let store = tempfile::tempdir()?;
         let passes = |name: &str, uid| {
-            check_not_renamed(store.path(), &LocalUser { name: name.into(), login: None, is_by_group: true }, uid)
-                .is_ok()
+            check_not_renamed(
+                store.path(),
+                &LocalUser { name: name.into(), login: None, is_admitted_by_group: true },
+                uid,
+            )
+            .is_ok()
         };
         assert!(passes("clara", 1001), "no account has a role yet");
         record_uids(store.path(), vec!["cleo".into()], |_| Some(1001))?;

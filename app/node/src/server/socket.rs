@@ -32,8 +32,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Returns the group whose members may connect, besides root and the user of this process. If `name` is given, that
 /// group must exist. Otherwise the default group is used if it exists.
 pub fn find_group(name: Option<&str>) -> Result<Option<SocketGroup>, Report> {
-    let Some(name) = name else { return Ok(SocketGroup::of(DEFAULT_GROUP)) };
-    let Some(group) = SocketGroup::of(name) else {
+    let Some(name) = name else { return Ok(SocketGroup::find(DEFAULT_GROUP)) };
+    let Some(group) = SocketGroup::find(name) else {
         let message = format!("there is no group `{}` on this machine", wardroom_report::sanitize::sanitize(name));
         return Err(Report::usage(message)
             .hint("create it with `groupadd --system`, or specify an existing group with --group"));
@@ -42,7 +42,7 @@ pub fn find_group(name: Option<&str>) -> Result<Option<SocketGroup>, Report> {
 }
 
 pub fn find_read_only_group() -> Option<SocketGroup> {
-    SocketGroup::of(READ_ONLY_GROUP)
+    SocketGroup::find(READ_ONLY_GROUP)
 }
 
 /// A bound socket. Its file is removed when this is dropped.
@@ -64,8 +64,8 @@ impl Admission {
     /// Identifies the user of a connection, and fails if that user has no access. This can block, because the name
     /// service may be on another machine.
     fn authenticate(&self, peer: UCred) -> io::Result<LocalUser> {
-        let user = LocalUser::of(peer, self.group.as_ref())?;
-        if user.is_by_group
+        let user = LocalUser::authorize(peer, self.group.as_ref())?;
+        if user.is_admitted_by_group
             && let Some(manager_dir) = &self.manager_dir
         {
             renamed_users::check_not_renamed(manager_dir, &user, peer.uid())?;
@@ -199,7 +199,7 @@ mod tests {
     async fn a_socket_replaces_a_stale_file_accepts_its_user_and_is_removed_when_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("run/wardroom.sock");
-        for (group, mode) in [(SocketGroup::of("root"), 0o660), (None, 0o600)] {
+        for (group, mode) in [(SocketGroup::find("root"), 0o660), (None, 0o600)] {
             fs::create_dir_all(dir.path().join("run")).unwrap();
             drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
             assert!(path.exists(), "a crash leaves the file");

@@ -24,7 +24,7 @@ use wardroom_api::v1::lock_server::{Lock, LockServer};
 use wardroom_ca::Clock;
 use wardroom_keys::{SecretBytes, UnlockKey};
 use wardroom_manager::state::command::Actor;
-use wardroom_manager::{LockEvent, Manager, actor_of, actor_without_role};
+use wardroom_manager::{LockEvent, Manager, actor_without_role, request_actor};
 
 use attempt::AcceptedKey;
 pub use attempt::{LockedKeyring, UnlockAttempts};
@@ -174,7 +174,7 @@ impl Locks {
 pub async fn audit_lock(manager: &Manager, actor: Actor, hostnames: &[&str]) {
     let object = hostnames.join(", ");
     let event = LockEvent { actor, action: LockEvent::LOCKED, object, detail: String::new() };
-    if tokio::time::timeout(AUDIT_TIMEOUT, manager.noted(&event)).await.is_err() {
+    if tokio::time::timeout(AUDIT_TIMEOUT, manager.audit_and_wait(&event)).await.is_err() {
         tracing::warn!(
             by = event.actor.name,
             "there is no leader, so only this log records that the manager was locked"
@@ -240,7 +240,7 @@ impl<R: Send + 'static> Lock for LockService<R> {
 
     /// Implements `wardroom swarm lock`.
     async fn close(&self, request: Request<v1::CloseRequest>) -> Result<Response<v1::LockStatus>, Status> {
-        let actor = actor_of(&request).unwrap_or_else(system_actor);
+        let actor = request_actor(&request).unwrap_or_else(system_actor);
         tracing::info!(by = actor.name, "locking this manager");
         send_request(&self.requests, |reply| (self.build_lock_request)(actor, reply)).await?;
         Ok(Response::new(self.locks.status(&self.router)))

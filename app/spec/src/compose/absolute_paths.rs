@@ -1,12 +1,11 @@
 //! Makes the paths in a merged compose file absolute, so that the file can be saved and deployed from any directory.
 
-use super::resolve::absolute;
+use super::resolve::absolute_path;
 use super::yaml_tree::{Entry, Node, Value};
 
 /// Makes the paths of secrets, configs, env files and bind mounts absolute. `directory` is the absolute directory of
 /// the first compose file, to which all paths are relative.
-// RENAME: make_paths_absolute
-pub fn absolute_paths(mut root: Node, directory: &str) -> Node {
+pub fn make_paths_absolute(mut root: Node, directory: &str) -> Node {
     for section in entries_mut(&mut root) {
         for object in entries_mut(&mut section.node) {
             for field in entries_mut(&mut object.node) {
@@ -37,7 +36,7 @@ fn make_file_absolute(node: &mut Node, directory: &str) {
         && !path.is_null()
         && !path.text.starts_with("~/")
     {
-        path.text = absolute(&path.text, directory);
+        path.text = absolute_path(&path.text, directory);
     }
 }
 
@@ -60,7 +59,7 @@ fn make_bind_mounts_absolute(volumes: &mut Node, directory: &str) {
             // In the short form `SOURCE:TARGET`, only a source that starts with a dot is a relative path.
             Value::Scalar(short_form) if short_form.text.starts_with('.') => {
                 if let Some((source, target_and_options)) = short_form.text.split_once(':') {
-                    short_form.text = format!("{}:{target_and_options}", absolute(source, directory));
+                    short_form.text = format!("{}:{target_and_options}", absolute_path(source, directory));
                 }
             }
             Value::Map(long_form) => make_bind_source_absolute(long_form, directory),
@@ -82,7 +81,7 @@ fn make_bind_source_absolute(fields: &mut [Entry], directory: &str) {
             && !path.is_null()
             && !path.text.starts_with('~')
         {
-            path.text = absolute(&path.text, directory);
+            path.text = absolute_path(&path.text, directory);
         }
     }
 }
@@ -92,7 +91,7 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use super::*;
-    use crate::compose::{Problems, emit_as_it_is, read};
+    use crate::compose::{Problems, parse_file, to_yaml};
 
     #[test]
     fn only_relative_paths_change() {
@@ -108,11 +107,11 @@ configs: {c: {file: /etc/c}, d: {file: ~/d}}
         let written = |parts: [&str; 4]| {
             let names = ["{A}", "{B}", "{C}", "{D}"].into_iter().zip(parts);
             let text = names.fold(text.to_owned(), |text, (name, part)| text.replace(name, part));
-            read("c.yml", text.as_bytes(), &mut Problems::default()).unwrap()
+            parse_file("c.yml", text.as_bytes(), &mut Problems::default()).unwrap()
         };
         let relative = written(["[a.env, b/../b.env]", "../b:/b:ro", "f", "s.txt"]);
         let whole = written(["[/srv/app/a.env, /srv/app/b.env]", "/srv/b:/b:ro", "/srv/app/f", "/srv/app/s.txt"]);
-        assert_eq!(emit_as_it_is(&absolute_paths(relative, "/srv/app")), emit_as_it_is(&whole));
-        assert_eq!(emit_as_it_is(&absolute_paths(whole.clone(), "/elsewhere")), emit_as_it_is(&whole));
+        assert_eq!(to_yaml(&make_paths_absolute(relative, "/srv/app")), to_yaml(&whole));
+        assert_eq!(to_yaml(&make_paths_absolute(whole.clone(), "/elsewhere")), to_yaml(&whole));
     }
 }

@@ -7,27 +7,24 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use wardroom_keys::saved_text;
+use wardroom_keys::normalize_to_utf8;
 use zeroize::Zeroizing;
 
 use super::env_mistakes::{WrappedBase64Detector, refuse_encrypted_file, refuse_encrypted_values};
-use super::fields::At;
+use super::fields::Located;
 use super::insertion_budget::InsertionBudget;
 use super::interpolate::{Lookup, interpolate_text};
 use super::problem::Problems;
 use super::yaml_tree::SourceLocation;
 
 /// The warning for a line of an `env_file` that has only a name, if the user's environment has no value for it either.
-// RENAME: NO_VALUE_WARNING
-pub const NO_VALUE: &str = "this line has no =, and your environment has no variable with this name";
+pub const NO_VALUE_WARNING: &str = "this line has no =, and your environment has no variable with this name";
 
 /// How a dollar sign is treated in a value that is not in single quotes.
 #[derive(Clone, Copy)]
-// RENAME: DollarMode
-pub enum Dollar<'a> {
+pub enum DollarMode<'a> {
     /// A dollar sign is an error, because the user has not said which of the other two modes they mean.
-    // RENAME: Refuse
-    Unclear,
+    Refuse,
     /// A dollar sign is an ordinary character.
     Literal,
     /// A dollar sign starts a variable, as in Compose. Its value comes from this lookup, or else from an earlier line.
@@ -35,13 +32,13 @@ pub enum Dollar<'a> {
 }
 
 /// The name and the value of a variable. The value is `None` if the line has no `=`.
-pub type Variable = (String, At<Option<Zeroizing<String>>>);
+pub type Variable = (String, Located<Option<Zeroizing<String>>>);
 
-type VariablesByName = BTreeMap<String, At<Option<Zeroizing<String>>>>;
+type VariablesByName = BTreeMap<String, Located<Option<Zeroizing<String>>>>;
 
 /// Parses a `.env` file, and returns its variables in the order of their lines. If a name is set more than once, only
 /// its last line is returned. `file` is the name of the file for messages.
-pub fn parse(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Problems) -> Vec<Variable> {
+pub fn parse(file: &str, bytes: &[u8], dollar: DollarMode<'_>, problems: &mut Problems) -> Vec<Variable> {
     let file: Arc<str> = file.into();
     if refuse_encrypted_file(&SourceLocation::start_of(&file), bytes, problems) {
         return Vec::new();
@@ -53,7 +50,7 @@ pub fn parse(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Proble
     };
 
     // If variables are expanded later, `\$` must become `$$`, which the expansion turns into a literal dollar sign.
-    let escaped_dollar = if matches!(dollar, Dollar::Expand(_)) { "$$" } else { "$" };
+    let escaped_dollar = if matches!(dollar, DollarMode::Expand(_)) { "$$" } else { "$" };
     let mut wrapped_base64 = WrappedBase64Detector::default();
     let mut variables = VariablesByName::new();
     let budget = InsertionBudget::default();
@@ -85,24 +82,24 @@ pub fn parse(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Proble
         }
         let value = value.map(|value| resolve_dollars(name, value, dollar, &variables, &budget, &location, problems));
         if let Some(earlier) = variables.get(name) {
-            let earlier_line = earlier.place.line;
+            let earlier_line = earlier.location.line;
             problems.warn(&location, format!("{name} is also set in line {earlier_line}; the later value is used"));
         }
-        variables.insert(name.to_owned(), At::new(location, value));
+        variables.insert(name.to_owned(), Located::new(location, value));
     }
 
     let mut variables: Vec<Variable> = variables.into_iter().collect();
-    variables.sort_by_key(|(_, variable)| variable.place.line);
+    variables.sort_by_key(|(_, variable)| variable.location.line);
     variables
 }
 
 /// Like [`parse`], but also refuses a file in which sops or dotenvx has encrypted the values. Use this function if you
 /// need the values and not only the names.
-pub fn parse_decrypted(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Problems) -> Vec<Variable> {
+pub fn parse_decrypted(file: &str, bytes: &[u8], dollar: DollarMode<'_>, problems: &mut Problems) -> Vec<Variable> {
     let variables = parse(file, bytes, dollar, problems);
     let values = variables.iter().filter_map(|(_, variable)| {
         let value = variable.value.as_ref()?;
-        Some((&variable.place, value.as_str()))
+        Some((&variable.location, value.as_str()))
     });
     refuse_encrypted_values(values, problems);
     variables
@@ -110,7 +107,7 @@ pub fn parse_decrypted(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &
 
 /// Converts the bytes of a text file to UTF-8 without a byte order mark, and its line endings to LF.
 fn normalize_text(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
-    let utf8 = saved_text(bytes);
+    let utf8 = normalize_to_utf8(bytes);
     let bytes = match &utf8 {
         Some(text) => text.expose(),
         None => bytes,
@@ -174,7 +171,7 @@ impl Value {
 fn resolve_dollars(
     name: &str,
     value: Value,
-    dollar: Dollar<'_>,
+    dollar: DollarMode<'_>,
     earlier_variables: &VariablesByName,
     budget: &InsertionBudget,
     location: &SourceLocation,
@@ -185,13 +182,13 @@ fn resolve_dollars(
         return text;
     }
     match dollar {
-        Dollar::Literal => text,
-        Dollar::Expand(environment) => {
+        DollarMode::Literal => text,
+        DollarMode::Expand(environment) => {
             let unexpanded = std::mem::take(&mut *text);
             let lookup: Lookup<'_> = &|name| lookup_variable(name, environment, earlier_variables);
             Zeroizing::new(interpolate_text(unexpanded, location, lookup, budget, problems))
         }
-        Dollar::Unclear => {
+        DollarMode::Refuse => {
             let message = format!(
                 "{name} has a dollar sign, which Compose expands and other programs do not; \
                  use --dollar literal or --dollar expand, or put the value in single quotes"
@@ -368,7 +365,11 @@ fn strip_escaped_apostrophe(text: &str) -> Option<&str> {
 /// line without `=`, which means that the value should come from the user's environment.
 ///
 /// Messages never quote a line, not even its name, because one line of a private key can look like a name.
-pub fn parse_env_file(file: &Arc<str>, bytes: &[u8], problems: &mut Problems) -> Vec<(String, At<Option<String>>)> {
+pub fn parse_env_file(
+    file: &Arc<str>,
+    bytes: &[u8],
+    problems: &mut Problems,
+) -> Vec<(String, Located<Option<String>>)> {
     if refuse_encrypted_file(&SourceLocation::start_of(file), bytes, problems) {
         return Vec::new();
     }
@@ -410,12 +411,12 @@ pub fn parse_env_file(file: &Arc<str>, bytes: &[u8], problems: &mut Problems) ->
         if let Some(value) = value
             && let Some(warning) = literal_value_warning(value)
         {
-            problems.warn_each(&location, format!("{warning}, as in `docker stack`"));
+            problems.warn_at_every_location(&location, format!("{warning}, as in `docker stack`"));
         }
-        variables.push((name.to_owned(), At::new(location, value.map(str::to_owned))));
+        variables.push((name.to_owned(), Located::new(location, value.map(str::to_owned))));
     }
 
-    let values = variables.iter().filter_map(|(_, variable)| Some((&variable.place, variable.value.as_deref()?)));
+    let values = variables.iter().filter_map(|(_, variable)| Some((&variable.location, variable.value.as_deref()?)));
     refuse_encrypted_values(values, problems);
     variables
 }
@@ -455,16 +456,16 @@ fn literal_value_warning(value: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    fn read(text: &str, dollar: Dollar<'_>) -> (Vec<(String, Option<String>)>, Vec<String>) {
+    fn read(text: &str, dollar: DollarMode<'_>) -> (Vec<(String, Option<String>)>, Vec<String>) {
         let mut problems = Problems::default();
         let variables = parse(".env", text.as_bytes(), dollar, &mut problems);
-        let messages = problems.lines().into_iter().chain(problems.warnings()).collect();
+        let messages = problems.all_error_lines().into_iter().chain(problems.warnings()).collect();
         let variables = variables.into_iter().map(|(name, variable)| (name, variable.value.as_deref().cloned()));
         (variables.collect(), messages)
     }
 
     fn value(line: &str) -> Option<String> {
-        let (mut variables, messages) = read(line, Dollar::Literal);
+        let (mut variables, messages) = read(line, DollarMode::Literal);
         assert_eq!(messages, [""; 0], "{line}");
         variables.pop().and_then(|(_, value)| value)
     }
@@ -488,9 +489,9 @@ mod tests {
         ] {
             assert_eq!(value(line).as_deref(), Some(expected), "{line}");
         }
-        assert_eq!(read("\n# x\nA\n", Dollar::Unclear).0, [("A".to_owned(), None)]);
+        assert_eq!(read("\n# x\nA\n", DollarMode::Refuse).0, [("A".to_owned(), None)]);
         let both = [("A".to_owned(), Some("1".to_owned())), ("B".to_owned(), Some("2".to_owned()))];
-        assert_eq!(read("A=1\rB=2\r", Dollar::Literal).0, both);
+        assert_eq!(read("A=1\rB=2\r", DollarMode::Literal).0, both);
     }
 
     #[test]
@@ -498,7 +499,7 @@ mod tests {
         let long = format!("A={}\n", "a".repeat(200_000));
         let lines = (0..20_000).map(|number| format!("B{number}=$A\n")).collect::<Vec<_>>().concat();
         for (uses, line) in [(lines, 85), (format!("B={}", "$A".repeat(20_000)), 2)] {
-            let (_, messages) = read(&(long.clone() + &uses), Dollar::Expand(&|_| None));
+            let (_, messages) = read(&(long.clone() + &uses), DollarMode::Expand(&|_| None));
             assert_eq!(messages, [format!(".env:{line}:1: {}", InsertionBudget::EXCEEDED_MESSAGE)]);
         }
     }
@@ -511,21 +512,21 @@ mod tests {
 
     #[test]
     fn a_backslash_that_becomes_a_control_character_is_noted() {
-        let (variables, notes) = read(r#"A="C:\new\tools""#, Dollar::Literal);
+        let (variables, notes) = read(r#"A="C:\new\tools""#, DollarMode::Literal);
         assert_eq!(variables[0].1.as_deref(), Some("C:\new\tools"));
         assert!(notes.len() == 1 && notes[0].ends_with("use single quotes to keep the backslash"), "{notes:?}");
     }
 
     #[test]
     fn surprising_lines_are_reported_with_their_number() {
-        let (variables, messages) = read("A=1\nB=\"x\ny\"\nA=2\nC=p$B\n", Dollar::Expand(&|_| None));
+        let (variables, messages) = read("A=1\nB=\"x\ny\"\nA=2\nC=p$B\n", DollarMode::Expand(&|_| None));
         assert_eq!(variables[2], ("C".to_owned(), Some("px\ny".to_owned())));
         assert_eq!(messages, [".env:4:1: A is also set in line 1; the later value is used"]);
         let text = "A=1\nB=\"pa\\$word $A\"\nC='$A'\n";
-        let (variables, _) = read(text, Dollar::Expand(&|name| (name == "A").then(|| "shell".to_owned())));
+        let (variables, _) = read(text, DollarMode::Expand(&|name| (name == "A").then(|| "shell".to_owned())));
         assert_eq!(variables[1].1.as_deref(), Some("pa$word shell"));
         assert_eq!(variables[2].1.as_deref(), Some("$A"));
-        let (_, messages) = read("A=s3cret$x\n=b\nC='s3cret\n", Dollar::Unclear);
+        let (_, messages) = read("A=s3cret$x\n=b\nC='s3cret\n", DollarMode::Refuse);
         assert_eq!(messages.len(), 3);
         assert!(
             messages[0].contains("A has a dollar sign") && messages[2].contains("no closing quote"),
@@ -547,7 +548,7 @@ mod env_file_tests {
         let variables: Vec<_> = variables.iter().map(|(name, at)| (name.as_str(), at.value.as_deref())).collect();
         assert_eq!(variables, [("A", Some("1")), ("B", Some("\"two\" # kept")), ("C", None), ("D", Some(""))]);
         assert_eq!(
-            problems.lines(),
+            problems.all_error_lines(),
             [
                 "a.env:7:1: expected NAME=value, where NAME contains no spaces",
                 "a.env:8:1: expected NAME=value, where NAME contains no spaces",
@@ -576,7 +577,7 @@ mod env_file_tests {
             assert_eq!(names, ["A", "B"]);
             let refused = "a.env:2:1: a quoted value spans several lines, which env_file does not support; store the \
                            value in a secret";
-            assert_eq!(problems.lines(), [refused]);
+            assert_eq!(problems.all_error_lines(), [refused]);
             assert_eq!(problems.warnings().count(), 0);
         }
     }
@@ -587,7 +588,7 @@ mod env_file_tests {
         let variables = parse_env_file(&"a.env".into(), b"A=\"x\nB='y\nC=\"it's z\"\n", &mut problems);
         let values: Vec<_> = variables.iter().map(|(_, at)| at.value.as_deref()).collect();
         assert_eq!(values, [Some("\"x"), Some("'y"), Some("\"it's z\"")]);
-        assert_eq!(problems.lines(), [""; 0]);
+        assert_eq!(problems.all_error_lines(), [""; 0]);
         assert_eq!(
             problems.warnings().collect::<Vec<_>>(),
             ["a.env:3:1: the quotes are part of the value, as in `docker stack`"]

@@ -108,7 +108,7 @@ fn is_base64(text: &str) -> bool {
 
 /// Reports an error if the file is encrypted as a whole, and returns whether it is.
 pub fn refuse_encrypted_file(file_start: &SourceLocation, bytes: &[u8], problems: &mut Problems) -> bool {
-    let Some(encrypted @ Placeholder::Encrypted { .. }) = Placeholder::at_start(bytes) else { return false };
+    let Some(encrypted @ Placeholder::Encrypted { .. }) = Placeholder::detect_at_start(bytes) else { return false };
     problems.refuse(file_start, format!("this file {encrypted}"));
     true
 }
@@ -120,7 +120,7 @@ pub fn refuse_encrypted_values<'a>(
     problems: &mut Problems,
 ) {
     for (location, value) in values {
-        if let Some(placeholder) = Placeholder::at_start(value.as_bytes())
+        if let Some(placeholder) = Placeholder::detect_at_start(value.as_bytes())
             && [Placeholder::SOPS, Placeholder::DOTENVX].contains(&placeholder)
         {
             problems.refuse(location, format!("this value {placeholder}"));
@@ -132,7 +132,7 @@ pub fn refuse_encrypted_values<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compose::dotenv::{self, Dollar};
+    use crate::compose::dotenv::{self, DollarMode};
 
     #[test]
     fn both_formats_refuse_broken_and_encrypted_values_without_their_text() {
@@ -157,9 +157,9 @@ mod tests {
             ("$ANSIBLE_VAULT;1.1;AES256\nMDAw\n".to_owned(), "f:1:1: this file is still encrypted"),
         ] {
             let [mut of_compose, mut of_docker] = [(); 2].map(|()| Problems::default());
-            dotenv::parse_decrypted("f", text.as_bytes(), Dollar::Literal, &mut of_compose);
+            dotenv::parse_decrypted("f", text.as_bytes(), DollarMode::Literal, &mut of_compose);
             dotenv::parse_env_file(&"f".into(), text.as_bytes(), &mut of_docker);
-            for lines in [of_compose.lines(), of_docker.lines()] {
+            for lines in [of_compose.all_error_lines(), of_docker.all_error_lines()] {
                 assert_eq!(lines.len(), usize::from(!refused.is_empty()), "{text}: {lines:?}");
                 assert!(lines.concat().starts_with(refused) && !lines.concat().contains("MDAw"), "{text}: {lines:?}");
             }
@@ -170,9 +170,9 @@ mod tests {
     fn a_wrapped_value_may_stand_in_quotes_and_end_with_any_character() {
         let line = "MDAw".repeat(16);
         let mut problems = Problems::default();
-        dotenv::parse("f", format!("KEY=\"{line}\nMDAwNw==\"\nA='='\n").as_bytes(), Dollar::Literal, &mut problems);
-        assert_eq!(problems.lines(), [""; 0]);
+        dotenv::parse("f", format!("KEY=\"{line}\nMDAwNw==\"\nA='='\n").as_bytes(), DollarMode::Literal, &mut problems);
+        assert_eq!(problems.all_error_lines(), [""; 0]);
         dotenv::parse_env_file(&"f".into(), format!("KEY={line}\n7+/A=\nB={line}\n7+/=\n").as_bytes(), &mut problems);
-        assert!(problems.lines().concat().starts_with("f:4:1: this line looks like"), "{problems:?}");
+        assert!(problems.all_error_lines().concat().starts_with("f:4:1: this line looks like"), "{problems:?}");
     }
 }

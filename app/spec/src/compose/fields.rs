@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::{Word, Words, value_of};
+use wardroom_api::{LabelTable, Labeled, number_of_label};
 
 use super::problem::Problems;
 use super::yaml_number::normalize_number;
 use super::yaml_tree::{Entry, Node, SourceLocation, Value};
 use crate::did_you_mean;
-use crate::setting_text::{choices, parse_bool};
+use crate::setting_text::{choice_names, parse_bool};
 
 /// The extension keys that wardroom defines.
 const WARDROOM_EXTENSIONS: &[&str] = &["x-wardroom", "x-on-change"];
@@ -23,16 +23,14 @@ pub fn is_foreign_extension(key: &str) -> bool {
 
 /// A value together with the location in a file where it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: Located
-pub struct At<T> {
-    // RENAME: location
-    pub place: SourceLocation,
+pub struct Located<T> {
+    pub location: SourceLocation,
     pub value: T,
 }
 
-impl<T> At<T> {
+impl<T> Located<T> {
     pub(super) fn new(location: SourceLocation, value: T) -> Self {
-        Self { place: location, value }
+        Self { location, value }
     }
 }
 
@@ -109,7 +107,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.take_with(key, read_text).flatten()
     }
 
-    pub fn take_located_text(&mut self, key: &'static str) -> Option<At<String>> {
+    pub fn take_located_text(&mut self, key: &'static str) -> Option<Located<String>> {
         self.take_with(key, read_located_text).flatten()
     }
 
@@ -127,14 +125,14 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     /// Takes a value that must be one of the names in `options`, and returns the number that belongs to that name.
-    pub fn take_choice(&mut self, key: &'static str, options: Words) -> Option<i32> {
+    pub fn take_choice(&mut self, key: &'static str, options: LabelTable) -> Option<i32> {
         let node = self.take(key)?;
         read_choice(node, &self.key_subject(key), options, self.problems)
     }
 
     /// Takes a value that must be the name of a variant of the enum `T`.
-    pub fn take_enum<T: Word>(&mut self, key: &'static str) -> Option<T> {
-        let number = self.take_choice(key, T::WORDS)?;
+    pub fn take_enum<T: Labeled>(&mut self, key: &'static str) -> Option<T> {
+        let number = self.take_choice(key, T::LABELS)?;
         T::try_from(number).ok()
     }
 
@@ -181,7 +179,7 @@ impl<'a, 'p> Fields<'a, 'p> {
 }
 
 fn refuse_wrong_type(node: &Node, subject: &str, expected: &str, problems: &mut Problems) {
-    problems.refuse(&node.place, format!("{subject} must be {expected}, but it is {}", node.type_name()));
+    problems.refuse(&node.location, format!("{subject} must be {expected}, but it is {}", node.type_name()));
 }
 
 /// Returns the text of a scalar that is not null. For any other node, reports that the value must be `expected`.
@@ -196,34 +194,34 @@ fn expect_scalar<'a>(node: &'a Node, subject: &str, expected: &str, problems: &m
 pub fn read_text(node: &Node, subject: &str, problems: &mut Problems) -> Option<String> {
     let text = expect_scalar(node, subject, "text", problems)?;
     if text.contains('\0') {
-        problems.refuse(&node.place, format!("{subject} contains a NUL character; remove it"));
+        problems.refuse(&node.location, format!("{subject} contains a NUL character; remove it"));
         return None;
     }
     Some(text.to_owned())
 }
 
-pub fn read_located_text(node: &Node, subject: &str, problems: &mut Problems) -> Option<At<String>> {
+pub fn read_located_text(node: &Node, subject: &str, problems: &mut Problems) -> Option<Located<String>> {
     let text = read_text(node, subject, problems)?;
-    Some(At::new(node.place.clone(), text))
+    Some(Located::new(node.location.clone(), text))
 }
 
 /// Reads a boolean. An invalid value is reported as an error and counts as false.
 fn read_bool(node: &Node, subject: &str, problems: &mut Problems) -> bool {
     let Some(text) = expect_scalar(node, subject, "true or false", problems) else { return false };
     let Ok(value) = parse_bool(text) else {
-        problems.refuse(&node.place, format!("{subject} must be true or false"));
+        problems.refuse(&node.location, format!("{subject} must be true or false"));
         return false;
     };
     value
 }
 
 /// Reads one of the names in `options`, and returns the number that belongs to that name.
-fn read_choice(node: &Node, subject: &str, options: Words, problems: &mut Problems) -> Option<i32> {
-    let expected = choices(options).join(" or ");
+fn read_choice(node: &Node, subject: &str, options: LabelTable, problems: &mut Problems) -> Option<i32> {
+    let expected = choice_names(options).join(" or ");
     let text = expect_scalar(node, subject, &expected, problems)?;
-    let number = value_of(options, text);
+    let number = number_of_label(options, text);
     if number.is_none() {
-        problems.refuse(&node.place, format!("{subject} must be {expected}"));
+        problems.refuse(&node.location, format!("{subject} must be {expected}"));
     }
     number
 }
@@ -240,13 +238,13 @@ fn read_list<'a>(node: &'a Node, subject: &str, problems: &mut Problems) -> &'a 
 }
 
 /// Reads a list of texts. Elements that are not text are reported as errors and skipped.
-pub fn read_text_list(node: &Node, subject: &str, problems: &mut Problems) -> Vec<At<String>> {
+pub fn read_text_list(node: &Node, subject: &str, problems: &mut Problems) -> Vec<Located<String>> {
     let elements = read_list(node, subject, problems);
     elements.iter().filter_map(|element| read_located_text(element, subject, problems)).collect()
 }
 
 /// Reads a list of texts, or a single text that stands for a list with one element.
-pub fn read_text_or_list(node: &Node, subject: &str, problems: &mut Problems) -> Vec<At<String>> {
+pub fn read_text_or_list(node: &Node, subject: &str, problems: &mut Problems) -> Vec<Located<String>> {
     match &node.value {
         Value::Scalar(_) => Vec::from_iter(read_located_text(node, subject, problems)),
         _ => read_text_list(node, subject, problems),
@@ -254,7 +252,7 @@ pub fn read_text_or_list(node: &Node, subject: &str, problems: &mut Problems) ->
 }
 
 /// Values by their keys. The value is `None` for a key that was written without one.
-pub type Pairs = BTreeMap<String, At<Option<String>>>;
+pub type Pairs = BTreeMap<String, Located<Option<String>>>;
 
 /// Reads keys and values that are written either as a map (`KEY: value`) or as a list (`- KEY=value`).
 pub fn read_pairs(node: &Node, subject: &str, problems: &mut Problems) -> Pairs {
@@ -267,7 +265,7 @@ pub fn read_pairs(node: &Node, subject: &str, problems: &mut Problems) -> Pairs 
                     Some((key, value)) => (key, Some(value.to_owned())),
                     None => (text.as_str(), None),
                 };
-                insert_pair(&mut pairs, key, At::new(element.place.clone(), value), subject, problems);
+                insert_pair(&mut pairs, key, Located::new(element.location.clone(), value), subject, problems);
             }
         }
         Value::Map(entries) => {
@@ -278,7 +276,7 @@ pub fn read_pairs(node: &Node, subject: &str, problems: &mut Problems) -> Pairs 
                     let Some(text) = read_text_or_number(&entry.node, subject, problems) else { continue };
                     Some(text)
                 };
-                insert_pair(&mut pairs, &entry.key, At::new(entry.location.clone(), value), subject, problems);
+                insert_pair(&mut pairs, &entry.key, Located::new(entry.location.clone(), value), subject, problems);
             }
         }
         Value::Scalar(_) if node.is_null() => {}
@@ -288,10 +286,10 @@ pub fn read_pairs(node: &Node, subject: &str, problems: &mut Problems) -> Pairs 
 }
 
 /// Adds a pair to `pairs`, or reports an error if its key is not a valid variable name.
-fn insert_pair(pairs: &mut Pairs, key: &str, value: At<Option<String>>, subject: &str, problems: &mut Problems) {
+fn insert_pair(pairs: &mut Pairs, key: &str, value: Located<Option<String>>, subject: &str, problems: &mut Problems) {
     if key.trim().is_empty() || key.contains(['\0', '=']) {
         let message = format!("{subject}: a variable name cannot contain =; write NAME: value or - NAME=value");
-        problems.refuse(&value.place, message);
+        problems.refuse(&value.location, message);
     } else {
         pairs.insert(key.to_owned(), value);
     }

@@ -3,7 +3,7 @@
 //! YAML and Docker read such a number as decimal, and `docker stack config` writes 0400 as 256. People, however, often
 //! write 440 when they mean 0440. Docker turns that into 0670, which lets the group write the file.
 
-use super::fields::{At, read_located_text};
+use super::fields::{Located, read_located_text};
 use super::problem::Problems;
 use super::yaml_tree::Node;
 
@@ -15,7 +15,7 @@ const READ_BY_GROUP_OR_OTHERS: u32 = 0o044;
 
 /// Reads a mode, and returns it as octal text with a leading zero. A number without a leading zero is read as decimal
 /// or as octal, whichever is more plausible. Any other text is returned unchanged, for the caller to parse or refuse.
-pub fn read_as_octal(node: &Node, subject: &str, max_mode: u32, problems: &mut Problems) -> Option<At<String>> {
+pub fn read_as_octal(node: &Node, subject: &str, max_mode: u32, problems: &mut Problems) -> Option<Located<String>> {
     // It does not matter whether the number is quoted, because Docker converts a quoted number in the same way.
     let original = read_located_text(node, subject, problems)?;
     let text = &original.value;
@@ -34,18 +34,18 @@ pub fn read_as_octal(node: &Node, subject: &str, max_mode: u32, problems: &mut P
                     "{subject} {text} is read as decimal, as in Docker, which gives 0{decimal:o} and lets users other \
                      than the owner read the file"
                 );
-                problems.warn(&original.place, warning);
+                problems.warn(&original.location, warning);
             }
             decimal
         }
         (_, Some(octal)) => {
             let warning =
                 format!("{subject} {text} is read as 0{octal:o}, but Docker reads it as decimal; write a leading 0");
-            problems.warn(&original.place, warning);
+            problems.warn(&original.location, warning);
             octal
         }
     };
-    Some(At::new(original.place, format!("0{mode:o}")))
+    Some(Located::new(original.location, format!("0{mode:o}")))
 }
 
 fn parse_mode(text: &str, radix: u32, max_mode: u32) -> Option<u32> {
@@ -76,12 +76,12 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use super::*;
-    use crate::compose::read;
+    use crate::compose::parse_file;
 
     /// Returns the mode in octal, and whether it has caused a warning.
     fn read_mode(written: &str, max: u32) -> (String, bool) {
         let mut problems = Problems::default();
-        let node = read("f", written.as_bytes(), &mut problems).unwrap();
+        let node = parse_file("f", written.as_bytes(), &mut problems).unwrap();
         let mode = read_as_octal(&node, "mode", max, &mut problems).unwrap().value;
         (mode, problems.warnings().count() > 0)
     }

@@ -1,17 +1,17 @@
 //! Converts a service spec into a stack file, so that it can be edited as text. Settings that have Docker's default
 //! value are omitted. If `to_spec` reads the file with an empty stack name, it produces the same service again.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor, MountKind, OnChange, Protocol, reload};
 use wardroom_engine::settings::{MOUNT, NETWORK, NETWORK_USE, SETTINGS, SUBNET};
 use wardroom_view::format;
 
-use super::resolve::OF_EVERY_ENGINE;
+use super::resolve::BUILT_IN_NETWORKS;
 use super::settings::write_settings;
 use super::write_yaml::{MapBuilder, list_node, map_node, plain_node, text_list_node, text_node};
 use super::yaml_tree::Node;
-use crate::config_name::{CONFIG, shown};
-use crate::enum_names::on_change;
+use crate::config_name::{CONFIG_PREFIX, display_name};
+use crate::enum_names::format_on_change;
 use crate::grant::DEFAULT_MODE;
 
 /// Builds a stack file that contains one service, and declares the secrets, configs, networks and volumes that it uses.
@@ -25,7 +25,7 @@ pub fn write_service(spec: &v1::ServiceSpec) -> Node {
     let mut configs = MapBuilder::default();
     for grant in &spec.grants {
         if is_config(grant) {
-            configs.set_key_if_missing(shown(&grant.secret_name), external_declaration());
+            configs.set_key_if_missing(display_name(&grant.secret_name), external_declaration());
         } else {
             secrets.set_key_if_missing(&grant.secret_name, external_declaration());
         }
@@ -48,14 +48,14 @@ fn external_declaration() -> Node {
 }
 
 fn is_config(grant: &v1::Grant) -> bool {
-    grant.secret_name.starts_with(CONFIG)
+    grant.secret_name.starts_with(CONFIG_PREFIX)
 }
 
 /// Builds the top-level `networks:`. A network is external unless the service has the settings to create it.
 fn network_declarations(run: &v1::RunSpec, options: &v1::ContainerOptions) -> Node {
     let mut declarations = MapBuilder::default();
     for name in &run.networks {
-        if OF_EVERY_ENGINE.contains(&name.as_str()) {
+        if BUILT_IN_NETWORKS.contains(&name.as_str()) {
             continue;
         }
         let declaration = match find_network_settings(options, name) {
@@ -118,7 +118,7 @@ fn service_node(spec: &v1::ServiceSpec, run: &v1::RunSpec, options: &v1::Contain
     service.set_unless_empty("configs", list_node(configs.map(grant_node)));
 
     if spec.executor() != Executor::Container {
-        service.set("x-wardroom.executor", text_node(spec.executor().word()));
+        service.set("x-wardroom.executor", text_node(spec.executor().label()));
     }
     if run.take_over {
         service.set("x-wardroom.take_over", plain_node(true));
@@ -170,7 +170,7 @@ fn port_node(port: &v1::Port) -> Node {
         map.set("published", plain_node(port.published));
     }
     if !matches!(port.protocol(), Protocol::Tcp | Protocol::Unspecified) {
-        map.set("protocol", text_node(port.protocol().word()));
+        map.set("protocol", text_node(port.protocol().label()));
     }
     if port.on_host {
         map.set("mode", text_node("host"));
@@ -182,7 +182,7 @@ fn port_node(port: &v1::Port) -> Node {
 /// Builds an element of a service's `secrets:` or `configs:`. If the grant has only default settings, the element is
 /// just the name.
 fn grant_node(grant: &v1::Grant) -> Node {
-    let name = shown(&grant.secret_name);
+    let name = display_name(&grant.secret_name);
     let default_target = if is_config(grant) { format!("/{name}") } else { name.to_owned() };
 
     let mut map = MapBuilder::default();
@@ -199,7 +199,7 @@ fn grant_node(grant: &v1::Grant) -> Node {
         map.set("mode", plain_node(format::mode(grant.mode)));
     }
     if !matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified) {
-        map.set("x-on-change", text_node(&on_change(grant)));
+        map.set("x-on-change", text_node(&format_on_change(grant)));
     }
 
     if map.is_empty() {

@@ -10,18 +10,22 @@ fn run_pipeline(files: &[Vec<u8>]) {
     let lookup = |name: &str| name.len().is_multiple_of(2).then(|| name.to_owned());
     let mut trees: Vec<Node> = Vec::new();
     for bytes in files {
-        if let Some(tree) = read("f.yml", bytes, &mut problems) {
+        if let Some(tree) = parse_file("f.yml", bytes, &mut problems) {
             trees.push(interpolate(tree, &lookup, &mut problems));
         }
     }
     let Some(tree) = merge(trees, &mut problems) else {
         return;
     };
-    let compose = shape(&tree, &mut problems);
-    let context =
-        DeployContext { stack: "s", folder: "/f", lookup: &lookup, file: &|path| Ok(path.as_bytes().to_vec()) };
-    let _ = convert(&compose, &context, &mut problems);
-    let _ = emit(&tree);
+    let compose = read_compose(&tree, &mut problems);
+    let context = DeployContext {
+        stack: "s",
+        directory: "/f",
+        lookup_variable: &lookup,
+        read_env_file: &|path| Ok(path.as_bytes().to_vec()),
+    };
+    let _ = convert_to_stack(&compose, &context, &mut problems);
+    let _ = to_sorted_yaml(&tree);
     let _ = problems.check();
 }
 

@@ -33,15 +33,14 @@ pub fn interpolate_text(
 }
 
 /// Writes every dollar sign as `$$`, so that [`interpolate`] restores the same values when the file is read again.
-// RENAME: escape_dollars
-pub fn escape(root: Node) -> Node {
+pub fn escape_dollars(root: Node) -> Node {
     map_scalars(root, &mut |scalar, _| Scalar { text: scalar.text.replace('$', "$$"), ..scalar })
 }
 
 /// Applies `transform` to every scalar value in the tree, except for those in the `x-` extensions of other programs.
 fn map_scalars(mut node: Node, transform: &mut dyn FnMut(Scalar, &SourceLocation) -> Scalar) -> Node {
     node.value = match node.value {
-        Value::Scalar(scalar) => Value::Scalar(transform(scalar, &node.place)),
+        Value::Scalar(scalar) => Value::Scalar(transform(scalar, &node.location)),
         Value::List(elements) => {
             Value::List(elements.into_iter().map(|element| map_scalars(element, transform)).collect())
         }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
-use crate::compose::read;
+use crate::compose::parse_file;
 
 fn lookup_variable(name: &str) -> Option<String> {
     match name {
@@ -44,7 +44,7 @@ fn all_forms() {
         ("ä${A}ö", "äalphaö"),
     ] {
         let (scalar, problems) = expand(text);
-        assert_eq!(problems.lines(), Vec::<String>::new(), "{text}");
+        assert_eq!(problems.all_error_lines(), Vec::<String>::new(), "{text}");
         assert_eq!(problems.warnings().count(), 0, "{text}");
         assert_eq!(scalar.text, expected, "{text}");
     }
@@ -54,7 +54,7 @@ fn all_forms() {
 fn unset_variables_are_reported() {
     let (scalar, problems) = expand("x$UNSET$UNSET");
     assert_eq!(scalar.text, "x");
-    assert!(problems.is_empty());
+    assert!(problems.has_no_errors());
     assert_eq!(
         problems.warnings().collect::<Vec<_>>(),
         ["c.yml:3:7: the variable UNSET is not set and is treated as empty; export it, or write ${UNSET:-default}"]
@@ -67,29 +67,29 @@ fn unset_variables_are_reported() {
         ("a$", "c.yml:3:7: a variable is expected after $, as $NAME or ${NAME}; write $$ for a dollar sign"),
         ("${A:-b", "c.yml:3:7: `${` is not closed; write } after the variable, or $$ for a dollar sign"),
     ] {
-        assert_eq!(expand(text).1.lines(), [expected], "{text}");
+        assert_eq!(expand(text).1.all_error_lines(), [expected], "{text}");
     }
     for text in ["${}", "${A", "${A/x/y}", "${1}", "${A:x}", "${é}"] {
-        assert_eq!(expand(text).1.lines().len(), 1, "{text}");
+        assert_eq!(expand(text).1.all_error_lines().len(), 1, "{text}");
     }
 }
 
 #[test]
 fn depth_and_length_are_limited() {
     let deep = format!("{}x{}", "${U:-".repeat(40), "}".repeat(40));
-    assert!(expand(&deep).1.lines()[0].contains("nested more than 16 levels deep"));
+    assert!(expand(&deep).1.all_error_lines()[0].contains("nested more than 16 levels deep"));
     let used = format!("{}x{}", "${A:-".repeat(40), "}".repeat(40));
-    assert!(expand(&used).1.lines()[0].contains("nested more than 16 levels deep"));
+    assert!(expand(&used).1.all_error_lines()[0].contains("nested more than 16 levels deep"));
 }
 
 #[test]
 fn keys_and_extensions_of_others_stay_unchanged() {
     let mut problems = Problems::default();
     let text = b"$A: ${A}\nx-other: {a: $NOBODY}\nl: [$A, 1]\ns: {x-wardroom: {executor: $A}}\ne: ${EMPTY}\n";
-    let tree = read("c.yml", text, &mut problems).unwrap();
+    let tree = parse_file("c.yml", text, &mut problems).unwrap();
     let tree = interpolate(tree, &lookup_variable, &mut problems);
-    assert!(problems.is_empty() && problems.warnings().count() == 0);
-    let expected = read(
+    assert!(problems.has_no_errors() && problems.warnings().count() == 0);
+    let expected = parse_file(
         "c.yml",
         b"$A: alpha\nx-other: {a: $NOBODY}\nl: [alpha, 1]\ns: {x-wardroom: {executor: alpha}}\ne: ''\n",
         &mut problems,

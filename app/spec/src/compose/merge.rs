@@ -96,10 +96,10 @@ fn refuse_type_mismatch(earlier: &Node, later: &Node, problems: &mut Problems) {
         "this value is {}, but the value at {} is {}; use the same form in both places, or put !override before this \
          value",
         later.type_name(),
-        earlier.place,
+        earlier.location,
         earlier.type_name()
     );
-    problems.refuse(&later.place, message);
+    problems.refuse(&later.location, message);
 }
 
 /// Adds the `later` entries to the entries of an earlier file. If both have a key, its values are merged recursively.
@@ -179,7 +179,7 @@ fn remove_directives(node: Node) -> Node {
         }
         scalar @ Value::Scalar(_) => scalar,
     };
-    Node::new(node.place, value)
+    Node::new(node.location, value)
 }
 
 /// Converts a list of `KEY=value` to a map. An element without `=` becomes a key whose value is null.
@@ -207,11 +207,11 @@ fn list_to_map(node: Node, split: fn(&str) -> (&str, Option<&str>)) -> Node {
             Some(text) => Scalar { text: text.to_owned(), plain: false },
             None => Scalar::null(),
         };
-        let value_node = Node::new(element.place.clone(), Value::Scalar(scalar)).with_directive(element.directive);
+        let value_node = Node::new(element.location.clone(), Value::Scalar(scalar)).with_directive(element.directive);
 
         // If the list repeats a key, its last value is used.
         entries.retain(|earlier| earlier.key != key);
-        entries.push(Entry { key: key.to_owned(), location: element.place.clone(), node: value_node });
+        entries.push(Entry { key: key.to_owned(), location: element.location.clone(), node: value_node });
     }
     Node { value: Value::Map(entries), ..node }
 }
@@ -221,7 +221,7 @@ fn text_to_list(node: Node) -> Node {
     if node.as_text().is_none() {
         return node;
     }
-    Node::new(node.place.clone(), Value::List(vec![node]))
+    Node::new(node.location.clone(), Value::List(vec![node]))
 }
 
 /// Returns the text that a map has for a key.

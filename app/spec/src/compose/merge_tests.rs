@@ -2,17 +2,17 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
-use crate::compose::{emit, read};
+use crate::compose::{parse_file, to_sorted_yaml};
 
 fn merge_texts(files: &[&str]) -> (String, Vec<String>) {
     let mut problems = Problems::default();
     let trees: Vec<Node> = files
         .iter()
         .enumerate()
-        .map(|(number, text)| read(&format!("{}.yml", number + 1), text.as_bytes(), &mut problems).unwrap())
+        .map(|(number, text)| parse_file(&format!("{}.yml", number + 1), text.as_bytes(), &mut problems).unwrap())
         .collect();
     let tree = merge(trees, &mut problems).unwrap();
-    (emit(&tree), problems.lines())
+    (to_sorted_yaml(&tree), problems.all_error_lines())
 }
 
 #[track_caller]

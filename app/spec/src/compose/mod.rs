@@ -27,23 +27,22 @@ mod to_spec;
 mod write_yaml;
 mod yaml_number;
 mod yaml_tree;
-pub use absolute_paths::absolute_paths;
-pub use fields::At;
+pub use absolute_paths::make_paths_absolute;
+pub use fields::Located;
 pub use from_spec::write_service;
-pub use interpolate::{escape, interpolate};
+pub use interpolate::{escape_dollars, interpolate};
 pub use merge::merge;
-pub use override_file::{Version, override_file};
-pub use parse_yaml::read;
+pub use override_file::{Version, write_override_file};
+pub use parse_yaml::parse_file;
 pub use problem::Problems;
-pub use resolve::{OF_EVERY_ENGINE, absolute};
-pub use schema::{Origin, shape};
-pub use to_spec::{DeployContext, EnvFileError, Stack, StackSecret, convert, is_name};
-pub use write_yaml::{emit, emit_as_it_is};
+pub use resolve::{BUILT_IN_NETWORKS, absolute_path};
+pub use schema::{Origin, read_compose};
+pub use to_spec::{DeployContext, EnvFileError, Stack, StackSecret, convert_to_stack, is_valid_name};
+pub use write_yaml::{to_sorted_yaml, to_yaml};
 pub use yaml_tree::Node;
 
 /// The label in which Docker records the stack that a service or secret belongs to.
-// RENAME: NAMESPACE_LABEL
-pub const NAMESPACE: &str = wardroom_api::teams::STACK_LABEL;
+pub const NAMESPACE_LABEL: &str = wardroom_api::teams::STACK_LABEL;
 
 #[cfg(test)]
 #[path = "fuzz_tests.rs"]

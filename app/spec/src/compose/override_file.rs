@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::write_yaml::{MapBuilder, emit_as_it_is, list_node, plain_node, text_node};
+use super::write_yaml::{MapBuilder, list_node, plain_node, text_node, to_yaml};
 use super::yaml_tree::{Entry, Node, Value};
 
 /// The name and the labels that one version of a secret or config has in a Docker Swarm.
@@ -17,8 +17,11 @@ pub struct Version {
 /// Returns the text of a compose file that overrides the declarations in `root` so that they use the given `versions`,
 /// or `None` if there is nothing to override. Each key of `versions` is a section (`secrets` or `configs`) and a key in
 /// that section. `directory` is the directory of the first compose file.
-// RENAME: write_override_file
-pub fn override_file(root: &Node, directory: &Path, versions: &BTreeMap<(&str, String), Version>) -> Option<String> {
+pub fn write_override_file(
+    root: &Node,
+    directory: &Path,
+    versions: &BTreeMap<(&str, String), Version>,
+) -> Option<String> {
     let mut file = MapBuilder::default();
     for section in root.entries() {
         let mut overrides = MapBuilder::default();
@@ -37,7 +40,7 @@ pub fn override_file(root: &Node, directory: &Path, versions: &BTreeMap<(&str, S
     if let Some(format_version) = root.get("version") {
         file.set("version", format_version.clone());
     }
-    Some(emit_as_it_is(&file.into_node()))
+    Some(to_yaml(&file.into_node()))
 }
 
 fn find_version<'a>(
@@ -100,22 +103,23 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use super::*;
-    use crate::compose::{Problems, read};
+    use crate::compose::{Problems, parse_file};
 
     #[test]
     fn only_changed_entries_are_written() {
         let file = b"version: '3.8'\nservices: {web: {image: a}}\n\
                     secrets:\n  pw: {file: pw.txt, labels: [a=b]}\n  key: {file: key.txt}\n";
-        let tree = read("app.yml", file, &mut Problems::default()).unwrap();
+        let tree = parse_file("app.yml", file, &mut Problems::default()).unwrap();
         let versions =
             |labels| BTreeMap::from([(("secrets", "pw".to_owned()), Version { name: "app_pw_v2".into(), labels })]);
-        let kept = override_file(&tree, Path::new("/srv"), &versions(None)).unwrap();
+        let kept = write_override_file(&tree, Path::new("/srv"), &versions(None)).unwrap();
         assert!(kept.contains("external: true\n    name: app_pw_v2") && !kept.contains("file"), "{kept}");
-        let text = override_file(&tree, Path::new("/srv"), &versions(Some([("v".into(), "2".into())].into()))).unwrap();
+        let text =
+            write_override_file(&tree, Path::new("/srv"), &versions(Some([("v".into(), "2".into())].into()))).unwrap();
         assert!(!text.contains("key") && !text.contains("services"), "{text}");
         for part in ["version: \"3.8\"", "file: /srv/pw.txt", "name: app_pw_v2", "- a=b", "- v=2"] {
             assert!(text.contains(part), "{part}: {text}");
         }
-        assert!(override_file(&tree, Path::new("/srv"), &BTreeMap::new()).is_none());
+        assert!(write_override_file(&tree, Path::new("/srv"), &BTreeMap::new()).is_none());
     }
 }

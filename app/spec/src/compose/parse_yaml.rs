@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, StrInput, Tag};
-use wardroom_keys::saved_text;
+use wardroom_keys::normalize_to_utf8;
 use wardroom_report::lookalike;
 
 use super::problem::Problems;
@@ -26,11 +26,10 @@ const NO_ANCHOR: usize = 0;
 
 /// Parses a YAML file that has one document. `file` is the name of the file for messages. Returns `None` after an error
 /// that stops the parser. Other errors, such as duplicate keys, are added to `problems`, and a tree is still returned.
-// RENAME: parse_file
-pub fn read(file: &str, bytes: &[u8], problems: &mut Problems) -> Option<Node> {
+pub fn parse_file(file: &str, bytes: &[u8], problems: &mut Problems) -> Option<Node> {
     let file: Arc<str> = file.into();
     // Editors on Windows may save UTF-16 or add a byte order mark.
-    let utf8 = saved_text(bytes);
+    let utf8 = normalize_to_utf8(bytes);
     let bytes = match &utf8 {
         Some(text) => text.expose(),
         None => bytes,
@@ -75,7 +74,7 @@ fn location_after(file: &Arc<str>, prefix: &str) -> SourceLocation {
 fn find_lookalike_separator(text: &str) -> Option<&'static str> {
     let mut expects_separator = true;
     for character in text.chars().filter(|character| *character != ' ') {
-        if expects_separator && let Some(description) = lookalike::name(character) {
+        if expects_separator && let Some(description) = lookalike::describe(character) {
             return Some(description);
         }
         expects_separator = matches!(character, ':' | '-');
@@ -218,7 +217,7 @@ impl<'t> TreeBuilder<'t, '_> {
             // A copy of the node is kept for later aliases, so its memory counts twice.
             self.total_bytes += size.bytes;
         }
-        self.check_limits(&node.place, depth + size.levels)?;
+        self.check_limits(&node.location, depth + size.levels)?;
         if anchor != NO_ANCHOR {
             self.anchors.insert(anchor, (node.clone(), size));
         }
@@ -230,7 +229,7 @@ impl<'t> TreeBuilder<'t, '_> {
         let effect = self.interpret_tag(tag, &location);
         let plain = style == ScalarStyle::Plain && !effect.forces_text;
         if plain && let Some(lookalike) = find_lookalike_separator(&text) {
-            self.problems.warn_each(&location, format!("this text has {lookalike}"));
+            self.problems.warn_at_every_location(&location, format!("this text has {lookalike}"));
         }
         Node::new(location, Value::Scalar(Scalar { text, plain })).with_directive(effect.directive)
     }
@@ -293,7 +292,7 @@ impl<'t> TreeBuilder<'t, '_> {
         let mut maps_to_merge = Vec::new();
         while let Some(key_node) = self.read_child(depth, size)? {
             let Some(node) = self.read_child(depth, size)? else { break };
-            let location = key_node.place;
+            let location = key_node.location;
             let Value::Scalar(key) = key_node.value else {
                 self.problems.refuse(&location, "a key must be a string, not a list or a map");
                 continue;
@@ -314,7 +313,8 @@ impl<'t> TreeBuilder<'t, '_> {
         // Merged entries are added last and only for missing keys, because the map's own entries take priority.
         for source in maps_to_merge {
             let Value::Map(source_entries) = source.value else {
-                self.problems.refuse(&source.place, format!("`<<` requires a map, but this is {}", source.type_name()));
+                self.problems
+                    .refuse(&source.location, format!("`<<` requires a map, but this is {}", source.type_name()));
                 continue;
             };
             for entry in source_entries {

@@ -7,16 +7,16 @@ use crate::compose::yaml_tree::{Scalar, Value};
 
 fn tree(text: &str) -> Node {
     let mut problems = Problems::default();
-    let tree = read("c.yml", text.as_bytes(), &mut problems);
-    assert_eq!(problems.lines(), Vec::<String>::new());
+    let tree = parse_file("c.yml", text.as_bytes(), &mut problems);
+    assert_eq!(problems.all_error_lines(), Vec::<String>::new());
     tree.unwrap()
 }
 
 #[track_caller]
 fn assert_refused(bytes: &[u8], expected: &[&str]) -> Option<Node> {
     let mut problems = Problems::default();
-    let tree = read("c.yml", bytes, &mut problems);
-    assert_eq!(problems.lines(), expected);
+    let tree = parse_file("c.yml", bytes, &mut problems);
+    assert_eq!(problems.all_error_lines(), expected);
     tree
 }
 
@@ -32,9 +32,9 @@ fn every_node_has_its_location() {
     let root = tree("services:\n  web:\n    ports: [\"80:80\", 81]\n    mode: 0440 # a remark\n    none: ~\n");
     let web = root.get("services").and_then(|node| node.get("web")).unwrap();
     let ports = web.get("ports").unwrap();
-    assert_eq!(ports.place.to_string(), "c.yml:3:12");
+    assert_eq!(ports.location.to_string(), "c.yml:3:12");
     let Value::List(ports) = &ports.value else { panic!() };
-    assert_eq!(ports[1].place.to_string(), "c.yml:3:22");
+    assert_eq!(ports[1].location.to_string(), "c.yml:3:22");
     assert!(!scalar(&ports[0]).plain && scalar(&ports[1]).plain);
     assert_eq!(scalar(web.get("mode").unwrap()).text, "0440");
     assert!(web.get("none").unwrap().is_null());
@@ -57,7 +57,7 @@ fn anchors_and_merge_keys_are_resolved() {
     let used = root.get("use").unwrap();
     let word = |key: &str| scalar(used.get(key).unwrap()).text.as_str();
     assert_eq!((word("one"), word("two"), word("three")), ("own", "2", "3"));
-    assert_eq!(used.get("two").unwrap().place.to_string(), "c.yml:1:23");
+    assert_eq!(used.get("two").unwrap().location.to_string(), "c.yml:1:23");
 }
 
 #[test]
@@ -90,13 +90,13 @@ fn files_that_are_not_compose_files_are_refused_with_a_reason() {
 #[test]
 fn a_tab_in_the_indentation_is_reported() {
     let mut problems = Problems::default();
-    assert!(read("c.yml", b"services:\n\tweb: 1\n", &mut problems).is_none());
-    let [line] = problems.lines().try_into().unwrap();
+    assert!(parse_file("c.yml", b"services:\n\tweb: 1\n", &mut problems).is_none());
+    let [line] = problems.all_error_lines().try_into().unwrap();
     assert!(line.starts_with("c.yml:2:"), "{line}");
     assert!(line.ends_with("the indentation contains a tab; YAML only allows spaces"), "{line}");
     let mut problems = Problems::default();
-    assert!(read("c.yml", b"a: \"open\nb: 1\n", &mut problems).is_none());
-    assert!(problems.lines()[0].contains("invalid YAML: "), "{:?}", problems.lines());
+    assert!(parse_file("c.yml", b"a: \"open\nb: 1\n", &mut problems).is_none());
+    assert!(problems.all_error_lines()[0].contains("invalid YAML: "), "{:?}", problems.all_error_lines());
 }
 
 #[test]
@@ -107,8 +107,8 @@ fn aliases_cannot_make_a_file_grow_without_limit() {
     };
     let bomb = (0..20).map(level).collect::<Vec<_>>().join("\n");
     let mut problems = Problems::default();
-    assert!(read("c.yml", bomb.as_bytes(), &mut problems).is_none());
-    assert!(problems.lines()[0].contains("grows beyond 100000 values"), "{:?}", problems.lines());
+    assert!(parse_file("c.yml", bomb.as_bytes(), &mut problems).is_none());
+    assert!(problems.all_error_lines()[0].contains("grows beyond 100000 values"), "{:?}", problems.all_error_lines());
 
     let link = |level: usize| match level {
         0 => "a0: &a0 {}".to_owned(),
@@ -116,8 +116,8 @@ fn aliases_cannot_make_a_file_grow_without_limit() {
     };
     let chain = (0..200).map(link).collect::<Vec<_>>().join("\n");
     let mut problems = Problems::default();
-    assert!(read("c.yml", chain.as_bytes(), &mut problems).is_none());
-    assert!(problems.lines()[0].contains("nested too deeply"), "{:?}", problems.lines());
+    assert!(parse_file("c.yml", chain.as_bytes(), &mut problems).is_none());
+    assert!(problems.all_error_lines()[0].contains("nested too deeply"), "{:?}", problems.all_error_lines());
 
     assert_refused(
         b"a: &a [*a]\n",
@@ -126,8 +126,8 @@ fn aliases_cannot_make_a_file_grow_without_limit() {
     for open in ["[", "{a: ", "- "] {
         let deep = open.repeat(5_000);
         let mut problems = Problems::default();
-        assert!(read("c.yml", deep.as_bytes(), &mut problems).is_none());
-        assert_eq!(problems.lines().len(), 1);
+        assert!(parse_file("c.yml", deep.as_bytes(), &mut problems).is_none());
+        assert_eq!(problems.all_error_lines().len(), 1);
     }
     let long = vec![b'#'; BYTES_MAX + 1];
     assert_refused(&long, &["c.yml:1:1: the file is larger than 1 MiB, which is too large for a compose file"]);
@@ -136,8 +136,8 @@ fn aliases_cannot_make_a_file_grow_without_limit() {
 #[test]
 fn an_alias_without_an_anchor_is_refused_by_the_parser() {
     let mut problems = Problems::default();
-    assert!(read("c.yml", b"a: *nobody\n", &mut problems).is_none());
-    assert!(problems.lines()[0].starts_with("c.yml:1:4: "), "{:?}", problems.lines());
+    assert!(parse_file("c.yml", b"a: *nobody\n", &mut problems).is_none());
+    assert!(problems.all_error_lines()[0].starts_with("c.yml:1:4: "), "{:?}", problems.all_error_lines());
 }
 
 #[test]
@@ -147,8 +147,12 @@ fn copies_of_a_long_value_are_limited() {
     let anchors = format!("x-a: {}{long}{}", "&a [".repeat(60), "]".repeat(60));
     for text in [aliases, anchors] {
         let mut problems = Problems::default();
-        assert!(read("c.yml", text.as_bytes(), &mut problems).is_none());
-        assert!(problems.lines().concat().contains("grows beyond 16 MiB"), "{:?}", problems.lines());
+        assert!(parse_file("c.yml", text.as_bytes(), &mut problems).is_none());
+        assert!(
+            problems.all_error_lines().concat().contains("grows beyond 16 MiB"),
+            "{:?}",
+            problems.all_error_lines()
+        );
     }
 }
 
@@ -163,8 +167,8 @@ fn a_character_that_only_looks_like_a_space_or_a_quote_is_named() {
         ("a: 5\u{a0}kg\nb: \"\u{a0}\"\n", ""),
     ] {
         let mut problems = Problems::default();
-        read("f", text.as_bytes(), &mut problems);
-        let messages = problems.lines().into_iter().chain(problems.warnings()).collect::<String>();
+        parse_file("f", text.as_bytes(), &mut problems);
+        let messages = problems.all_error_lines().into_iter().chain(problems.warnings()).collect::<String>();
         assert!(messages.starts_with(expected) && messages.is_empty() == expected.is_empty(), "{text}: {messages}");
     }
 }

@@ -31,7 +31,7 @@ pub struct Problems {
     errors: BTreeSet<Problem>,
     /// Maps each message from [`Self::warn`] to the first location that has caused it.
     unique_warnings: BTreeMap<String, SourceLocation>,
-    /// The warnings from [`Self::warn_each`].
+    /// The warnings from [`Self::warn_at_every_location`].
     repeated_warnings: BTreeSet<Problem>,
 }
 
@@ -51,14 +51,12 @@ impl Problems {
 
     /// Adds a warning that is reported for every location that causes it. Use this if only the location tells the user
     /// which value the message is about.
-    // RENAME: warn_at_every_location
-    pub fn warn_each(&mut self, location: &SourceLocation, message: impl Into<String>) {
+    pub fn warn_at_every_location(&mut self, location: &SourceLocation, message: impl Into<String>) {
         self.repeated_warnings.insert(Problem { location: location.clone(), message: message.into() });
     }
 
     /// Whether there are no errors. There may still be warnings.
-    // RENAME: has_no_errors
-    pub fn is_empty(&self) -> bool {
+    pub fn has_no_errors(&self) -> bool {
         self.errors.is_empty()
     }
 
@@ -72,8 +70,7 @@ impl Problems {
     }
 
     /// Returns one line for each error, sorted by location. If there are too many, a last line counts the others.
-    // RENAME: error_lines
-    pub fn errors(&self) -> Vec<String> {
+    pub fn error_lines(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.errors.iter().take(LISTED_ERRORS_MAX).map(Problem::to_line).collect();
         let unlisted = self.errors.len().saturating_sub(LISTED_ERRORS_MAX);
         if unlisted > 0 {
@@ -84,24 +81,22 @@ impl Problems {
 
     /// If there are errors, fails with a report that lists them as reasons why the compose file cannot be deployed.
     pub fn check(&self) -> Result<(), Report> {
-        self.check_as("the compose file cannot be deployed")
+        self.check_with_heading("the compose file cannot be deployed")
     }
 
     /// If there are errors, fails with a report that lists them below the `heading`.
-    // RENAME: check_with_heading
-    pub fn check_as(&self, heading: &str) -> Result<(), Report> {
+    pub fn check_with_heading(&self, heading: &str) -> Result<(), Report> {
         let heading = match self.errors.len() {
             0 => return Ok(()),
             1 => heading.to_owned(),
             count => format!("{heading}, for {count} reasons"),
         };
-        Err(Report::new(Exit::Usage, format!("{heading}:\n{}", self.errors().join("\n")))
+        Err(Report::new(Exit::Usage, format!("{heading}:\n{}", self.error_lines().join("\n")))
             .hint("nothing was changed; correct the lines above, then run the command again"))
     }
 
     /// Returns one line for each error, however many there are.
-    // RENAME: all_error_lines
-    pub fn lines(&self) -> Vec<String> {
+    pub fn all_error_lines(&self) -> Vec<String> {
         self.errors.iter().map(Problem::to_line).collect()
     }
 }

@@ -9,8 +9,7 @@ use super::yaml_tree::SourceLocation;
 use crate::did_you_mean;
 
 /// The networks that every container engine has. A compose file can use them without declaring them.
-// RENAME: BUILT_IN_NETWORKS
-pub const OF_EVERY_ENGINE: &[&str] = &["host", "none", "bridge"];
+pub const BUILT_IN_NETWORKS: &[&str] = &["host", "none", "bridge"];
 
 /// The two usual paths of the socket of a machine's container engine.
 const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -37,7 +36,7 @@ pub fn resolve_networks(
             networks.push(resolve_declared_network(reference, declaration.clone(), &service.key, context.stack));
         } else if key == "default" {
             networks.push(resolve_declared_network(reference, Declaration::default(), &service.key, context.stack));
-        } else if OF_EVERY_ENGINE.contains(&key) {
+        } else if BUILT_IN_NETWORKS.contains(&key) {
             networks.push(v1::NetworkUse { name: reference.key, ..reference.settings });
         } else {
             let message = undefined_reference_message(&service.key, "network", key, compose.networks.keys());
@@ -102,7 +101,7 @@ pub fn resolve_mounts(
 ) -> Vec<v1::Mount> {
     let mut mounts = Vec::new();
     for located_mount in &service.mounts {
-        let location = &located_mount.place;
+        let location = &located_mount.location;
         let mut mount = located_mount.value.clone();
         match mount.kind() {
             v1::MountKind::Bind => match resolve_host_path(&mount.source, context) {
@@ -171,18 +170,17 @@ fn resolve_host_path(path: &str, context: &DeployContext<'_>) -> Result<String, 
     if let Some(below_home) = path.strip_prefix('~')
         && (below_home.is_empty() || below_home.starts_with('/'))
     {
-        let home = (context.lookup)("HOME").ok_or(HostPathError::NoHome)?;
+        let home = (context.lookup_variable)("HOME").ok_or(HostPathError::NoHome)?;
         return Ok(normalize_path(&format!("{home}{below_home}")));
     }
-    if context.folder.is_empty() && !path.starts_with('/') {
+    if context.directory.is_empty() && !path.starts_with('/') {
         return Err(if path.starts_with('~') { HostPathError::NoHome } else { HostPathError::NoDirectory });
     }
-    Ok(absolute(path, context.folder))
+    Ok(absolute_path(path, context.directory))
 }
 
 /// Returns an absolute path without `.` and `..`. A relative `path` is resolved against `directory`.
-// RENAME: absolute_path
-pub fn absolute(path: &str, directory: &str) -> String {
+pub fn absolute_path(path: &str, directory: &str) -> String {
     if path.starts_with('/') { normalize_path(path) } else { normalize_path(&format!("{directory}/{path}")) }
 }
 

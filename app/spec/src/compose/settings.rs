@@ -7,7 +7,7 @@ use wardroom_api::v1::Ulimit;
 use wardroom_engine::settings::{Form, Setting};
 
 use super::fields::{
-    At, Fields, KeyReason, KeyReasons, one_key_per_row, read_located_text, read_pairs, read_text, read_text_list,
+    Fields, KeyReason, KeyReasons, Located, one_key_per_row, read_located_text, read_pairs, read_text, read_text_list,
 };
 use super::file_mode;
 use super::problem::Problems;
@@ -86,11 +86,11 @@ pub fn read_setting<O>(form: &Form<O>, node: &Node, subject: &str, object: &mut 
         // The `schema` module reads these itself, because they depend on the environment or on other parts of the file.
         (Form::Environment(_) | Form::Part(_), _) => {}
         (Form::Command(field), Value::List(_)) => *field(object) = read_arguments(node, subject, problems),
-        (Form::Test(field), Value::List(_)) => *field(object) = read_health_test(node, subject, problems),
+        (Form::HealthCommand(field), Value::List(_)) => *field(object) = read_health_test(node, subject, problems),
         _ => {
             for text in read_as_option_values(form, node, subject, problems) {
-                if let Err(error) = setting_text::put(form, &text.value, object) {
-                    problems.refuse(&text.place, format!("{subject}: {error}"));
+                if let Err(error) = setting_text::set_value(form, &text.value, object) {
+                    problems.refuse(&text.location, format!("{subject}: {error}"));
                 }
             }
         }
@@ -99,7 +99,12 @@ pub fn read_setting<O>(form: &Form<O>, node: &Node, subject: &str, object: &mut 
 
 /// Converts the YAML value of a setting to the texts that its command-line option would take, so that the same parser
 /// handles both. For example, the map `{a: 1, b: 2}` becomes `a=1` and `b=2`.
-fn read_as_option_values<O>(form: &Form<O>, node: &Node, subject: &str, problems: &mut Problems) -> Vec<At<String>> {
+fn read_as_option_values<O>(
+    form: &Form<O>,
+    node: &Node,
+    subject: &str,
+    problems: &mut Problems,
+) -> Vec<Located<String>> {
     match (form, &node.value) {
         (Form::Ulimits(_), Value::Map(entries)) => {
             entries.iter().filter_map(|entry| read_ulimit(entry, subject, problems)).collect()
@@ -107,7 +112,7 @@ fn read_as_option_values<O>(form: &Form<O>, node: &Node, subject: &str, problems
         (Form::Pairs(_) | Form::Labels(_) | Form::LogOptions(_), _) | (Form::Hosts(_), Value::Map(_)) => {
             read_pairs(node, subject, problems)
                 .into_iter()
-                .map(|(key, pair)| At::new(pair.place, format!("{key}={}", pair.value.unwrap_or_default())))
+                .map(|(key, pair)| Located::new(pair.location, format!("{key}={}", pair.value.unwrap_or_default())))
                 .collect()
         }
         (Form::Permissions(_), _) => {
@@ -134,19 +139,19 @@ fn read_health_test(node: &Node, subject: &str, problems: &mut Problems) -> Vec<
     };
     if !is_valid {
         let message = format!("{subject} must be [CMD, program, ...], [CMD-SHELL, line], [NONE] or one line of text");
-        problems.refuse(&node.place, message);
+        problems.refuse(&node.location, message);
     }
     arguments
 }
 
 /// Reads one entry of `ulimits:`, and returns it as `NAME=LIMIT` or `NAME=SOFT:HARD`.
-fn read_ulimit(entry: &Entry, ulimits_subject: &str, problems: &mut Problems) -> Option<At<String>> {
+fn read_ulimit(entry: &Entry, ulimits_subject: &str, problems: &mut Problems) -> Option<Located<String>> {
     let subject = format!("{ulimits_subject}.{}", entry.key);
     let limits = match entry.node.value {
         Value::Map(_) => read_soft_and_hard_limit(&entry.node, &subject, problems)?,
         _ => read_text(&entry.node, &subject, problems)?,
     };
-    Some(At::new(entry.location.clone(), format!("{}={limits}", entry.key)))
+    Some(Located::new(entry.location.clone(), format!("{}={limits}", entry.key)))
 }
 
 /// Reads a map with the keys `soft` and `hard`, and returns `SOFT:HARD`. If only one is given, it is used for both.
@@ -168,7 +173,7 @@ pub fn write_settings<O: Default + Clone>(settings: &[Setting<O>], object: &O) -
     let mut object = object.clone();
     let mut map = MapBuilder::default();
     for setting in settings.iter().filter(|setting| !setting.key.is_empty()) {
-        let texts = setting_text::texts(&setting.form, &mut object);
+        let texts = setting_text::format_unless_default(&setting.form, &mut object);
         if !texts.is_empty() {
             map.set(setting.key, setting_node(&setting.form, &texts, &mut object));
         }
@@ -179,12 +184,15 @@ pub fn write_settings<O: Default + Clone>(settings: &[Setting<O>], object: &O) -
 /// Builds the YAML value of a setting. `texts` is its formatted value, which has only one element unless it is a list.
 fn setting_node<O>(form: &Form<O>, texts: &[String], object: &mut O) -> Node {
     match form {
-        Form::Text(_) | Form::Signal(_) | Form::Cpus(_) | Form::Span(_) | Form::OptionalSpan(_) | Form::Choice(..) => {
-            text_node(&texts.concat())
-        }
+        Form::Text(_)
+        | Form::Signal(_)
+        | Form::Cpus(_)
+        | Form::Duration(_)
+        | Form::OptionalDuration(_)
+        | Form::Choice(..) => text_node(&texts.concat()),
         Form::Pairs(field) | Form::Labels(field) | Form::LogOptions(field) => map_node(field(object)),
         Form::Ulimits(field) => ulimits_node(field(object)),
-        Form::Command(_) | Form::Test(_) => text_list_node(texts),
+        Form::Command(_) | Form::HealthCommand(_) => text_list_node(texts),
         _ if form.is_list() => text_list_node(texts),
         _ => plain_node(texts.concat()),
     }

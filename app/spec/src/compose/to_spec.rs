@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use wardroom_api::v1::{self, Executor};
 
-use super::fields::{At, Pairs};
+use super::fields::{Located, Pairs};
 use super::insertion_budget::InsertionBudget;
 use super::interpolate::Lookup;
 use super::problem::Problems;
 use super::resolve::{resolve_mounts, resolve_networks, undefined_reference_message};
 use super::schema::{Compose, Kind, Origin, Secret, Service};
 use super::yaml_tree::SourceLocation;
-use super::{NAMESPACE, dotenv};
-use crate::networks::join;
+use super::{NAMESPACE_LABEL, dotenv};
+use crate::networks::join_network;
 
 /// What the conversion needs to know in addition to the compose file.
 pub struct DeployContext<'a> {
@@ -22,14 +22,11 @@ pub struct DeployContext<'a> {
     /// stack label.
     pub stack: &'a str,
     /// The absolute directory of the first compose file. It is empty if the text does not come from a file.
-    // RENAME: directory
-    pub folder: &'a str,
+    pub directory: &'a str,
     /// Returns the value of a variable in the user's environment.
-    // RENAME: lookup_variable
-    pub lookup: Lookup<'a>,
+    pub lookup_variable: Lookup<'a>,
     /// Reads an `env_file`, given its path as it is written in the compose file.
-    // RENAME: read_env_file
-    pub file: &'a dyn Fn(&str) -> Result<Vec<u8>, EnvFileError>,
+    pub read_env_file: &'a dyn Fn(&str) -> Result<Vec<u8>, EnvFileError>,
 }
 
 /// Why an `env_file` cannot be used. Each variant has the path as it is written in the compose file.
@@ -41,8 +38,7 @@ pub enum EnvFileError {
     TooLarge { path: String },
     /// The compose file is being edited in the console, so there is no directory in which to look for the path.
     #[error("{path} cannot be read here; write the variables under `environment:`")]
-    // RENAME: NoDirectory
-    NoFolder { path: String },
+    NoDirectory { path: String },
 }
 
 /// Returns the name that an object of the compose file has in the cluster. An explicit `name:` is used as it is.
@@ -58,7 +54,7 @@ pub fn name_in_cluster(key: &str, explicit_name: Option<&String>, is_external: b
 /// Adds the label that marks an object as part of the stack, unless the stack's name is empty.
 pub fn add_stack_label(labels: &mut BTreeMap<String, String>, stack: &str) {
     if !stack.is_empty() {
-        labels.insert(NAMESPACE.to_owned(), stack.to_owned());
+        labels.insert(NAMESPACE_LABEL.to_owned(), stack.to_owned());
     }
 }
 
@@ -68,7 +64,7 @@ pub struct Stack {
     /// The secrets sorted by name, followed by the configs sorted by name.
     pub secrets: Vec<StackSecret>,
     /// The services sorted by name, with all defaults filled in.
-    pub services: Vec<At<v1::ServiceSpec>>,
+    pub services: Vec<Located<v1::ServiceSpec>>,
 }
 
 /// A secret or config that the stack needs.
@@ -78,8 +74,7 @@ pub struct StackSecret {
     pub key: String,
     /// Its name in the cluster.
     pub name: String,
-    // RENAME: location
-    pub place: SourceLocation,
+    pub location: SourceLocation,
     pub origin: Origin,
     pub labels: BTreeMap<String, String>,
     pub template_driver: String,
@@ -87,14 +82,13 @@ pub struct StackSecret {
 
 /// Converts a compose file into the objects that the cluster should have. The result must not be deployed if errors
 /// were added to `problems`.
-// RENAME: convert_to_stack
-pub fn convert(compose: &Compose, context: &DeployContext<'_>, problems: &mut Problems) -> Stack {
+pub fn convert_to_stack(compose: &Compose, context: &DeployContext<'_>, problems: &mut Problems) -> Stack {
     if let Some(name) = &compose.name
         && name.value != context.stack
     {
         let warning =
             format!("the stack name {} in the file is ignored; the name from the command line is used", name.value);
-        problems.warn(&name.place, warning);
+        problems.warn(&name.location, warning);
     }
 
     let mut secrets = convert_secrets(&compose.secrets, Kind::Secret, context.stack, problems);
@@ -115,7 +109,7 @@ fn convert_secrets(
     let mut secrets = Vec::new();
     for (key, declaration) in declarations {
         let name = secret_name(key, declaration, stack);
-        if !is_name(&name, 64, "-_.") {
+        if !is_valid_name(&name, 64, "-_.") {
             let message = format!(
                 "{noun} {key}: {name} is not a valid name; use at most 64 letters, digits, -, _ and ., starting and \
                  ending with a letter or digit. A `name:` in the file is not prefixed with the stack name"
@@ -130,7 +124,7 @@ fn convert_secrets(
         secrets.push(StackSecret {
             key: key.clone(),
             name: format!("{}{name}", kind.name_prefix()),
-            place: declaration.location.clone(),
+            location: declaration.location.clone(),
             origin,
             labels,
             template_driver: declaration.template_driver.clone(),
@@ -138,7 +132,7 @@ fn convert_secrets(
     }
 
     secrets.sort_by(|a, b| a.name.cmp(&b.name));
-    let names = secrets.iter().map(|secret| (secret.name.as_str(), &secret.place));
+    let names = secrets.iter().map(|secret| (secret.name.as_str(), &secret.location));
     refuse_duplicate_names(noun, names, problems);
     secrets
 }
@@ -148,12 +142,12 @@ fn convert_services(
     compose: &Compose,
     context: &DeployContext<'_>,
     problems: &mut Problems,
-) -> Vec<At<v1::ServiceSpec>> {
+) -> Vec<Located<v1::ServiceSpec>> {
     let budget = InsertionBudget::default();
     let charging_context = DeployContext {
-        lookup: &|name| budget.lookup_and_charge(name, context.lookup),
-        file: &|path| {
-            let bytes = if budget.is_exceeded() { Vec::new() } else { (context.file)(path)? };
+        lookup_variable: &|name| budget.lookup_and_charge(name, context.lookup_variable),
+        read_env_file: &|path| {
+            let bytes = if budget.is_exceeded() { Vec::new() } else { (context.read_env_file)(path)? };
             budget.charge(bytes.len());
             Ok(bytes)
         },
@@ -167,11 +161,11 @@ fn convert_services(
             problems.refuse(&service.location, InsertionBudget::EXCEEDED_MESSAGE);
             break;
         }
-        services.push(At::new(service.location.clone(), spec));
+        services.push(Located::new(service.location.clone(), spec));
     }
 
     services.sort_by(|a, b| a.value.name.cmp(&b.value.name));
-    let names = services.iter().map(|service| (service.value.name.as_str(), &service.place));
+    let names = services.iter().map(|service| (service.value.name.as_str(), &service.location));
     refuse_duplicate_names("service", names, problems);
     services
 }
@@ -205,7 +199,7 @@ fn service_spec(
 ) -> v1::ServiceSpec {
     let key = &service.key;
     let name = if context.stack.is_empty() { key.clone() } else { format!("{}_{key}", context.stack) };
-    if !is_name(&name, 63, "-_") {
+    if !is_valid_name(&name, 63, "-_") {
         let message = format!(
             "service {key}: {name} is not a valid name; use at most 63 letters, digits, - and _, starting and ending \
              with a letter or digit"
@@ -235,7 +229,7 @@ fn run_spec(service: &Service, compose: &Compose, context: &DeployContext<'_>, p
     }
     add_stack_label(&mut run.container_labels, context.stack);
     for network in resolve_networks(service, compose, context, problems) {
-        join(&mut run, network);
+        join_network(&mut run, network);
     }
     run.mounts = resolve_mounts(service, compose, context, problems);
     run
@@ -252,17 +246,17 @@ fn resolve_environment(service: &Service, context: &DeployContext<'_>, problems:
     for (name, variable) in variables {
         let value = match variable.value {
             Some(value) => Some(value),
-            None => (context.lookup)(&name),
+            None => (context.lookup_variable)(&name),
         };
         if let Some(value) = value {
             assignments.push(format!("{name}={value}"));
         } else if service.environment.contains_key(&name) {
             let warning =
                 format!("service {key}: {name} has no value in the file or in your environment; it stays unset");
-            problems.warn(&variable.place, warning);
+            problems.warn(&variable.location, warning);
         } else {
             // This name comes from an env file. It must not be shown, because it may be one line of a private key.
-            problems.warn_each(&variable.place, format!("service {key}: {}", dotenv::NO_VALUE));
+            problems.warn_at_every_location(&variable.location, format!("service {key}: {}", dotenv::NO_VALUE_WARNING));
         }
     }
     assignments
@@ -272,12 +266,12 @@ fn resolve_environment(service: &Service, context: &DeployContext<'_>, problems:
 fn read_env_files(service: &Service, context: &DeployContext<'_>, problems: &mut Problems) -> Pairs {
     let mut variables = Pairs::new();
     for path in &service.env_files {
-        match (context.file)(&path.value) {
+        match (context.read_env_file)(&path.value) {
             Ok(bytes) => {
                 let file_name: Arc<str> = path.value.as_str().into();
                 variables.extend(dotenv::parse_env_file(&file_name, &bytes, problems));
             }
-            Err(error) => problems.refuse(&path.place, format!("service {}: env_file: {error}", service.key)),
+            Err(error) => problems.refuse(&path.location, format!("service {}: env_file: {error}", service.key)),
         }
     }
     variables
@@ -295,7 +289,7 @@ fn resolve_grants(service: &Service, compose: &Compose, stack: &str, problems: &
         };
         let Some(declaration) = declarations.get(key) else {
             let message = undefined_reference_message(&service.key, reference.kind.noun(), key, declarations.keys());
-            problems.refuse(&reference.source.place, message);
+            problems.refuse(&reference.source.location, message);
             continue;
         };
         let secret_name = format!("{}{}", reference.kind.name_prefix(), secret_name(key, declaration, stack));
@@ -307,7 +301,7 @@ fn resolve_grants(service: &Service, compose: &Compose, stack: &str, problems: &
 
 /// Warns about services that share a network but may not find each other by name. Names resolve only within one
 /// machine. The cluster therefore places such services together, unless their placement settings prevent that.
-fn warn_about_separated_services(services: &[At<v1::ServiceSpec>], problems: &mut Problems) {
+fn warn_about_separated_services(services: &[Located<v1::ServiceSpec>], problems: &mut Problems) {
     for (network, members) in services_by_stack_network(services) {
         if members.len() < 2 {
             continue;
@@ -321,12 +315,12 @@ fn warn_about_separated_services(services: &[At<v1::ServiceSpec>], problems: &mu
             separated.value.name,
             other_names.join(", ")
         );
-        problems.warn(&separated.place, warning);
+        problems.warn(&separated.location, warning);
     }
 }
 
 /// Groups services by the networks that they join, considering only the networks that the stack itself creates.
-fn services_by_stack_network(services: &[At<v1::ServiceSpec>]) -> BTreeMap<&str, Vec<&At<v1::ServiceSpec>>> {
+fn services_by_stack_network(services: &[Located<v1::ServiceSpec>]) -> BTreeMap<&str, Vec<&Located<v1::ServiceSpec>>> {
     let mut members: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for service in services {
         let Some(run) = &service.value.run else { continue };
@@ -345,8 +339,7 @@ fn has_own_placement(spec: &v1::ServiceSpec) -> bool {
 
 /// Whether the name starts and ends with a letter or digit, has only letters, digits and `allowed_punctuation` in
 /// between, and is not longer than `max_length`. The cluster requires this of the names of its objects.
-// RENAME: is_valid_name
-pub fn is_name(name: &str, max_length: usize, allowed_punctuation: &str) -> bool {
+pub fn is_valid_name(name: &str, max_length: usize, allowed_punctuation: &str) -> bool {
     name.len() <= max_length
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.ends_with(|c: char| c.is_ascii_alphanumeric())

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
-use crate::compose::{interpolate, merge, read, shape};
+use crate::compose::{interpolate, merge, parse_file, read_compose};
 
 fn lookup_variable(name: &str) -> Option<String> {
     match name {
@@ -14,14 +14,14 @@ fn lookup_variable(name: &str) -> Option<String> {
 
 fn convert_text(text: &str) -> (Stack, Problems) {
     let mut problems = Problems::default();
-    let tree = read("c.yml", text.as_bytes(), &mut problems).unwrap();
+    let tree = parse_file("c.yml", text.as_bytes(), &mut problems).unwrap();
     let tree = merge(vec![interpolate(tree, &lookup_variable, &mut problems)], &mut problems).unwrap();
-    let compose = shape(&tree, &mut problems);
+    let compose = read_compose(&tree, &mut problems);
     let context = DeployContext {
         stack: "shop",
-        folder: "/srv/shop",
-        lookup: &lookup_variable,
-        file: &|path| match path {
+        directory: "/srv/shop",
+        lookup_variable: &lookup_variable,
+        read_env_file: &|path| match path {
             "a.env" => Ok(b"A=file\nB=file\n".to_vec()),
             "key.env" => Ok(b"KEY=MIICdwIB\nADANBgkq\nhkiG9w0B\n".to_vec()),
             _ => Err(crate::compose::EnvFileError::Read {
@@ -30,14 +30,14 @@ fn convert_text(text: &str) -> (Stack, Problems) {
             }),
         },
     };
-    let stack = convert(&compose, &context, &mut problems);
+    let stack = convert_to_stack(&compose, &context, &mut problems);
     (stack, problems)
 }
 
 #[track_caller]
 fn convert_valid(text: &str) -> Stack {
     let (stack, problems) = convert_text(text);
-    assert_eq!(problems.lines(), Vec::<String>::new());
+    assert_eq!(problems.all_error_lines(), Vec::<String>::new());
     stack
 }
 
@@ -64,12 +64,12 @@ fn names_begin_with_the_stack() {
     let stack = convert_valid(STACK);
     let secrets: Vec<&str> = stack.secrets.iter().map(|secret| secret.name.as_str()).collect();
     assert_eq!(secrets, ["shared", "shop_db", "the_key"]);
-    assert_eq!(stack.secrets[1].labels.get(NAMESPACE).map(String::as_str), Some("shop"));
+    assert_eq!(stack.secrets[1].labels.get(NAMESPACE_LABEL).map(String::as_str), Some("shop"));
     assert_eq!(stack.secrets[1].labels.get("team").map(String::as_str), Some("a"));
     let services: Vec<&str> = stack.services.iter().map(|service| service.value.name.as_str()).collect();
     assert_eq!(services, ["shop_api", "shop_web"]);
     let web = &stack.services[1].value;
-    assert_eq!(web.labels.get(NAMESPACE).map(String::as_str), Some("shop"));
+    assert_eq!(web.labels.get(NAMESPACE_LABEL).map(String::as_str), Some("shop"));
     let grants: Vec<(&str, &str)> =
         web.grants.iter().map(|grant| (grant.secret_name.as_str(), grant.target.as_str())).collect();
     assert_eq!(grants, [("shop_db", "db"), ("the_key", "z")]);
@@ -121,7 +121,7 @@ fn undeclared_references_are_refused_by_name() {
          secrets: {dbx: {file: x}}\nnetworks: {net: {external: true}}\n",
     );
     assert_eq!(
-        problems.lines(),
+        problems.all_error_lines(),
         [
             "c.yml:4:15: service a: undefined secret \"db\"; did you mean dbx?",
             "c.yml:5:16: service a: undefined network \"nett\"; did you mean net?",
@@ -137,7 +137,7 @@ fn a_file_of_another_kind_is_named_instead_of_its_keys() {
         ("apiVersion: v1\nkind: Secret\n", "c.yml:1:1: this is a Kubernetes manifest"),
         ("web: {image: x}\n", "c.yml:1:1: this looks like a service; indent it under"),
     ] {
-        let lines = convert_text(text).1.lines();
+        let lines = convert_text(text).1.all_error_lines();
         assert!(lines[0].starts_with(expected) && !lines.concat().contains("remove it"), "{lines:?}");
     }
 }
@@ -149,7 +149,7 @@ fn invalid_and_duplicate_names_are_refused() {
          secrets: {a: {file: a, name: 'x y'}, b: {file: \
          b, name: same}, c: {file: c, name: SAME}}\n",
     );
-    let lines = problems.lines();
+    let lines = problems.all_error_lines();
     assert!(lines[0].starts_with("c.yml:2:12: service a.b: shop_a.b is not a valid name"), "{lines:?}");
     assert!(lines[1].contains("duplicate service shop_web"), "{lines:?}");
     assert!(lines[2].contains("secret a: x y is not a valid name"), "{lines:?}");
@@ -166,7 +166,7 @@ fn services_of_a_stack_find_each_other_on_its_own_network() {
     let stack = convert_valid("services: {a: {image: x}, b: {image: y, networks: {default: {aliases: [c]}}}}");
     let on = |at: usize| stack.services[at].value.run.clone().unwrap().options.unwrap().networks.remove(0);
     assert_eq!(on(0).name, "shop_default");
-    assert_eq!(on(0).own.unwrap().labels, [(NAMESPACE.to_owned(), "shop".to_owned())].into());
+    assert_eq!(on(0).own.unwrap().labels, [(NAMESPACE_LABEL.to_owned(), "shop".to_owned())].into());
     assert_eq!((on(0).aliases, on(1).aliases), (vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]));
     let shared = "services: {a: {image: x}, b: {image: y}}\nnetworks: {default: {external: true, name: edge}}";
     let stack = convert_valid(shared);
@@ -208,14 +208,20 @@ fn a_config_is_mounted_at_the_root_and_a_job_ends() {
 fn what_variables_and_files_insert_into_all_services_is_limited() {
     let long = "a".repeat(200_000);
     let lookup = &|_: &str| Some(long.clone());
-    let context = DeployContext { stack: "s", folder: "/", lookup, file: &|_| Ok(format!("A={long}").into_bytes()) };
+    let context = DeployContext {
+        stack: "s",
+        directory: "/",
+        lookup_variable: lookup,
+        read_env_file: &|_| Ok(format!("A={long}").into_bytes()),
+    };
     for setting in ["env_file: a.env", "environment: [A]", "environment: [A=$A]"] {
         let services = (0..100).map(|number| format!("  s{number}: {{image: a, {setting}}}\n")).collect::<Vec<_>>();
         let mut problems = Problems::default();
-        let tree = crate::compose::read("c.yml", format!("services:\n{}", services.concat()).as_bytes(), &mut problems);
+        let tree =
+            crate::compose::parse_file("c.yml", format!("services:\n{}", services.concat()).as_bytes(), &mut problems);
         let tree = crate::compose::interpolate(tree.unwrap(), lookup, &mut problems);
-        convert(&crate::compose::shape(&tree, &mut problems), &context, &mut problems);
-        let lines = problems.lines();
+        convert_to_stack(&crate::compose::read_compose(&tree, &mut problems), &context, &mut problems);
+        let lines = problems.all_error_lines();
         assert!(lines.len() == 1 && lines[0].ends_with(InsertionBudget::EXCEEDED_MESSAGE), "{setting}: {lines:?}");
     }
 }

@@ -17,14 +17,12 @@ enum KeyOrder {
 }
 
 /// Formats a tree as YAML with sorted keys, so that two outputs can be compared.
-// RENAME: to_sorted_yaml
-pub fn emit(root: &Node) -> String {
+pub fn to_sorted_yaml(root: &Node) -> String {
     format_yaml(root, KeyOrder::Sorted)
 }
 
 /// Formats a tree as YAML, and keeps the order of its keys.
-// RENAME: to_yaml
-pub fn emit_as_it_is(root: &Node) -> String {
+pub fn to_yaml(root: &Node) -> String {
     format_yaml(root, KeyOrder::Original)
 }
 

@@ -5,16 +5,16 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::compose::yaml_tree::{Entry, Scalar, SourceLocation};
-use crate::compose::{Problems, read};
+use crate::compose::{Problems, parse_file};
 
 #[test]
 fn keys_are_sorted_and_quoted_only_if_needed() {
     let mut problems = Problems::default();
     let text = b"b: [1, '1', \"a: b\", {z: ~, a: }]\na: 0440\nc: {}\nd: []\ne: 'x # y'\nf: true\ng: 'true'\n\
                 h: \"two\\nlines\"\ni: {hard: -1, soft: '-1'}\n";
-    let tree = read("c.yml", text, &mut problems).unwrap();
+    let tree = parse_file("c.yml", text, &mut problems).unwrap();
     assert_eq!(
-        emit(&tree),
+        to_sorted_yaml(&tree),
         "a: 0440\nb:\n  - 1\n  - \"1\"\n  - \"a: b\"\n  - a: ~\n    z: ~\nc: {}\nd: []\ne: \"x # y\"\nf: true\n\
          g: \"true\"\nh: \"two\\nlines\"\ni:\n  hard: -1\n  soft: \"-1\"\n"
     );
@@ -35,7 +35,7 @@ fn any_node() -> impl Strategy<Value = Node> {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..4).prop_map(|nodes| node(Value::List(nodes))),
             prop::collection::btree_map(any::<String>(), inner, 0..4).prop_map(|map| {
-                let entries = map.into_iter().map(|(key, node)| Entry { key, location: node.place.clone(), node });
+                let entries = map.into_iter().map(|(key, node)| Entry { key, location: node.location.clone(), node });
                 node(Value::Map(entries.collect()))
             }),
         ]
@@ -60,10 +60,10 @@ fn meaning(node: &Node) -> String {
 proptest! {
     #[test]
     fn a_written_tree_is_read_back_unchanged(tree in any_node()) {
-        let text = emit(&tree);
+        let text = to_sorted_yaml(&tree);
         let mut problems = Problems::default();
-        let again = read("x", text.as_bytes(), &mut problems);
-        prop_assert!(problems.is_empty(), "{:?}\n{text}", problems.lines());
+        let again = parse_file("x", text.as_bytes(), &mut problems);
+        prop_assert!(problems.has_no_errors(), "{:?}\n{text}", problems.all_error_lines());
         prop_assert_eq!(meaning(&again.unwrap()), meaning(&tree), "{}", text);
     }
 }

@@ -39,8 +39,7 @@ pub enum Directive {
 
 #[derive(Clone, Debug)]
 pub struct Node {
-    // RENAME: location
-    pub place: SourceLocation,
+    pub location: SourceLocation,
     pub value: Value,
     pub directive: Directive,
 }
@@ -109,7 +108,7 @@ impl Scalar {
 
 impl Node {
     pub fn new(location: SourceLocation, value: Value) -> Self {
-        Self { place: location, value, directive: Directive::default() }
+        Self { location, value, directive: Directive::default() }
     }
 
     /// Creates a scalar that counts as quoted, so that it is never read as null or as a number.

@@ -49,8 +49,7 @@ pub enum CallError {
     NoQuorum(String),
     Timeout(String),
     /// A call that changes nothing was not answered in time.
-    // RENAME: ReadTimeout
-    UnansweredRead(String),
+    ReadTimeout(String),
     /// A change was sent, but the client cannot tell whether it has been applied or will still be applied.
     OutcomeUnknown(String),
     /// A secret was removed or revoked, but one of its credentials may still work at the other system.
@@ -172,7 +171,7 @@ impl CallError {
             Self::PermissionDenied(_) => CallKind::PermissionDenied,
             Self::Locked(_) => CallKind::Locked,
             Self::NoQuorum(_) => CallKind::NoQuorum,
-            Self::Timeout(_) | Self::UnansweredRead(_) | Self::OutcomeUnknown(_) | Self::Unfinished(_) => {
+            Self::Timeout(_) | Self::ReadTimeout(_) | Self::OutcomeUnknown(_) | Self::Unfinished(_) => {
                 CallKind::Timeout
             }
             Self::Socket(_) => CallKind::Socket,
@@ -208,7 +207,7 @@ impl CallError {
     #[must_use]
     pub fn for_read(self) -> Self {
         match self {
-            Self::Timeout(text) => Self::UnansweredRead(text),
+            Self::Timeout(text) => Self::ReadTimeout(text),
             other => other,
         }
     }
@@ -216,8 +215,7 @@ impl CallError {
     /// Adapts the error to a call that changes something. After a timeout or an interrupted call, the change may have
     /// been applied anyway, so these errors become [`Self::OutcomeUnknown`].
     #[must_use]
-    // RENAME: for_change
-    pub fn of_change(self) -> Self {
+    pub fn for_change(self) -> Self {
         match self {
             Self::Timeout(text) | Self::NoQuorum(text) | Self::Unavailable(text) if text.contains(UNCONFIRMED) => {
                 Self::OutcomeUnknown(text)
@@ -255,7 +253,7 @@ impl CallError {
     pub fn hint(&self) -> Option<&str> {
         match self {
             Self::Socket(failure) => Some(&failure.hint),
-            Self::UnansweredRead(_) => Some("nothing was changed: try again"),
+            Self::ReadTimeout(_) => Some("nothing was changed: try again"),
             Self::Unfinished(_) => None,
             Self::OutcomeUnknown(text) if text.contains(UNCONFIRMED) => None,
             Self::OutcomeUnknown(_) => Some("check what has changed before you repeat it"),
@@ -423,7 +421,7 @@ mod tests {
             (Status::unavailable("source vault: no answer"), false),
             (Status::already_exists("taken"), false),
         ] {
-            let error = CallError::from(status).of_change();
+            let error = CallError::from(status).for_change();
             assert_eq!(matches!(error, CallError::OutcomeUnknown(_)), is_unknown, "{error}");
         }
         assert_eq!(CallError::NoQuorum(NO_LEADER.into()).after_change().kind(), CallKind::Timeout);

@@ -36,8 +36,7 @@ impl ObjectKind {
         Self::Context,
     ];
 
-    // RENAME: label
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Secret => "secret",
             Self::Config => "config",
@@ -81,8 +80,7 @@ pub enum Condition {
 
 impl Obstacle {
     /// Parses one line of an error message. Returns `None` if the line does not describe an obstacle.
-    // RENAME: parse
-    pub fn of(line: &str) -> Option<Self> {
+    pub fn parse(line: &str) -> Option<Self> {
         let (statement, _advice) = line.split_once("; ").unwrap_or((line, ""));
         if let Some(name) = statement.strip_prefix("Nothing found in stack: ") {
             return Some(Self::new(ObjectKind::Stack, name, Condition::Missing));
@@ -94,7 +92,7 @@ impl Obstacle {
 
         let (noun, after_noun) = statement.split_once(' ')?;
         let singular_noun = noun.strip_suffix('s').unwrap_or(noun);
-        let kind = ObjectKind::ALL.into_iter().find(|kind| kind.word() == singular_noun)?;
+        let kind = ObjectKind::ALL.into_iter().find(|kind| kind.label() == singular_noun)?;
 
         if let Some(names) = after_noun.strip_prefix("not found: ") {
             let first_name = names.split(", ").next()?;
@@ -174,7 +172,7 @@ mod tests {
                 KeptForRollback(users()),
             ),
         ] {
-            assert_eq!(Obstacle::of(text), Some(Obstacle { kind, name: "x".to_owned(), condition }), "{text}");
+            assert_eq!(Obstacle::parse(text), Some(Obstacle { kind, name: "x".to_owned(), condition }), "{text}");
         }
     }
 
@@ -188,7 +186,7 @@ mod tests {
             "source vault: kv/x not found",
             "source vault: account x already exists",
         ] {
-            assert_eq!(Obstacle::of(text), None, "{text}");
+            assert_eq!(Obstacle::parse(text), None, "{text}");
         }
     }
 }

@@ -10,7 +10,7 @@ use tonic::{Request, Streaming};
 use super::BACKOFF;
 use crate::backoff::Backoff;
 use crate::call_error::{CallError, CallKind};
-use crate::channel::{CALL_DEADLINE, within};
+use crate::channel::{CALL_DEADLINE, with_timeout};
 use crate::client::Client;
 use crate::v1::{LogLine, LogsRequest};
 
@@ -41,8 +41,7 @@ impl LogFeed {
     }
 
     /// Returns the next line, or `None` at the end. After an error there are no more lines.
-    // RENAME: next_line
-    pub async fn line(&mut self) -> Option<Result<LogLine, CallError>> {
+    pub async fn next_line(&mut self) -> Option<Result<LogLine, CallError>> {
         loop {
             let error = match self.lines.message().await {
                 Ok(Some(line)) if self.record_if_new(&line) => return Some(Ok(line)),
@@ -77,7 +76,7 @@ impl LogFeed {
     async fn reopen(&mut self, mut error: CallError) -> Result<(), CallError> {
         let deadline = Instant::now() + RETRY_LIMIT;
         while self.request.follow && error.is_temporary() && Instant::now() < deadline {
-            sleep(self.backoff.fail()).await;
+            sleep(self.backoff.record_failure()).await;
 
             match open_stream(&self.client, self.resume_request()).await {
                 Ok(lines) => {
@@ -105,5 +104,5 @@ impl LogFeed {
 async fn open_stream(client: &Client, request: LogsRequest) -> Result<Streaming<LogLine>, CallError> {
     let mut control = client.control();
     // The deadline is only for opening the stream. Sent in the metadata, it would make the server end the stream.
-    within(CALL_DEADLINE, control.logs(Request::new(request))).await
+    with_timeout(CALL_DEADLINE, control.logs(Request::new(request))).await
 }

@@ -10,7 +10,7 @@ use tonic::{Request, Streaming};
 use super::BACKOFF;
 use crate::backoff::Backoff;
 use crate::call_error::CallError;
-use crate::channel::{CALL_DEADLINE, within};
+use crate::channel::{CALL_DEADLINE, with_timeout};
 use crate::client::Client;
 use crate::v1::{Kind, WatchMessage, WatchRequest, watch_message};
 
@@ -83,8 +83,7 @@ impl WatchFeed {
     }
 
     /// Waits for the next event. This is cancel-safe: dropping the future and calling the method again loses no event.
-    // RENAME: next_event
-    pub async fn event(&mut self) -> FeedEvent {
+    pub async fn next_event(&mut self) -> FeedEvent {
         loop {
             match &mut self.stage {
                 Stage::Idle => self.stage = Stage::Opening(self.open()),
@@ -134,12 +133,12 @@ impl WatchFeed {
             summary_first: self.summary_first && self.resume_index == 0,
         };
         // The deadline is only for opening the stream. Sent in the metadata, it would make the server end the stream.
-        Box::pin(async move { within(CALL_DEADLINE, control.watch(Request::new(request))).await })
+        Box::pin(async move { with_timeout(CALL_DEADLINE, control.watch(Request::new(request))).await })
     }
 
     /// Starts the pause before the next attempt, and returns the event that reports the lost stream.
     fn schedule_retry(&mut self, reason: CallError) -> FeedEvent {
-        let pause = self.backoff.fail();
+        let pause = self.backoff.record_failure();
         self.stage = Stage::Waiting(Box::pin(tokio::time::sleep(pause)));
         FeedEvent::Lost(reason)
     }

@@ -526,7 +526,7 @@ pub struct SuspectMachine {
     pub since_ms: i64,
     /// the disk of the former manager ember
     #[prost(string, tag = "4")]
-    pub place: ::prost::alloc::string::String,
+    pub location: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "5")]
     pub written_off: ::prost::alloc::vec::Vec<SecretValues>,
 }
@@ -722,7 +722,7 @@ pub struct Node {
     pub version: ::prost::alloc::string::String,
     /// platform.os, platform.arch, engine.labels.NAME, as its agent reported them
     #[prost(btree_map = "string, string", tag = "20")]
-    pub facts: ::prost::alloc::collections::BTreeMap<
+    pub attributes: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
@@ -1612,7 +1612,7 @@ pub struct FileRecord {
     pub read_at_ms: i64,
     /// from a Docker Swarm, which sends no receipts: a running container is assumed to have the file
     #[prost(bool, tag = "15")]
-    pub told: bool,
+    pub assumed: bool,
     /// no worker will confirm the erasure, so the value may still be there
     #[prost(bool, tag = "16")]
     pub never_confirmed: bool,
@@ -1627,7 +1627,7 @@ pub struct UnconfirmedCopy {
     pub hostname: ::prost::alloc::string::String,
     /// web.1 on the removed node ember
     #[prost(string, tag = "2")]
-    pub place: ::prost::alloc::string::String,
+    pub location: ::prost::alloc::string::String,
     /// the paths that `wardroom render` has written, if the copy is one of those
     #[prost(string, tag = "3")]
     pub rendered_files: ::prost::alloc::string::String,
@@ -4822,7 +4822,7 @@ pub struct TestSourceResponse {
     pub fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// each as SOURCE:PATH
     #[prost(string, repeated, tag = "3")]
-    pub places: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub locations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// a problem that is expected soon
     #[prost(string, tag = "4")]
     pub remark: ::prost::alloc::string::String,
@@ -5235,7 +5235,7 @@ pub struct JoinTokenResponse {
     #[prost(message, optional, tag = "1")]
     pub token: ::core::option::Option<Confidential>,
     #[prost(message, optional, tag = "2")]
-    pub facts: ::core::option::Option<JoinTokenInfo>,
+    pub info: ::core::option::Option<JoinTokenInfo>,
     /// host:port of the manager that answers, for the join command
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
@@ -8693,7 +8693,7 @@ pub struct SessionRequest {
     pub version: ::prost::alloc::string::String,
     /// same as Node.facts
     #[prost(btree_map = "string, string", tag = "3")]
-    pub facts: ::prost::alloc::collections::BTreeMap<
+    pub attributes: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,

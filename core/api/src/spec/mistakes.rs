@@ -27,8 +27,7 @@ pub enum Mistake {
 }
 
 /// Returns all mistakes in a service's settings. `targets` are the normalized targets of the service's grants.
-// RENAME: find_in_service
-pub fn of_service(run: &RunSpec, targets: &[&str]) -> Vec<Mistake> {
+pub fn find_in_service(run: &RunSpec, targets: &[&str]) -> Vec<Mistake> {
     let mut mistakes: Vec<Mistake> = targets.iter().filter_map(|target| find_in_target(run, target, targets)).collect();
     let Some(options) = &run.options else { return mistakes };
 
@@ -39,19 +38,17 @@ pub fn of_service(run: &RunSpec, targets: &[&str]) -> Vec<Mistake> {
         check_address("address", &network_use.ipv4_address, &mut mistakes);
         check_address("address", &network_use.ipv6_address, &mut mistakes);
         if let Some(network) = &network_use.own {
-            mistakes.extend(of_network(network));
+            mistakes.extend(find_in_network(network));
         }
     }
     mistakes
 }
 
-// RENAME: find_in_network
-pub fn of_network(network: &Network) -> Vec<Mistake> {
-    network.subnets.iter().flat_map(of_subnet).collect()
+pub fn find_in_network(network: &Network) -> Vec<Mistake> {
+    network.subnets.iter().flat_map(find_in_subnet).collect()
 }
 
-// RENAME: find_in_subnet
-pub fn of_subnet(subnet: &Subnet) -> Vec<Mistake> {
+pub fn find_in_subnet(subnet: &Subnet) -> Vec<Mistake> {
     let mut mistakes = Vec::new();
     check_range("subnet", &subnet.subnet, &mut mistakes);
     check_address("gateway", &subnet.gateway, &mut mistakes);
@@ -96,14 +93,13 @@ fn find_in_target(run: &RunSpec, target: &str, all_targets: &[&str]) -> Option<M
         return Some(Mistake::SamePath { target: target.to_owned(), other: (*other).to_owned() });
     }
     let mount =
-        run.mounts.iter().find(|mount| !is_own_volume(mount) && Path::new(target).starts_with(&mount.target))?;
+        run.mounts.iter().find(|mount| !is_anonymous_volume(mount) && Path::new(target).starts_with(&mount.target))?;
     Some(Mistake::TargetInMount { target: target.to_owned(), mount: mount.target.clone() })
 }
 
 /// Returns whether the mount is a plain, writable volume without a name. Such a volume is created and removed together
 /// with its container.
-// RENAME: is_anonymous_volume
-pub fn is_own_volume(mount: &Mount) -> bool {
+pub fn is_anonymous_volume(mount: &Mount) -> bool {
     mount.kind() == MountKind::Volume && mount.source.is_empty() && mount.driver_options.is_empty() && !mount.read_only
 }
 
@@ -126,14 +122,14 @@ mod tests {
         ] {
             let mounts =
                 vec![Mount { kind: kind.into(), source: source.into(), target: mount.into(), ..Mount::default() }];
-            let mistakes = of_service(&RunSpec { mounts, ..RunSpec::default() }, &[target]);
+            let mistakes = find_in_service(&RunSpec { mounts, ..RunSpec::default() }, &[target]);
             assert_eq!(!mistakes.is_empty(), is_wrong, "{target} with {mount}");
         }
     }
 
     #[test]
     fn a_name_below_var_run_secrets_is_that_below_run_secrets() {
-        let count = |targets| of_service(&RunSpec::default(), targets).len();
+        let count = |targets| find_in_service(&RunSpec::default(), targets).len();
         assert_eq!(count(&["/var/run/secrets/tls/key", "tls/crt"]), 1);
         assert_eq!(count(&["/var/run/secrets/tls/key", "/var/run/secrets/tls/crt", "db"]), 0);
     }
@@ -153,7 +149,7 @@ mod tests {
             options
                 .networks
                 .push(NetworkUse { own: Some(Network { subnets, ..Network::default() }), ..NetworkUse::default() });
-            assert_eq!(of_service(&run, &[]).len(), count, "{dns} {subnet} {gateway}");
+            assert_eq!(find_in_service(&run, &[]).len(), count, "{dns} {subnet} {gateway}");
         }
     }
 }

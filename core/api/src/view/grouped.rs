@@ -86,8 +86,7 @@ impl<T: HasOwner> Grouped<T> {
     }
 
     /// Returns the objects that belong to `owner`, ordered by id.
-    // RENAME: owned_by
-    pub fn of(&self, owner: &str) -> impl Iterator<Item = &T> {
+    pub fn owned_by(&self, owner: &str) -> impl Iterator<Item = &T> {
         let first_entry = (owner.to_owned(), String::new());
         let entries = self.by_owner.range(first_entry..).take_while(move |(entry_owner, _)| entry_owner == owner);
         entries.filter_map(|(_, id)| self.by_id.get(id))

@@ -52,13 +52,11 @@ pub struct ClusterView {
     /// The latest status of each manager, by node id. It is kept while the manager is unreachable.
     pub managers: BTreeMap<String, ManagerStatus>,
     /// The unreachable managers by node id, each with the reason.
-    // RENAME: unreachable_managers
-    pub lost_managers: BTreeMap<String, String>,
+    pub unreachable_managers: BTreeMap<String, String>,
 }
 
 impl ClusterView {
-    // RENAME: from_snapshot
-    pub fn of(snapshot: Snapshot) -> Self {
+    pub fn from_snapshot(snapshot: Snapshot) -> Self {
         let mut view = Self::default();
         view.replace_objects(snapshot);
         view
@@ -67,12 +65,11 @@ impl ClusterView {
     /// Applies a watch message to the view. Returns `false` and changes nothing if the message is empty, or if its
     /// changes are older than the view. That can happen after reconnecting to a manager that lags behind.
     pub fn apply(&mut self, message: &WatchMessage) -> bool {
-        self.take(message.clone())
+        self.apply_owned(message.clone())
     }
 
     /// Like [`Self::apply`], but takes ownership of the message to avoid copying its objects.
-    // RENAME: apply_owned
-    pub fn take(&mut self, message: WatchMessage) -> bool {
+    pub fn apply_owned(&mut self, message: WatchMessage) -> bool {
         match message.body {
             Some(watch_message::Body::Snapshot(snapshot)) => {
                 self.replace_objects(snapshot);
@@ -88,11 +85,11 @@ impl ClusterView {
                 self.index = message.index;
             }
             Some(watch_message::Body::Manager(status)) => {
-                self.lost_managers.remove(&status.node_id);
+                self.unreachable_managers.remove(&status.node_id);
                 self.managers.insert(status.node_id.clone(), status);
             }
             Some(watch_message::Body::ManagerLost(lost)) => {
-                self.lost_managers.insert(lost.node_id, lost.reason);
+                self.unreachable_managers.insert(lost.node_id, lost.reason);
             }
             None => return false,
         }
@@ -103,16 +100,22 @@ impl ClusterView {
     /// kept, unless the snapshot shows that the manager's node was removed.
     fn replace_objects(&mut self, snapshot: Snapshot) {
         let managers = std::mem::take(&mut self.managers);
-        let lost_managers = std::mem::take(&mut self.lost_managers);
+        let lost_managers = std::mem::take(&mut self.unreachable_managers);
         let left_out = snapshot.left_out.unwrap_or_default();
-        *self = Self { left_out, caller: snapshot.caller, managers, lost_managers, ..Self::default() };
+        *self = Self {
+            left_out,
+            caller: snapshot.caller,
+            managers,
+            unreachable_managers: lost_managers,
+            ..Self::default()
+        };
         for object in snapshot.objects {
             self.put(object);
         }
         if !self.nodes.is_empty() {
             let nodes = &self.nodes;
             self.managers.retain(|id, _| nodes.contains_key(id));
-            self.lost_managers.retain(|id, _| nodes.contains_key(id));
+            self.unreachable_managers.retain(|id, _| nodes.contains_key(id));
         }
     }
 
@@ -177,7 +180,7 @@ impl ClusterView {
             Kind::Node => {
                 self.nodes.remove(id);
                 self.managers.remove(id);
-                self.lost_managers.remove(id);
+                self.unreachable_managers.remove(id);
             }
             Kind::Secret => {
                 self.secrets.remove(id);
@@ -214,7 +217,7 @@ fn saturating_usize(number: u64) -> usize {
 impl ClusterView {
     /// Finds a secret by its name, ignoring case, as Docker does.
     pub fn secret_named(&self, name: &str) -> Option<&Secret> {
-        self.secrets.of(&name.to_ascii_lowercase()).next()
+        self.secrets.owned_by(&name.to_ascii_lowercase()).next()
     }
 
     pub fn service_named(&self, name: &str) -> Option<&Service> {
@@ -234,8 +237,7 @@ impl ClusterView {
 
     /// Returns the number of these secrets, plus the number of secrets that a summary omits because they have the same
     /// problem as one of them.
-    // RENAME: count_with_omitted
-    pub fn count_with_alike(&self, secret_ids: &BTreeSet<String>) -> usize {
+    pub fn count_with_omitted(&self, secret_ids: &BTreeSet<String>) -> usize {
         let omitted_counts = self.left_out.alike.iter().filter(|(id, _)| secret_ids.contains(*id));
         let omitted: usize = omitted_counts.map(|(_, count)| saturating_usize(*count)).sum();
         secret_ids.len() + omitted
@@ -249,7 +251,7 @@ impl ClusterView {
     }
 
     pub fn tasks_of_service(&self, service_id: &str) -> impl Iterator<Item = &Task> {
-        self.tasks.of(service_id)
+        self.tasks.owned_by(service_id)
     }
 
     pub fn tasks_on_node(&self, node_id: &str) -> impl Iterator<Item = &Task> {
@@ -257,12 +259,12 @@ impl ClusterView {
     }
 
     pub fn file_records_of_secret(&self, secret_id: &str) -> impl Iterator<Item = &FileRecord> {
-        self.file_records.of(secret_id)
+        self.file_records.owned_by(secret_id)
     }
 
     /// Returns the newest rotation of the secret, whether or not it is still running.
     pub fn rotation_of_secret(&self, secret_id: &str) -> Option<&Rotation> {
-        self.rotations.of(secret_id).max_by_key(|rotation| (rotation.started_at_ms, rotation.version_index))
+        self.rotations.owned_by(secret_id).max_by_key(|rotation| (rotation.started_at_ms, rotation.version_index))
     }
 
     /// Returns the reachable manager that reports itself as the leader in the highest term. Returns `None` if the
@@ -271,16 +273,17 @@ impl ClusterView {
         if self.has_lost_quorum() {
             return None;
         }
-        let reachable = self.managers.values().filter(|status| !self.lost_managers.contains_key(&status.node_id));
+        let reachable =
+            self.managers.values().filter(|status| !self.unreachable_managers.contains_key(&status.node_id));
         reachable.filter(|status| status.role == "leader").max_by_key(|status| status.term)
     }
 
     /// Returns whether at least half of the voting managers are known to be unreachable.
     pub fn has_lost_quorum(&self) -> bool {
-        if self.lost_managers.is_empty() {
+        if self.unreachable_managers.is_empty() {
             return false;
         }
-        let unreachable = self.voters().filter(|node| self.lost_managers.contains_key(&node.id)).count();
+        let unreachable = self.voters().filter(|node| self.unreachable_managers.contains_key(&node.id)).count();
         unreachable > 0 && unreachable * 2 >= self.voters().count()
     }
 

@@ -104,7 +104,7 @@ fn a_lost_manager_keeps_its_last_status_but_is_not_the_leader() {
     cluster_view.apply(&manager("n2", "leader", 5));
     assert_eq!(cluster_view.leader().map(|status| status.node_id.as_str()), Some("n2"));
     cluster_view.apply(&manager("n1", "follower", 5));
-    assert!(cluster_view.lost_managers.is_empty());
+    assert!(cluster_view.unreachable_managers.is_empty());
     assert_eq!(cluster_view.index, 0, "a manager's status does not change the index");
 }
 
@@ -123,7 +123,7 @@ fn a_snapshot_drops_managers_that_it_does_not_contain() {
         snapshot(1, vec![node("n2").into()]),
     ]);
     assert_eq!(cluster_view.managers.keys().collect::<Vec<_>>(), ["n2"]);
-    assert!(cluster_view.lost_managers.is_empty());
+    assert!(cluster_view.unreachable_managers.is_empty());
 }
 
 #[test]

@@ -19,7 +19,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use wardroom_keys::{SecretBytes, pem, saved_text};
+use wardroom_keys::{SecretBytes, normalize_to_utf8, pem};
 
 use crate::certificate::{certificate_pem, parse_pem_certificates};
 use crate::credentials::key_matches_certificate;
@@ -196,7 +196,7 @@ impl Bundle {
             Err(source) => return Err(BundleError::Read { path: path.to_owned(), source }),
         };
         // An editor may have saved the file as UTF-16, or with a byte order mark.
-        let text = saved_text(bytes.expose()).unwrap_or(bytes);
+        let text = normalize_to_utf8(bytes.expose()).unwrap_or(bytes);
         Self::parse(text.expose()).map_err(|fault| BundleError::Content { path: path.to_owned(), fault })
     }
 

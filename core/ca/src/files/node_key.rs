@@ -16,7 +16,7 @@ use wardroom_keys::failpoint::reach;
 use wardroom_keys::{Dek, Random, SecretBytes, SharedKeyring, node_key_epoch};
 
 use crate::credentials::{key_fingerprint, key_matches_certificate};
-use crate::durable_file::{self, overwrite, sync_folder_of, temporary_path, write_new};
+use crate::durable_file::{self, overwrite, sync_parent_dir, temporary_path, write_new};
 use crate::files::node_files::{CERTIFICATE, FilesError, NodeFiles, read_text, write_public_file};
 
 pub(crate) const CLEAR: &str = "key.der";
@@ -75,8 +75,7 @@ impl KeyStorage<'_> {
 impl NodeFiles {
     /// Durably stores the node's key in the form that `storage` selects, unless it is already stored that way, and
     /// erases the other form. `key` must belong to the saved certificate.
-    // RENAME: store_key
-    pub fn rest_key(dir: &Path, key: &SecretBytes, storage: &KeyStorage<'_>) -> Result<(), FilesError> {
+    pub fn store_key(dir: &Path, key: &SecretBytes, storage: &KeyStorage<'_>) -> Result<(), FilesError> {
         let certificate_pem = read_text(&dir.join(CERTIFICATE))?;
         if !storage.is_stored_at(&dir.join(storage.file_name()), key)? {
             stage(dir, key, storage)?;
@@ -125,7 +124,7 @@ pub(crate) fn stage(dir: &Path, key: &SecretBytes, storage: &KeyStorage<'_>) -> 
 /// Durably writes a file that only its owner may read.
 fn write_key_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_new(path, bytes, 0o600)?;
-    sync_folder_of(path)
+    sync_parent_dir(path)
 }
 
 /// Erases the key files that are not in the form of `storage`. Call it after `key` has been stored in that form.
@@ -245,7 +244,7 @@ pub(crate) fn replace_current_key(dir: &Path, name: &str) -> Result<(), FilesErr
 fn rename_and_wipe_old(from: &Path, to: &Path) -> io::Result<()> {
     let old_file = open_if_exists(to)?;
     fs::rename(from, to)?;
-    sync_folder_of(to)?;
+    sync_parent_dir(to)?;
     reach("node-key.renamed");
     if let Some(old_file) = old_file {
         overwrite(&old_file)?;
@@ -263,7 +262,7 @@ fn wipe_and_remove(path: &Path) -> io::Result<()> {
     let Some(file) = open_if_exists(path)? else { return Ok(()) };
     overwrite(&file)?;
     fs::remove_file(path)?;
-    sync_folder_of(path)
+    sync_parent_dir(path)
 }
 
 fn open_if_exists(path: &Path) -> io::Result<Option<File>> {

@@ -79,7 +79,7 @@ fn key_and_keyring_can_be_saved_separately_during_a_rotation() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
-    encrypted(2, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap();
+    encrypted(2, |storage| NodeFiles::store_key(dir, &files(1).key, storage)).unwrap();
     assert_eq!(node_key_epoch(&fs::read(dir.join(ENCRYPTED)).unwrap()), Some(2));
     assert_eq!(loaded(dir), 1);
     let mut finished = keyring();
@@ -95,10 +95,10 @@ fn a_key_once_stored_in_clear_is_noted_until_it_is_replaced() {
     files(1).save(dir, &KeyStorage::Clear).unwrap();
     assert!(!NodeFiles::was_exposed(dir).unwrap());
     fs::hard_link(dir.join(CLEAR), dir.join("copy")).unwrap();
-    encrypted(1, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap();
+    encrypted(1, |storage| NodeFiles::store_key(dir, &files(1).key, storage)).unwrap();
     assert!(NodeFiles::was_exposed(dir).unwrap());
     assert_hidden(dir, &[1]); // the hard link shows that the removed file was overwritten too
-    encrypted(2, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap();
+    encrypted(2, |storage| NodeFiles::store_key(dir, &files(1).key, storage)).unwrap();
     assert!(NodeFiles::was_exposed(dir).unwrap(), "sealing it again changes nothing");
     encrypted(2, |storage| files(2).save(dir, storage)).unwrap();
     assert!(!NodeFiles::was_exposed(dir).unwrap());
@@ -111,7 +111,7 @@ fn a_encrypted_key_can_be_stored_in_clear_again() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
-    NodeFiles::rest_key(dir, &files(1).key, &KeyStorage::Clear).unwrap();
+    NodeFiles::store_key(dir, &files(1).key, &KeyStorage::Clear).unwrap();
     assert_eq!(names(dir), ["cert.pem", CLEAR, "root.pem"]);
     assert!(NodeFiles::load(dir, None).is_ok());
     assert!(!NodeFiles::was_exposed(dir).unwrap());
@@ -170,10 +170,10 @@ fn a_crash_at_any_step_leaves_a_matching_key_and_can_be_repaired() {
             _ => encrypted(1, |storage| files(1).save(dir, storage)).unwrap(),
         }
         let copies = crashes(dir, || match what {
-            "locked" => encrypted(2, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap(),
-            "unlocked" => NodeFiles::rest_key(dir, &files(1).key, &KeyStorage::Clear).unwrap(),
+            "locked" => encrypted(2, |storage| NodeFiles::store_key(dir, &files(1).key, storage)).unwrap(),
+            "unlocked" => NodeFiles::store_key(dir, &files(1).key, &KeyStorage::Clear).unwrap(),
             "renewed" => encrypted(1, |storage| files(2).save(dir, storage)).unwrap(),
-            _ => encrypted(2, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap(),
+            _ => encrypted(2, |storage| NodeFiles::store_key(dir, &files(1).key, storage)).unwrap(),
         });
         assert_eq!(copies.len(), 3, "{what}");
         for (step, copy) in copies.iter().enumerate() {
@@ -185,12 +185,12 @@ fn a_crash_at_any_step_leaves_a_matching_key_and_can_be_repaired() {
             }
             // The next start finishes the change.
             let key = files(number).key;
-            encrypted(2, |storage| NodeFiles::rest_key(copy, &key, storage)).unwrap();
+            encrypted(2, |storage| NodeFiles::store_key(copy, &key, storage)).unwrap();
             assert_eq!(loaded(copy), number, "{what} {step}");
             assert_hidden(copy, &[1, 2]);
             let exposed = what == "locked" || what == "unlocked"; // the key was in clear on the disk
             assert_eq!(NodeFiles::was_exposed(copy).unwrap(), exposed, "{what} {step}");
-            NodeFiles::rest_key(copy, &key, &KeyStorage::Clear).unwrap();
+            NodeFiles::store_key(copy, &key, &KeyStorage::Clear).unwrap();
             assert!(NodeFiles::load(copy, None).unwrap().key.equals(key.expose()), "{what} {step}");
         }
     }

@@ -17,7 +17,7 @@ use wardroom_api::Client;
 use wardroom_api::v1;
 use wardroom_engine::json::WithRaw;
 use wardroom_engine::objects::{Labels, Summary};
-use wardroom_engine::{Engine, EngineError, filters};
+use wardroom_engine::{Engine, EngineError, filters_query};
 
 use super::routes::{ApiResult, list_all, ok, parse_body};
 use super::{ApiRequest, Body, ErrorResponse, json_response, logs};
@@ -145,7 +145,7 @@ fn attachment_json(network_name: &str, endpoint: &Endpoint) -> Option<Value> {
 /// Returns the containers of the tasks on this machine, by task id. Returns none if the engine does not respond.
 pub(super) async fn by_task_id(engine: Option<&Engine>) -> BTreeMap<String, Container> {
     let Some(engine) = engine else { return BTreeMap::new() };
-    let path = format!("/containers/json?{}", filters(&[("label", &[TASK_ID_LABEL])]));
+    let path = format!("/containers/json?{}", filters_query(&[("label", &[TASK_ID_LABEL])]));
     let containers: Vec<ListedContainer> = match tokio::time::timeout(ENGINE_TIMEOUT, engine.read(&path)).await {
         Ok(Ok(containers)) => containers,
         Ok(Err(error)) => {
@@ -218,8 +218,8 @@ async fn list(request: &ApiRequest, client: &Client, engine: &Engine) -> ApiResu
 
 /// Sends the request with this body to the engine, and streams the engine's response back to the client.
 async fn forward(request: &ApiRequest, body: Vec<u8>, upgrade: Option<OnUpgrade>, engine: &Engine) -> ApiResult {
-    let headers = if upgrade.is_some() { wardroom_engine::upgrade() } else { Vec::new() };
-    let mut engine_response = engine.pass(request.method.clone(), &request.uri, headers, body).await?;
+    let headers = if upgrade.is_some() { wardroom_engine::upgrade_headers() } else { Vec::new() };
+    let mut engine_response = engine.send_raw(request.method.clone(), &request.uri, headers, body).await?;
     let status = engine_response.status();
     let content_type = engine_response.headers().get(CONTENT_TYPE).cloned();
 

@@ -13,12 +13,12 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use wardroom_api::v1::{Kind, Node, Object, Secret, Service, WatchMessage, change, object, watch_message};
-use wardroom_api::{Client, FeedEvent, SOURCE, WatchFeed, Word};
+use wardroom_api::{Client, FeedEvent, Labeled, SOURCE, WatchFeed};
 
 use super::request::Filters;
 use super::routes::ApiResult;
 use super::{ApiRequest, ErrorResponse};
-use crate::names::{CONFIG, id_from_name, shown};
+use crate::names::{CONFIG_PREFIX, display_name, id_from_name};
 
 /// The types of objects that have events. Each is also the name of a filter.
 const TYPES: [&str; 5] = ["service", "secret", "config", "node", NETWORK];
@@ -36,7 +36,7 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client) -> ApiResult {
     let mut feed = WatchFeed::new(client.clone(), &[Kind::Service, Kind::Secret, Kind::Node, Kind::Cluster], false);
     let mut objects = Objects::default();
     while !objects.has_snapshot {
-        match feed.event().await {
+        match feed.next_event().await {
             FeedEvent::Connected => {}
             FeedEvent::Message(message) => drop(objects.apply(message)),
             FeedEvent::Lost(error) => return Err(error.into()),
@@ -82,8 +82,8 @@ impl EventStream {
     async fn next_lines(&mut self) -> Option<String> {
         loop {
             let feed_event = match self.deadline {
-                Some(deadline) => tokio::time::timeout_at(deadline, self.feed.event()).await.ok()?,
-                None => self.feed.event().await,
+                Some(deadline) => tokio::time::timeout_at(deadline, self.feed.next_event()).await.ok()?,
+                None => self.feed.next_event().await,
             };
             // A lost connection needs no handling, because the feed reconnects by itself.
             let FeedEvent::Message(message) = feed_event else { continue };
@@ -150,21 +150,26 @@ fn service_actor(service: &Service) -> Option<Actor> {
         settings.insert("replicas", spec.replicas.to_string());
     }
     if let Some(status) = &service.update_status {
-        settings.insert("updatestate", status.state().word().to_owned());
+        settings.insert("updatestate", status.state().label().to_owned());
     }
     Some(Actor { kind: "service", name: spec.name.clone(), version: service.version_index, settings })
 }
 
 fn secret_actor(secret: &Secret) -> Actor {
-    let kind = if secret.name.starts_with(CONFIG) { "config" } else { "secret" };
-    Actor { kind, name: shown(&secret.name).to_owned(), version: secret.version_index, settings: BTreeMap::new() }
+    let kind = if secret.name.starts_with(CONFIG_PREFIX) { "config" } else { "secret" };
+    Actor {
+        kind,
+        name: display_name(&secret.name).to_owned(),
+        version: secret.version_index,
+        settings: BTreeMap::new(),
+    }
 }
 
 fn node_actor(node: &Node) -> Actor {
     let settings = BTreeMap::from([
-        ("availability", node.availability().word().to_owned()),
-        ("role", node.role().word().to_owned()),
-        ("state", node.state().word().to_owned()),
+        ("availability", node.availability().label().to_owned()),
+        ("role", node.role().label().to_owned()),
+        ("state", node.state().label().to_owned()),
     ]);
     Actor { kind: "node", name: node.hostname.clone(), version: node.version_index, settings }
 }

@@ -59,7 +59,7 @@ async fn stream_logs(
     let frames = stream::unfold(Some((feed, format)), move |state| async move {
         let (mut feed, format) = state?;
         loop {
-            let line = match feed.line().await? {
+            let line = match feed.next_line().await? {
                 Ok(line) => line,
                 // The stream ends with an error, because a normal end would mean that there are no more lines.
                 Err(error) => return Some((Err(std::io::Error::other(error)), None)),

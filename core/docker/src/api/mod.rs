@@ -63,14 +63,12 @@ pub enum Access {
 }
 
 /// Returns the JSON of a service as `GET /services/ID` returns it, with all defaults filled in.
-// RENAME: service_json
-pub fn service(service: &Service) -> Value {
+pub fn service_json(service: &Service) -> Value {
     response::service(service, true, None)
 }
 
 /// Returns the JSON of a service's spec as `GET /services/ID` returns it, with all defaults filled in.
-// RENAME: service_spec_json
-pub fn service_spec(spec: &ServiceSpec) -> Value {
+pub fn service_spec_json(spec: &ServiceSpec) -> Value {
     as_sent::spec_with_defaults(spec)
 }
 
@@ -168,8 +166,12 @@ impl ApiRequest {
 }
 
 /// Serves Docker's API on one connection until it is closed. `engine` is this node's Docker Engine, if it has one.
-// RENAME: serve_connection
-pub fn answer(stream: BoxStream, client: Client, engine: Option<Engine>, access: Access) -> BoxFuture<'static, ()> {
+pub fn serve_connection(
+    stream: BoxStream,
+    client: Client,
+    engine: Option<Engine>,
+    access: Access,
+) -> BoxFuture<'static, ()> {
     Box::pin(serve(stream, client, engine.map(Engine::with_container_api), access, REQUEST_TIMEOUT))
 }
 

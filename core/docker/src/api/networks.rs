@@ -224,8 +224,8 @@ fn network_json(name: &str, cluster_network: Option<&ClusterNetwork>) -> Value {
     let ClusterNetwork { network, attachable, created_at_ms, .. } = cluster_network.cloned().unwrap_or_default();
     let network = network.unwrap_or_default();
     // An invalid subnet is left out, because it would make Docker's client reject the whole list.
-    let valid_subnets = network.subnets.iter().filter(|subnet| spec::mistakes::of_subnet(subnet).is_empty());
-    let subnets: Vec<Value> = valid_subnets.map(|subnet| settings::object(SUBNET, subnet)).collect();
+    let valid_subnets = network.subnets.iter().filter(|subnet| spec::mistakes::find_in_subnet(subnet).is_empty());
+    let subnets: Vec<Value> = valid_subnets.map(|subnet| settings::to_json_object(SUBNET, subnet)).collect();
 
     let mut object = json!({
         "Name": name, "Id": id_from_name(name),

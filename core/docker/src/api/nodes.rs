@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wardroom_api::v1::{self, Availability, Role};
-use wardroom_api::{Client, Word};
+use wardroom_api::{Client, Labeled};
 use wardroom_engine::json;
 
 use super::request::Filters;
@@ -45,7 +45,7 @@ async fn list(request: &ApiRequest, managers: &[v1::ManagerStatus], client: &Cli
     nodes.retain(|node| {
         filters.passes("id", |prefix| node.id.starts_with(prefix))
             && filters.passes("name", |prefix| node.hostname.starts_with(prefix))
-            && filters.passes("role", |role| role == node.role().word())
+            && filters.passes("role", |role| role == node.role().label())
             && filters.passes("membership", |membership| membership == "accepted")
             && filters.passes_labels("label", &engine_labels(node))
             && filters.passes_labels("node.label", &node.labels)
@@ -56,7 +56,7 @@ async fn list(request: &ApiRequest, managers: &[v1::ManagerStatus], client: &Cli
 /// Returns the labels of the node's Docker Engine, which the node reports with the prefix `engine.labels.`.
 fn engine_labels(node: &v1::Node) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::new();
-    for (name, value) in &node.facts {
+    for (name, value) in &node.attributes {
         if let Some(label) = name.strip_prefix("engine.labels.") {
             labels.insert(label.to_owned(), value.clone());
         }
@@ -68,8 +68,8 @@ fn engine_labels(node: &v1::Node) -> BTreeMap<String, String> {
 async fn update(request: &ApiRequest, node: &v1::Node, client: &Client) -> ApiResult {
     let NodeSpec { role, availability, labels } = json::read(&parse_body(request)?);
     let availability =
-        Availability::of_word(&availability).ok_or_else(|| invalid_field("Availability", &availability))?;
-    let role = Role::of_word(&role).ok_or_else(|| invalid_field("Role", &role))?;
+        Availability::from_label(&availability).ok_or_else(|| invalid_field("Availability", &availability))?;
+    let role = Role::from_label(&role).ok_or_else(|| invalid_field("Role", &role))?;
     request.check_version("node", &(node.version_index..=node.version_index))?;
 
     let removed_labels = node.labels.keys().filter(|label| !labels.contains_key(*label)).cloned().collect();

@@ -8,7 +8,7 @@ use wardroom_engine::json;
 use wardroom_engine::settings::{self, MOUNT, NETWORK_USE, SETTINGS};
 
 use super::ErrorResponse;
-use crate::names::CONFIG;
+use crate::names::CONFIG_PREFIX;
 use crate::objects::Reference;
 use crate::service_spec;
 
@@ -164,7 +164,7 @@ impl Filters {
 /// Converts a client's reference into a grant. The client refers to one of wardroom's secrets, not to a version.
 fn parse_grant(reference: &Reference) -> Grant {
     let file = service_spec::file_from_reference(reference);
-    let is_config = file.secret_name.starts_with(CONFIG);
+    let is_config = file.secret_name.starts_with(CONFIG_PREFIX);
     let mut grant = Grant { secret_id: file.version_id.clone(), ..service_spec::grant_from_file(file) };
     // In Docker, the path of a config is relative to `/`, and the path of a secret is relative to `/run/secrets`.
     if is_config && !grant.target.starts_with('/') {

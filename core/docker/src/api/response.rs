@@ -5,15 +5,15 @@ use std::ops::RangeInclusive;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{Cluster, ManagerStatus, Node, Role, RunSpec, Secret, Service, ServiceSpec, Task, TaskState};
-use wardroom_engine::json::NS;
+use wardroom_engine::json::NANOS_PER_MS;
 
 use super::as_sent::{spec_as_sent, spec_with_defaults};
 use super::containers::Container;
 use super::spec_version;
-use crate::earlier_values::DEPLOYED;
-use crate::names::shown;
+use crate::earlier_values::DEPLOYED_LABEL;
+use crate::names::display_name;
 use crate::service_spec::{container_spec_json, grant_from_file};
 
 /// Formats a Unix time in milliseconds as an RFC 3339 timestamp.
@@ -46,7 +46,7 @@ pub(super) fn secret_versions(secret: &Secret) -> RangeInclusive<u64> {
 /// Returns the labels of the secret that Docker's clients see.
 pub(super) fn visible_labels(secret: &Secret) -> BTreeMap<String, String> {
     let mut labels = secret.labels.clone();
-    labels.remove(DEPLOYED);
+    labels.remove(DEPLOYED_LABEL);
     labels
 }
 
@@ -65,7 +65,7 @@ fn merge(mut object: Value, fields: Value) -> Value {
 
 /// Returns Docker's JSON for a secret or a config. `data` is the content of a config, in base64.
 pub(super) fn secret(secret: &Secret, data: Option<&str>) -> Value {
-    let mut spec = json!({ "Name": shown(&secret.name), "Labels": visible_labels(secret) });
+    let mut spec = json!({ "Name": display_name(&secret.name), "Labels": visible_labels(secret) });
     if let Some(data) = data {
         spec["Data"] = json!(data);
     }
@@ -78,15 +78,15 @@ pub(super) fn secret(secret: &Secret, data: Option<&str>) -> Value {
 
 /// Returns Docker's JSON for a node. `status` is `None` unless the node is a reachable manager.
 pub(super) fn node(node: &Node, status: Option<&ManagerStatus>) -> Value {
-    let os = node.facts.get("platform.os").cloned().unwrap_or_default();
-    let architecture = node.facts.get("platform.arch").cloned().unwrap_or_default();
+    let os = node.attributes.get("platform.os").cloned().unwrap_or_default();
+    let architecture = node.attributes.get("platform.arch").cloned().unwrap_or_default();
     let mut object = merge(
         metadata(node.created_at_ms, node.created_at_ms, node.version_index),
         json!({
             "ID": node.id,
             // The spec has the desired role, because a client that sends it back would otherwise undo a promotion.
             "Spec": {
-                "Role": node.desired_role().word(), "Availability": node.availability().word(), "Labels": node.labels,
+                "Role": node.desired_role().label(), "Availability": node.availability().label(), "Labels": node.labels,
             },
             "Description": {
                 "Hostname": node.hostname,
@@ -95,7 +95,7 @@ pub(super) fn node(node: &Node, status: Option<&ManagerStatus>) -> Value {
                 "Engine": { "EngineVersion": node.version },
                 "TLSInfo": {},
             },
-            "Status": { "State": node.state().word(), "Message": node.message, "Addr": host_of(&node.address) },
+            "Status": { "State": node.state().label(), "Message": node.message, "Addr": host_of(&node.address) },
         }),
     );
 
@@ -137,7 +137,7 @@ pub(super) fn service(service: &Service, insert_defaults: bool, task_counts: Opt
     }
     if let Some(status) = &service.update_status {
         object["UpdateStatus"] = json!({
-            "State": status.state().word(), "StartedAt": time(status.started_at_ms), "Message": status.message,
+            "State": status.state().label(), "StartedAt": time(status.started_at_ms), "Message": status.message,
         });
         if status.completed_at_ms > 0 {
             object["UpdateStatus"]["CompletedAt"] = time(status.completed_at_ms);
@@ -163,7 +163,7 @@ pub(super) fn desired_state(task: &Task, service: Option<&ServiceSpec>) -> &'sta
     if has_ended && !service.is_some_and(ServiceSpec::is_job) {
         return "shutdown";
     }
-    task.desired().word()
+    task.desired().label()
 }
 
 /// Returns Docker's JSON for a task. `container` is known only if the task runs on this machine.
@@ -209,7 +209,7 @@ fn task_status(task: &Task, container: Option<&Container>) -> Value {
     };
     let mut status = json!({
         "Timestamp": time(task.state_since_ms),
-        "State": task.state().word(),
+        "State": task.state().label(),
         "Message": task.message,
         "ContainerStatus": { "ContainerID": container_id, "PID": task.pid, "ExitCode": task.exit_code },
         "PortStatus": port_status,
@@ -235,8 +235,8 @@ pub(super) fn swarm(cluster: &Cluster, tokens: &BTreeMap<&str, String>) -> Value
                 "Labels": {},
                 "Orchestration": { "TaskHistoryRetentionLimit": cluster.task_history },
                 "Raft": { "SnapshotInterval": cluster.snapshot_every, "HeartbeatTick": 1, "ElectionTick": 10 },
-                "Dispatcher": { "HeartbeatPeriod": cluster.heartbeat_ms * NS },
-                "CAConfig": { "NodeCertExpiry": cluster.certificate_lifetime_ms * NS, "ForceRotate": 0 },
+                "Dispatcher": { "HeartbeatPeriod": cluster.heartbeat_ms * NANOS_PER_MS },
+                "CAConfig": { "NodeCertExpiry": cluster.certificate_lifetime_ms * NANOS_PER_MS, "ForceRotate": 0 },
                 "EncryptionConfig": { "AutoLockManagers": cluster.autolock },
                 "TaskDefaults": {},
             },

@@ -61,7 +61,7 @@ pub(super) async fn list<T: ClusterObject>(
     selection: v1::ListRequest,
 ) -> Result<Vec<T>, ErrorResponse> {
     let objects = client.call(v1::ListRequest { kind: T::KIND.into(), ..selection }).await?.objects;
-    Ok(objects.into_iter().filter_map(T::of).collect())
+    Ok(objects.into_iter().filter_map(T::from_object).collect())
 }
 
 pub(super) async fn list_all<T: ClusterObject>(client: &Client) -> Result<Vec<T>, ErrorResponse> {

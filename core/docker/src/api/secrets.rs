@@ -16,8 +16,8 @@ use wardroom_keys::SecretBytes;
 use super::request::Filters;
 use super::routes::{ApiResult, check_reference, find, list_all, ok, parse_body};
 use super::{ApiRequest, ErrorResponse, json_response, response};
-use crate::earlier_values::{DEPLOYED, last_deployed, replaced, restored};
-use crate::names::{CONFIG, SECRET_LABEL, shown};
+use crate::earlier_values::{DEPLOYED_LABEL, check_replaced, last_deployed_version, restored_version};
+use crate::names::{CONFIG_PREFIX, SECRET_LABEL, display_name};
 use crate::objects::Templating;
 
 /// The spec of a secret or config, as a client sends it.
@@ -42,7 +42,7 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, subpath: &[&st
     let mut secrets = list_all::<v1::Secret>(client).await?;
     // Docker's clients see neither the credentials of sources, nor secrets without a current version.
     secrets.retain(|secret| {
-        secret.name.starts_with(CONFIG) == is_config && !secret.name.starts_with(SOURCE) && secret.current > 0
+        secret.name.starts_with(CONFIG_PREFIX) == is_config && !secret.name.starts_with(SOURCE) && secret.current > 0
     });
     match (request.method.as_str(), subpath) {
         ("GET", []) => list(request, secrets, is_config, client).await,
@@ -69,8 +69,8 @@ fn find_secret(
     reference: &str,
     noun: &str,
 ) -> Result<v1::Secret, ErrorResponse> {
-    let secret = find(secrets, reference, noun, |secret| [&secret.id, shown(&secret.name)])?;
-    check_reference(request, reference, noun, [&secret.id, shown(&secret.name)])?;
+    let secret = find(secrets, reference, noun, |secret| [&secret.id, display_name(&secret.name)])?;
+    check_reference(request, reference, noun, [&secret.id, display_name(&secret.name)])?;
     Ok(secret)
 }
 
@@ -80,8 +80,8 @@ async fn list(request: &ApiRequest, mut secrets: Vec<v1::Secret>, is_config: boo
     let filters = Filters::parse(request.query("filters"), &["id", "name", "names", "label"])?;
     secrets.retain(|secret| {
         filters.passes("id", |id| secret.id.starts_with(id))
-            && filters.passes("name", |name| shown(&secret.name).starts_with(name))
-            && filters.passes("names", |name| shown(&secret.name) == name)
+            && filters.passes("name", |name| display_name(&secret.name).starts_with(name))
+            && filters.passes("names", |name| display_name(&secret.name) == name)
             && filters.passes_labels("label", &secret.labels)
     });
 
@@ -97,7 +97,7 @@ async fn list(request: &ApiRequest, mut secrets: Vec<v1::Secret>, is_config: boo
 /// Replaces the labels of a secret or config, and deploys the value if the client has sent one.
 async fn update(request: &ApiRequest, secret: &v1::Secret, noun: &str, client: &Client) -> ApiResult {
     let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
-    let client = &client.once();
+    let client = &client.with_own_connection();
     request.check_version(noun, &response::secret_versions(secret))?;
 
     let old_labels = response::visible_labels(secret);
@@ -120,7 +120,7 @@ async fn caller_team_patterns(client: &Client) -> Result<Option<Vec<String>>, Er
     let first_message = async { client.control().watch(request).await?.into_inner().message().await };
     let mut view = ClusterView::default();
     if let Some(message) = first_message.await.map_err(CallError::from)? {
-        view.take(message);
+        view.apply_owned(message);
     }
 
     let operator = view.caller.and_then(|caller| view.operators.remove(&caller.operator_id)).unwrap_or_default();
@@ -147,7 +147,7 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
     let deployed_version = match client.call(plan_request).await?.plan {
         // Without a plan, the current version already has the value.
         None => secret.current,
-        Some(plan) if replaced(secret, &plan).is_some() => return Ok(()),
+        Some(plan) if check_replaced(secret, &plan).is_some() => return Ok(()),
         Some(plan) => {
             refuse_earlier_value(secret, &plan)?;
             client.call(rotate_if_changed(secret, value)).await?.version
@@ -155,8 +155,8 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
     };
 
     // The next deployment uses this label to find out whether the file has changed.
-    if deployed_version > 1 && last_deployed(secret) != deployed_version {
-        let label = [(DEPLOYED.to_owned(), deployed_version.to_string())].into();
+    if deployed_version > 1 && last_deployed_version(secret) != deployed_version {
+        let label = [(DEPLOYED_LABEL.to_owned(), deployed_version.to_string())].into();
         update_labels(secret, label, Vec::new(), client).await?;
     }
     Ok(())
@@ -176,8 +176,8 @@ fn rotate_if_changed(secret: &v1::Secret, value: &[u8]) -> v1::RotateSecretReque
 /// Docker's client shows none for this request. A config may return to an earlier value.
 fn refuse_earlier_value(secret: &v1::Secret, plan: &v1::Plan) -> Result<(), ErrorResponse> {
     let name = &secret.name;
-    if !name.starts_with(CONFIG)
-        && let Some(version) = restored(secret, plan)
+    if !name.starts_with(CONFIG_PREFIX)
+        && let Some(version) = restored_version(secret, plan)
     {
         return Err(ErrorResponse::bad_request(format!(
             "this is the value of version {version} of secret {name}, which was replaced; to make it current again, \
@@ -190,9 +190,9 @@ fn refuse_earlier_value(secret: &v1::Secret, plan: &v1::Plan) -> Result<(), Erro
 /// Creates a secret or config. If its labels say that it is a version of an existing secret, rotates that instead.
 async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiResult {
     let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
-    let client = &client.once();
+    let client = &client.with_own_connection();
     let SentSpec { name, labels, data, templating } = spec;
-    let prefix = if is_config { CONFIG } else { "" };
+    let prefix = if is_config { CONFIG_PREFIX } else { "" };
     let value = Some(v1::Value::from_bytes(decode_base64(&data)?));
 
     if let Some(label) = labels.get(SECRET_LABEL) {

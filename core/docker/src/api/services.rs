@@ -22,7 +22,7 @@ const UPDATE_ATTEMPTS_MAX: u32 = 10;
 pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Client) -> ApiResult {
     // Credentials get their own connection, whose buffers are freed afterwards.
     let credentials = registry_credentials(request);
-    let separate_client = if credentials.is_some() { Some(client.once()) } else { None };
+    let separate_client = if credentials.is_some() { Some(client.with_own_connection()) } else { None };
     let client = separate_client.as_ref().unwrap_or(client);
 
     if let ("POST", ["create"]) = (request.method.as_str(), subpath) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use wardroom_api::{CallError, CallKind, Client, Word, v1};
+use wardroom_api::{CallError, CallKind, Client, Labeled, v1};
 use wardroom_engine::json;
 use wardroom_keys::SecretBytes;
 
@@ -56,7 +56,7 @@ struct UnlockRequest {
 
 pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Client) -> ApiResult {
     // Keys and tokens pass through these calls, so they get their own connection, whose buffers are freed afterwards.
-    let client = &client.once();
+    let client = &client.with_own_connection();
     match (request.method.as_str(), subpath) {
         ("GET", []) => inspect(client).await,
         ("GET", ["unlockkey"]) => unlock_key(client).await,
@@ -242,7 +242,7 @@ fn refuse_fields(sent: &Value, paths: &[&str]) -> Result<(), ErrorResponse> {
 }
 
 fn parse_availability(text: &str) -> v1::Availability {
-    v1::Availability::of_word(text).unwrap_or(v1::Availability::Active)
+    v1::Availability::from_label(text).unwrap_or(v1::Availability::Active)
 }
 
 /// Handles `GET /info`, which says whether this machine is in a swarm and whether it is a manager. Clients send this
@@ -300,7 +300,7 @@ async fn non_manager_info(status_error: &CallError, client: &Client) -> (String,
     };
     let managers: Vec<Value> = info.managers.iter().map(|address| json!({ "Addr": address })).collect();
     let swarm = json!({
-        "NodeID": info.node_id, "NodeAddr": host_of(&info.address), "LocalNodeState": state.word(),
+        "NodeID": info.node_id, "NodeAddr": host_of(&info.address), "LocalNodeState": state.label(),
         "ControlAvailable": false, "Error": info.error, "RemoteManagers": managers,
     });
     (info.hostname, swarm)

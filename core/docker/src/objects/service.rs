@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use wardroom_engine::json::{self, AnyObject, Nanoseconds, Time, WithRaw};
 use wardroom_engine::objects::{Labels, ObjectVersion};
-use wardroom_engine::settings::field;
+use wardroom_engine::settings::field_mut;
 
 use crate::names::VersionName;
 
@@ -302,7 +302,7 @@ pub(crate) fn change_files(
     choose_version: &dyn Fn(&str, &VersionName) -> Option<VersionName>,
 ) -> bool {
     let mut is_changed = false;
-    let container = field(spec, "/TaskTemplate/ContainerSpec");
+    let container = field_mut(spec, "/TaskTemplate/ContainerSpec");
     for noun in ["Secret", "Config"] {
         let Some(Value::Array(references)) = container.get_mut(format!("{noun}s")) else { continue };
         references.retain_mut(|raw_reference| {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::step::{Rotation, Step};
-use crate::names::labels_of;
+use crate::names::version_labels;
 use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL};
 use crate::snapshot::EngineObjects;
 use crate::tests::{journal, list};
@@ -61,7 +61,7 @@ fn after_update(phase: Phase) -> Journal {
 }
 
 fn step_on(availability: &str, journal: &Journal, service: Value, tasks: &[Value]) -> String {
-    let mut labels = labels_of("db", 2);
+    let mut labels = version_labels("db", 2);
     labels.insert(ROTATION_LABEL.to_owned(), journal.to_json());
     let node = json!({
         "ID": "n1", "Spec": { "Availability": availability }, "Status": { "State": "ready" },

@@ -10,13 +10,13 @@ use wardroom_api::v1::{
     Role, Rotation, RotationCause, RotationPhase, RotationProgress, Secret, SecretFile, Service, ServiceSpec, Task,
     UpdateState, UpdateStatus, Version, VersionState,
 };
-use wardroom_api::{RotationMessage, Word};
+use wardroom_api::{Labeled, RotationMessage};
 use wardroom_engine::json::{self, WithRaw};
 
 use super::engine_objects::{EngineObjects, count};
 use super::tasks::{convert_task, file_records, normalize_slots};
 use super::versions::{self, VersionedSecret};
-use crate::names::is_own_label;
+use crate::names::is_internal_label;
 use crate::objects::{self, Reference, Templating};
 use crate::rotation_journal::{Journal, Phase};
 use crate::service_spec;
@@ -146,7 +146,7 @@ fn convert_service(docker: &objects::Service, index: &VersionIndex<'_>) -> Servi
         created_at_ms: docker.created_at.unix_ms,
         updated_at_ms: docker.updated_at.unix_ms,
         version_index: docker.version.index,
-        update_status: UpdateState::of_word(&status.state).map(|state| UpdateStatus {
+        update_status: UpdateState::from_label(&status.state).map(|state| UpdateStatus {
             state: state.into(),
             started_at_ms: status.started_at.unix_ms,
             completed_at_ms: status.completed_at.unix_ms,
@@ -161,7 +161,7 @@ fn convert_spec(docker: &WithRaw<objects::ServiceSpec>, index: &VersionIndex<'_>
     let mut spec = service_spec::from_docker(docker, ServiceSpec::default(), &|reference| {
         service_spec::grant_from_file(convert_file(reference, index))
     });
-    spec.labels.retain(|label, _| !is_own_label(label));
+    spec.labels.retain(|label, _| !is_internal_label(label));
     spec
 }
 
@@ -243,15 +243,15 @@ fn convert_cluster(docker: &EngineObjects) -> Cluster {
 
 fn convert_node(docker: &objects::Node, swarm: &objects::Swarm) -> Node {
     let description = &docker.description;
-    let role = Role::of_word(&docker.spec.role).unwrap_or(Role::Worker);
+    let role = Role::from_label(&docker.spec.role).unwrap_or(Role::Worker);
     let platform = [("platform.os", &description.platform.os), ("platform.arch", &description.platform.architecture)];
     Node {
         id: docker.id.clone(),
         hostname: description.hostname.clone(),
         role: role.into(),
         desired_role: role.into(),
-        availability: Availability::of_word(&docker.spec.availability).unwrap_or(Availability::Active).into(),
-        state: NodeState::of_word(&docker.status.state).unwrap_or(NodeState::Unknown).into(),
+        availability: Availability::from_label(&docker.spec.availability).unwrap_or(Availability::Active).into(),
+        state: NodeState::from_label(&docker.status.state).unwrap_or(NodeState::Unknown).into(),
         message: docker.status.message.clone(),
         address: docker.manager_address().to_owned(),
         labels: docker.spec.labels.clone(),
@@ -259,7 +259,7 @@ fn convert_node(docker: &objects::Node, swarm: &objects::Swarm) -> Node {
         version_index: docker.version.index,
         runs_tasks: true,
         version: description.engine.engine_version.clone(),
-        facts: platform.map(|(name, value)| (name.to_owned(), value.clone())).into(),
+        attributes: platform.map(|(name, value)| (name.to_owned(), value.clone())).into(),
         certificate_issuer: issuer(docker, swarm),
         ..Node::default()
     }
@@ -295,7 +295,7 @@ fn convert_secret(secret: &VersionedSecret) -> Secret {
     let current_spec = secret.current().map(|current| &current.docker.spec);
     let templating: Templating = current_spec.map(|spec| json::read(&spec.templating)).unwrap_or_default();
     let mut labels = secret.versions.last().map(|newest| newest.labels().clone()).unwrap_or_default();
-    labels.retain(|label, _| !is_own_label(label));
+    labels.retain(|label, _| !is_internal_label(label));
 
     let creation_times = secret.versions.iter().map(|version| version.docker.created_at.unix_ms);
     let update_times = secret.versions.iter().map(|version| version.docker.updated_at.unix_ms);

@@ -6,7 +6,7 @@ use wardroom_api::v1::AuditRecord;
 
 use super::versions::{VersionedSecret, group};
 use crate::lost_copies::LostCopy;
-use crate::names::CONFIG;
+use crate::names::CONFIG_PREFIX;
 use crate::objects::{Node, Secret, Service, Swarm, Task};
 use crate::rotation_journal::{HEARTBEAT_TIMEOUT_MS, Journal};
 
@@ -40,7 +40,7 @@ impl EngineObjects {
     /// Returns all secrets and configs with their versions, by name.
     pub(crate) fn versioned_secrets(&self) -> BTreeMap<String, VersionedSecret> {
         let mut secrets = group(&self.secrets, "");
-        secrets.extend(group(&self.configs, CONFIG));
+        secrets.extend(group(&self.configs, CONFIG_PREFIX));
         secrets
     }
 

@@ -42,7 +42,7 @@ impl SwarmSnapshot {
     /// Returns a copy of the object of type `T` with this id.
     pub(crate) fn get<T: ClusterObject>(&self, id: &str) -> Option<T> {
         let object = self.objects.get(&(T::KIND.into(), id.to_owned()))?;
-        T::of(object.clone())
+        T::from_object(object.clone())
     }
 
     /// Creates a runnable plan with these steps, based on this snapshot.

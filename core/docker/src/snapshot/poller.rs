@@ -16,7 +16,7 @@ use tonic::Status;
 use wardroom_api::v1::{
     Change, Changes, ManagerLost, ManagerStatus, ObjectKey, Snapshot, WatchMessage, WatchRequest, change, watch_message,
 };
-use wardroom_engine::{Engine, EngineError, filters, json};
+use wardroom_engine::{Engine, EngineError, filters_query, json};
 
 use super::{EngineObjects, SwarmSnapshot, convert, held_secrets, versions};
 use crate::objects::Secret;
@@ -53,7 +53,7 @@ impl Poller {
 
     /// Opens the stream of the swarm's events.
     pub(crate) async fn events(&self) -> Result<Incoming, EngineError> {
-        self.engine.open(&format!("/events?{}", filters(&[("scope", &["swarm"])]))).await
+        self.engine.open_stream(&format!("/events?{}", filters_query(&[("scope", &["swarm"])]))).await
     }
 
     /// Reads the Swarm at intervals and after each wake-up, as long as there are watchers.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{FileRecord, FileRecordState, Service, Task, TaskState};
 
 use super::convert::{VersionIndex, convert_file};
@@ -10,7 +10,7 @@ use crate::objects;
 
 /// Parses the name of a task state. A state that wardroom does not know counts as orphaned.
 fn parse_state(name: &str) -> TaskState {
-    TaskState::of_word(name).unwrap_or(TaskState::Orphaned)
+    TaskState::from_label(name).unwrap_or(TaskState::Orphaned)
 }
 
 pub(super) fn convert_task(
@@ -71,7 +71,7 @@ pub(super) fn file_records(task: &Task) -> Vec<FileRecord> {
             target: file.target.clone(),
             state: FileRecordState::Present.into(),
             since_ms: task.state_since_ms,
-            told: true,
+            assumed: true,
             ..FileRecord::default()
         })
         .collect()

@@ -8,7 +8,9 @@ use wardroom_api::audit::Event;
 use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
-use crate::names::{CONFIG, REVOKED_LABEL, SECRET_LABEL, VERSION_LABEL, VersionName, collection, id_from_name, shown};
+use crate::names::{
+    CONFIG_PREFIX, REVOKED_LABEL, SECRET_LABEL, VERSION_LABEL, VersionName, collection, display_name, id_from_name,
+};
 use crate::objects::{Secret, ServiceSpec};
 use crate::owner::{Owner, OwnerLabel};
 use crate::rotation_journal::{Journal, ROTATION_LABEL};
@@ -102,7 +104,7 @@ impl VersionedSecret {
     }
 
     pub(crate) fn is_config(&self) -> bool {
-        self.name.starts_with(CONFIG)
+        self.name.starts_with(CONFIG_PREFIX)
     }
 
     /// Returns Docker's ids of all versions.
@@ -167,7 +169,7 @@ impl VersionedSecret {
 
     /// Returns Docker's name for the version `number`. Version 3 is `db_v3`, whether the secret is `db` or `db_v1`.
     pub(crate) fn docker_name_for(&self, number: u32) -> String {
-        let name = shown(&self.name);
+        let name = display_name(&self.name);
         let base_name = match split_version_suffix(name) {
             Some((base_name, _)) => base_name,
             None => name,

@@ -4,16 +4,16 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
 use wardroom_api::v1::{self, PlanAction};
-use wardroom_api::{ClusterObject, Word};
-use wardroom_engine::json::{self, NS};
-use wardroom_engine::settings::field;
-use wardroom_engine::{Editable, Engine, EngineError, UNLOCK_KEY};
+use wardroom_api::{ClusterObject, Labeled};
+use wardroom_engine::json::{self, NANOS_PER_MS};
+use wardroom_engine::settings::field_mut;
+use wardroom_engine::{Editable, Engine, EngineError, UNLOCK_KEY_PATH};
 use wardroom_keys::SecretBytes;
 
 use super::plan::{plan_node_drain, plan_node_removal};
 use super::{CallResult, Swarm, relabel, unsupported_by_docker};
 use crate::lost_copies::{self, LostCopy};
-use crate::names::CONFIG;
+use crate::names::CONFIG_PREFIX;
 use crate::objects::{Node, SwarmSpec};
 use crate::snapshot::SwarmSnapshot;
 use crate::snapshot::convert::NEW_ROOT;
@@ -82,10 +82,10 @@ fn requested_settings(request: &v1::UpdateClusterRequest) -> Vec<(&'static str, 
         settings.push(("/EncryptionConfig/AutoLockManagers", json!(autolock)));
     }
     if let Some(lifetime_ms) = request.certificate_lifetime_ms {
-        settings.push(("/CAConfig/NodeCertExpiry", json!(lifetime_ms * NS)));
+        settings.push(("/CAConfig/NodeCertExpiry", json!(lifetime_ms * NANOS_PER_MS)));
     }
     if let Some(heartbeat_ms) = request.heartbeat_ms {
-        settings.push(("/Dispatcher/HeartbeatPeriod", json!(heartbeat_ms * NS)));
+        settings.push(("/Dispatcher/HeartbeatPeriod", json!(heartbeat_ms * NANOS_PER_MS)));
     }
     if let Some(task_history) = request.task_history {
         settings.push(("/Orchestration/TaskHistoryRetentionLimit", json!(task_history)));
@@ -113,7 +113,7 @@ impl Swarm {
         let address = own_address(&self.engine).await?;
         Ok(v1::JoinTokenResponse {
             token: Some(v1::Confidential::new(token.expose().to_vec())),
-            facts: Some(v1::JoinTokenInfo { role: role.into(), ..Default::default() }),
+            info: Some(v1::JoinTokenInfo { role: role.into(), ..Default::default() }),
             address,
             index: self.read_index().await,
         })
@@ -145,10 +145,10 @@ impl Swarm {
         let sets_role = request.role != 0;
         let mut fields = Vec::new();
         if sets_availability {
-            fields.push(("Availability", request.availability().word()));
+            fields.push(("Availability", request.availability().label()));
         }
         if sets_role {
-            fields.push(("Role", request.role().word()));
+            fields.push(("Role", request.role().label()));
         }
 
         let path = format!("nodes/{}", node.id);
@@ -196,8 +196,8 @@ impl Swarm {
         let copies: Vec<LostCopy> = snapshot
             .of_kind(v1::Kind::FileRecord)
             .cloned()
-            .filter_map(v1::FileRecord::of)
-            .filter(|file| file.node_id == node.id && !file.secret_name.starts_with(CONFIG))
+            .filter_map(v1::FileRecord::from_object)
+            .filter(|file| file.node_id == node.id && !file.secret_name.starts_with(CONFIG_PREFIX))
             .map(|file| LostCopy::new(file, hostname))
             .collect();
         // The copies are recorded first, because Docker forgets a node's tasks when the node is removed.
@@ -264,7 +264,7 @@ impl Swarm {
         let edit = self.engine.edit("swarm", |spec| {
             let old_spec = spec.clone();
             for (path, value) in &settings {
-                field(spec, path).clone_from(value);
+                field_mut(spec, path).clone_from(value);
             }
             *spec != old_spec
         });
@@ -294,7 +294,7 @@ impl Swarm {
             let ca_config = &mut spec["CAConfig"];
             ca_config["ForceRotate"] = json!(rotation_count + 1);
             if let Some(lifetime_ms) = request.certificate_lifetime_ms {
-                ca_config["NodeCertExpiry"] = json!(lifetime_ms * NS);
+                ca_config["NodeCertExpiry"] = json!(lifetime_ms * NANOS_PER_MS);
             }
             true
         });
@@ -341,7 +341,7 @@ impl Swarm {
         if request.shares > 0 {
             return Err(unsupported_by_docker("unlock key in shares"));
         }
-        let UnlockKey { unlock_key } = json::read_and_wipe(self.engine.get(UNLOCK_KEY).await?);
+        let UnlockKey { unlock_key } = json::read_and_wipe(self.engine.get(UNLOCK_KEY_PATH).await?);
         let key = if unlock_key.is_empty() {
             None
         } else {

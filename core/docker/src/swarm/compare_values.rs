@@ -13,7 +13,7 @@ use wardroom_engine::Engine;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::earlier_values::DEPLOYED;
+use crate::earlier_values::DEPLOYED_LABEL;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
 /// Whether the secret's current version has this value.
@@ -51,7 +51,7 @@ async fn has_value(
 /// Returns the number of the version that last got its value from a stack's file, or 0 if the secret has no version.
 pub(super) fn last_deployed_number(secret: &VersionedSecret) -> u32 {
     let Some(latest) = secret.latest() else { return 0 };
-    if let Some(label) = latest.labels().get(DEPLOYED)
+    if let Some(label) = latest.labels().get(DEPLOYED_LABEL)
         && let Ok(number) = label.parse()
     {
         return number;
@@ -123,7 +123,7 @@ mod tests {
             labels[ROTATION_LABEL] = json!(journal.to_json());
         }
         if let Some(label) = label {
-            labels[DEPLOYED] = json!(label);
+            labels[DEPLOYED_LABEL] = json!(label);
         }
         json!({ "ID": number.to_string(), "Spec": { "Name": format!("db_v{number}"), "Labels": labels } })
     }

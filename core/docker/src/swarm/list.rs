@@ -46,7 +46,7 @@ impl<'a> Selection<'a> {
             Some(object::Kind::Rotation(rotation)) => passes(secret_id, &rotation.secret_id),
             Some(object::Kind::Service(service)) => secret_id.is_none_or(|id| has_grant(service, id)),
             Some(object::Kind::Audit(record)) => {
-                self.request.audit.as_ref().is_none_or(|filter| filter.takes(record, |_| None))
+                self.request.audit.as_ref().is_none_or(|filter| filter.matches(record, |_| None))
             }
             _ => true,
         }

@@ -29,7 +29,7 @@ impl Swarm {
     /// Opens the log of each requested task or service, and merges their lines into one stream.
     pub(super) async fn open_logs(&self, request: v1::LogsRequest) -> CallResult<LogStream> {
         let snapshot = self.snapshot().await?;
-        let tasks = snapshot.of_kind(v1::Task::KIND).cloned().filter_map(v1::Task::of);
+        let tasks = snapshot.of_kind(v1::Task::KIND).cloned().filter_map(v1::Task::from_object);
         let task_names: TaskNames = tasks.map(|task| (task.id, task.name)).collect();
 
         let mut streams = Vec::new();
@@ -42,7 +42,7 @@ impl Swarm {
                 let service = snapshot.find_service(reference, READ_ID_PREFIX_MIN)?;
                 (format!("/services/{}", service.id), &service.spec.task_template)
             };
-            let body = self.engine.open(&logs_path(&object_path, &request)).await?;
+            let body = self.engine.open_stream(&logs_path(&object_path, &request)).await?;
             streams.push(parse_stream(body, task_names.clone(), spec.container_spec.tty));
         }
         Ok(stream::select_all(streams).boxed())

@@ -139,12 +139,12 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::names::{REVOKED_LABEL, labels_of};
+    use crate::names::{REVOKED_LABEL, version_labels};
     use crate::snapshot::EngineObjects;
     use crate::tests::list;
 
     fn version(number: u32, is_revoked: bool) -> Value {
-        let mut labels = json!(labels_of("db", number));
+        let mut labels = json!(version_labels("db", number));
         if is_revoked {
             labels[REVOKED_LABEL] = json!("");
         }

@@ -17,8 +17,8 @@ use wardroom_keys::{OsRandom, Placeholder, Random, SecretBytes, hex, password};
 use super::plan::{PlannedChange, plan_replacement, rotated_services, services_using, warning};
 use super::{CallResult, Swarm, check_basis, compare_values, not_found, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
-use crate::earlier_values::DEPLOYED;
-use crate::names::{REVOKED_LABEL, VersionName, collection, is_own_label, labels_of, shown};
+use crate::earlier_values::DEPLOYED_LABEL;
+use crate::names::{REVOKED_LABEL, VersionName, collection, display_name, is_internal_label, version_labels};
 use crate::objects::{Created, change_files};
 use crate::owner::OwnerLabel;
 use crate::rotation::{self, is_abandoned};
@@ -107,12 +107,12 @@ impl Swarm {
             None => 1,
         };
         let mut labels = request.labels;
-        labels.extend(labels_of(shown(&name), number));
+        labels.extend(version_labels(display_name(&name), number));
         let templating = match request.template_driver.as_str() {
             "" => Value::Null,
             driver => json!({ "Name": driver }),
         };
-        let version_id = self.create_docker_secret(&name, shown(&name), &value, labels, &templating).await?;
+        let version_id = self.create_docker_secret(&name, display_name(&name), &value, labels, &templating).await?;
         self.audit("secret.create", &name, "").await;
 
         let snapshot = self.snapshot().await?;
@@ -189,11 +189,11 @@ impl Swarm {
         let journal = new_journal(secret, latest, services, erases_old);
 
         let mut labels = latest.labels().clone();
-        labels.retain(|label, _| !is_own_label(label));
+        labels.retain(|label, _| !is_internal_label(label));
         labels.extend(new.labels);
-        labels.extend(labels_of(shown(&secret.name), new.number));
+        labels.extend(version_labels(display_name(&secret.name), new.number));
         labels.insert(ROTATION_LABEL.to_owned(), journal.to_json());
-        labels.insert(DEPLOYED.to_owned(), compare_values::last_deployed_number(secret).to_string());
+        labels.insert(DEPLOYED_LABEL.to_owned(), compare_values::last_deployed_number(secret).to_string());
 
         // The rotation is registered before its journal is stored, so that it never appears to be abandoned.
         let guard = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;

@@ -4,14 +4,14 @@
 use serde_json::{Value, json};
 use tonic::Status;
 use wardroom_api::v1::{self, Grant, PlanAction, ServiceSpec};
-use wardroom_engine::settings::field;
+use wardroom_engine::settings::field_mut;
 use wardroom_engine::{OUTDATED, json};
 
 use super::plan::warning;
 use super::{CallResult, Swarm, not_found};
-use crate::names::{CONFIG, VersionName, is_own_label};
+use crate::names::{CONFIG_PREFIX, VersionName, is_internal_label};
 use crate::objects::{self, Reference, change_files};
-use crate::service_spec::reference;
+use crate::service_spec::reference_json;
 use crate::snapshot::SwarmSnapshot;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
@@ -213,12 +213,12 @@ impl GrantChanges {
         });
 
         for (grant, VersionName { id, name }) in &self.added {
-            let noun = if grant.secret_name.starts_with(CONFIG) { "Config" } else { "Secret" };
-            let list = field(spec, &format!("/TaskTemplate/ContainerSpec/{noun}s"));
+            let noun = if grant.secret_name.starts_with(CONFIG_PREFIX) { "Config" } else { "Secret" };
+            let list = field_mut(spec, &format!("/TaskTemplate/ContainerSpec/{noun}s"));
             if !list.is_array() {
                 *list = json!([]);
             }
-            list.as_array_mut().expect("the list was created above").push(reference(noun, id, name, grant));
+            list.as_array_mut().expect("the list was created above").push(reference_json(noun, id, name, grant));
         }
         has_removed_files || !self.added.is_empty()
     }
@@ -306,23 +306,23 @@ pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: 
 
     let original_spec = spec.clone();
     if old_run.image != new_run.image {
-        *field(spec, "/TaskTemplate/ContainerSpec/Image") = json!(new_run.image);
+        *field_mut(spec, "/TaskTemplate/ContainerSpec/Image") = json!(new_run.image);
     }
     if old_run.env != new_run.env {
-        *field(spec, "/TaskTemplate/ContainerSpec/Env") = json!(new_run.env);
+        *field_mut(spec, "/TaskTemplate/ContainerSpec/Env") = json!(new_run.env);
     }
     if old_run.force != new_run.force {
-        *field(spec, "/TaskTemplate/ForceUpdate") = json!(new_run.force);
+        *field_mut(spec, "/TaskTemplate/ForceUpdate") = json!(new_run.force);
     }
     if before.labels != after.labels {
         // Clients do not see wardroom's internal labels, so those are kept from Docker's spec.
         let mut labels = docker.labels;
-        labels.retain(|label, _| is_own_label(label));
+        labels.retain(|label, _| is_internal_label(label));
         labels.extend(after.labels.clone());
-        *field(spec, "/Labels") = json!(labels);
+        *field_mut(spec, "/Labels") = json!(labels);
     }
     if before.replicas != after.replicas {
-        *field(spec, "/Mode/Replicated/Replicas") = json!(after.replicas);
+        *field_mut(spec, "/Mode/Replicated/Replicas") = json!(after.replicas);
     }
     Ok(*spec != original_spec)
 }
@@ -332,7 +332,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::names::{REVOKED_LABEL, labels_of};
+    use crate::names::{REVOKED_LABEL, version_labels};
     use crate::rotation_journal::{Phase, ROTATION_LABEL};
     use crate::snapshot::EngineObjects;
     use crate::tests::{journal, list};
@@ -375,7 +375,7 @@ mod tests {
     #[test]
     fn a_rollback_or_a_grant_does_not_undo_a_rotation_or_a_revocation() {
         let secret = |number: u32, label: &str, value: &str| {
-            let mut labels = json!(labels_of("db", number));
+            let mut labels = json!(version_labels("db", number));
             labels[label] = json!(value);
             json!({ "ID": number.to_string(), "Spec": { "Name": format!("db_v{number}"), "Labels": labels } })
         };

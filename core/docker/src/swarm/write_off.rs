@@ -41,7 +41,7 @@ impl Swarm {
             let reason = if reason.is_empty() { "no reason given" } else { reason };
             for copy in &copies {
                 let versions = Versions::one(&copy.secret_name, copy.version);
-                self.audit_event(Event::WrittenOff { versions, place: &copy.location(), reason }).await;
+                self.audit_event(Event::WrittenOff { versions, location: &copy.location(), reason }).await;
             }
         }
         let written_off = plan.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();

@@ -1,7 +1,7 @@
 //! Decides whether a service may write a secret or config into the Swarm under a given name.
 
 use super::SyncedFile;
-use crate::names::{CONFIG, SECRET_LABEL, shown};
+use crate::names::{CONFIG_PREFIX, SECRET_LABEL, display_name};
 use crate::owner::Owner;
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
@@ -44,8 +44,8 @@ pub(super) fn check(
     owner: &Owner,
     may_take_over: bool,
 ) -> Result<(), Refusal> {
-    let name = shown(&file.name);
-    let is_config = file.name.starts_with(CONFIG);
+    let name = display_name(&file.name);
+    let is_config = file.name.starts_with(CONFIG_PREFIX);
     check_name(docker, name, is_config)?;
 
     let Some(existing) = existing else { return Ok(()) };

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::copies::Copies;
 use crate::deployments;
-use crate::names::{VersionName, shown};
+use crate::names::{VersionName, display_name};
 use crate::objects::Service;
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, runs_once};
@@ -168,6 +168,6 @@ impl<'a> Planner<'a, '_> {
 
     /// Whether Docker stores the version under the secret's own name, without a version suffix.
     fn has_base_name(&self, version: &Version) -> bool {
-        version.docker.spec.name == shown(&self.secret.name)
+        version.docker.spec.name == display_name(&self.secret.name)
     }
 }

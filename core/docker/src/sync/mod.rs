@@ -69,7 +69,7 @@ use wardroom_keys::SecretBytes;
 
 use self::copies::Copies;
 use self::secret::{FileState, SecretError, SecretState};
-use crate::names::shown;
+use crate::names::display_name;
 pub use crate::owner::{Owner, ValueId};
 use crate::rotation::Timers;
 pub use crate::rotation_journal::Progress;
@@ -90,7 +90,7 @@ const ROUNDS_MAX: usize = 8;
 
 /// A secret or config that the Swarm should have.
 pub struct SyncedFile {
-    /// The base name in Docker. The name of a config has the prefix [`crate::CONFIG`].
+    /// The base name in Docker. The name of a config has the prefix [`crate::CONFIG_PREFIX`].
     pub name: String,
     pub bytes: SecretBytes,
     /// The values that the file contains: first its own, then those that were inserted into it if it is a template.
@@ -282,9 +282,11 @@ impl SwarmSync {
                     has_changed = true;
                     Progress::default()
                 }
-                Err(SecretError::ChangedByOtherClient) => return Err(SyncError::Changed(shown(&file.name).to_owned())),
+                Err(SecretError::ChangedByOtherClient) => {
+                    return Err(SyncError::Changed(display_name(&file.name).to_owned()));
+                }
                 Err(error) => {
-                    status.errors.push(format!("{}: {error}", shown(&file.name)));
+                    status.errors.push(format!("{}: {error}", display_name(&file.name)));
                     Progress { text: error.to_string(), needs_operator: true }
                 }
             };
@@ -301,7 +303,7 @@ impl SwarmSync {
         for secret in secrets.values().filter(|secret| !file_names.contains(&secret.name)) {
             match self.sync_without_file(docker, secret).await {
                 Ok(state) => has_changed |= matches!(state, SecretState::Changed),
-                Err(error) => status.errors.push(format!("{}: {error}", shown(&secret.name))),
+                Err(error) => status.errors.push(format!("{}: {error}", display_name(&secret.name))),
             }
         }
 
@@ -325,6 +327,6 @@ impl SwarmSync {
 
 /// Creates a new client of the engine. It negotiates the API version again, in case the engine was upgraded.
 fn connect(engine: &Engine) -> Swarm {
-    let engine = engine.fresh();
+    let engine = engine.new_client();
     Swarm { poller: Poller::on_demand(engine.clone()), engine }
 }

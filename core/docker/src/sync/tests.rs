@@ -8,7 +8,7 @@ use super::SyncedFile;
 use super::admission::{self, Refusal};
 use super::chores::{self, Chore};
 use super::copies::Copies;
-use crate::names::labels_of;
+use crate::names::version_labels;
 use crate::owner::{OWNER_LABEL, Owner, OwnerLabel, ValueId};
 use crate::rotation_journal::{Phase, ROTATION_LABEL};
 use crate::snapshot::EngineObjects;
@@ -20,7 +20,7 @@ fn owner() -> Owner {
 
 /// Version `number` of `db`, with the id `vNUMBER`.
 fn version(number: u32) -> Value {
-    let mut labels = labels_of("db", number);
+    let mut labels = version_labels("db", number);
     let values = vec![ValueId { secret_id: "s".into(), version: number }];
     labels.insert(OWNER_LABEL.to_owned(), OwnerLabel { owner: owner(), values }.to_json());
     let name = if number == 1 { "db".to_owned() } else { format!("db_v{number}") };

@@ -8,7 +8,7 @@ use super::chores::{self, Chore};
 use super::secret::SecretError;
 use super::{SwarmSync, SyncedFile};
 use crate::deployments;
-use crate::names::{VersionName, shown};
+use crate::names::{VersionName, display_name};
 use crate::objects::Service;
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
@@ -48,7 +48,7 @@ impl SwarmSync {
         }
 
         // Stack files use the base name, and a deployment fails while it is missing.
-        let base_name = shown(&secret.name);
+        let base_name = display_name(&secret.name);
         let had_base_name = secret.stored_versions().any(|version| version.docker.spec.name == base_name);
         let lacks_base_name = !had_base_name || deleted_names.contains(&base_name);
         if lacks_base_name

@@ -6,7 +6,7 @@ use wardroom_engine::json;
 
 use super::secret::{SecretError, SecretState, Stage};
 use super::{SwarmSync, SyncedFile, admission};
-use crate::names::{labels_of, shown};
+use crate::names::{display_name, version_labels};
 use crate::objects::AnySpec;
 use crate::owner::{OWNER_LABEL, OwnerLabel, ValueId};
 use crate::rotation::step::Rotation;
@@ -159,8 +159,8 @@ impl SwarmSync {
         number: u32,
         templating: &Value,
     ) -> Result<(), Status> {
-        let base_name = shown(&file.name);
-        let mut labels = labels_of(base_name, number);
+        let base_name = display_name(&file.name);
+        let mut labels = version_labels(base_name, number);
         labels.insert(OWNER_LABEL.to_owned(), self.owner_label(&file.values));
         self.swarm.create_docker_secret(&file.name, base_name, &file.bytes, labels, templating).await?;
         self.swarm.audit("secret.create", &file.name, "").await;

@@ -3,10 +3,10 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 use wardroom_api::v1::{Device, RunSpec, ServiceSpec, Ulimit};
-use wardroom_api::{value_of, word_of};
+use wardroom_api::{label_of_number, number_of_label};
 
-use super::{Form, SETTINGS, Setting, constraint, signal_name};
-use crate::json::{self, NS, Nanoseconds};
+use super::{Form, SETTINGS, Setting, normalize_constraint, signal_name};
+use crate::json::{self, NANOS_PER_MS, Nanoseconds};
 
 /// The JSON pointers to the restart, update and rollback policies of a service. All fields of these policies are
 /// written, even those that are zero.
@@ -37,15 +37,14 @@ pub fn write<'s, O: 'static>(settings: impl IntoIterator<Item = &'s Setting<O>>,
         let value = setting.form.to_json(object);
         let is_in_policy = POLICIES.iter().any(|policy| setting.field.starts_with(policy));
         if is_in_policy || !is_empty(&value) {
-            *field(json, setting.field) = value;
+            *field_mut(json, setting.field) = value;
         }
     }
 }
 
 /// Returns the field at a JSON pointer such as `/UpdateConfig/Delay`. If the field or its parents are missing, they are
 /// created.
-// RENAME: field_mut
-pub fn field<'v>(json: &'v mut Value, pointer: &str) -> &'v mut Value {
+pub fn field_mut<'v>(json: &'v mut Value, pointer: &str) -> &'v mut Value {
     let mut current = json;
     for name in pointer.split('/').skip(1) {
         current = &mut current[name];
@@ -54,8 +53,7 @@ pub fn field<'v>(json: &'v mut Value, pointer: &str) -> &'v mut Value {
 }
 
 /// Returns the settings of an object as a new object in Docker's JSON.
-// RENAME: to_json_object
-pub fn object<O: Clone>(settings: &[Setting<O>], object: &O) -> Value {
+pub fn to_json_object<O: Clone>(settings: &[Setting<O>], object: &O) -> Value {
     let mut json = json!({});
     write(settings, &mut object.clone(), &mut json);
     json
@@ -66,14 +64,14 @@ pub fn object<O: Clone>(settings: &[Setting<O>], object: &O) -> Value {
 pub fn container_request(run: &RunSpec) -> Value {
     let mut request = json!({});
     let mut spec = ServiceSpec { run: Some(run.clone()), ..ServiceSpec::default() };
-    for setting in SETTINGS.iter().filter(|setting| !setting.container.is_empty()) {
+    for setting in SETTINGS.iter().filter(|setting| !setting.container_field.is_empty()) {
         let value = match &setting.form {
             // A container takes its extra hosts as `NAME:ADDRESS`. Only a service needs them as lines of /etc/hosts.
             Form::Hosts(access) => json!(access(&mut spec)),
             form => form.to_json(&mut spec),
         };
         if !is_empty(&value) {
-            *field(&mut request, setting.container) = value;
+            *field_mut(&mut request, setting.container_field) = value;
         }
     }
     request
@@ -111,15 +109,15 @@ impl<O> Form<O> {
             Self::Number(access, _) | Self::Bytes(access) | Self::Cpus(access) => Value::from(*access(object)),
             Self::Count(access) | Self::Permissions(access) => Value::from(*access(object)),
             Self::Attempts(access) => Value::from(*access(object)),
-            Self::Span(access) => to_nanoseconds(*access(object)).into(),
-            Self::OptionalSpan(access) => access(object).map(to_nanoseconds).into(),
+            Self::Duration(access) => to_nanoseconds(*access(object)).into(),
+            Self::OptionalDuration(access) => access(object).map(to_nanoseconds).into(),
             Self::Ratio(access) => Value::from(f64::from(*access(object)) / 1e6),
-            Self::Choice(access, labels) => word_of(labels, *access(object)).into(),
+            Self::Choice(access, labels) => label_of_number(labels, *access(object)).into(),
             Self::Texts(access)
-            | Self::Either(access, _)
+            | Self::ListWithOpposite(access, _)
             | Self::Constraints(access)
             | Self::Command(access)
-            | Self::Test(access)
+            | Self::HealthCommand(access)
             | Self::Environment(access) => json!(access(object)),
             Self::Hosts(access) => hosts_to_json(access(object)),
             Self::Pairs(access) | Self::Labels(access) | Self::LogOptions(access) => json!(access(object)),
@@ -138,20 +136,20 @@ impl<O> Form<O> {
             Self::Number(access, _) | Self::Bytes(access) | Self::Cpus(access) => *access(object) = json::read(value),
             Self::Count(access) | Self::Permissions(access) => *access(object) = json::read(value),
             Self::Attempts(access) => *access(object) = json::read(value),
-            Self::Span(access) => *access(object) = read_duration_ms(value),
-            Self::OptionalSpan(access) => {
+            Self::Duration(access) => *access(object) = read_duration_ms(value),
+            Self::OptionalDuration(access) => {
                 *access(object) = if value.is_i64() { Some(read_duration_ms(value)) } else { None };
             }
             Self::Ratio(access) => *access(object) = read_millionths(value),
             Self::Choice(access, labels) => {
                 // An unknown label leaves the choice unchanged.
                 let choice = access(object);
-                *choice = value_of(labels, &json::read::<String>(value)).unwrap_or(*choice);
+                *choice = number_of_label(labels, &json::read::<String>(value)).unwrap_or(*choice);
             }
             Self::Texts(access)
-            | Self::Either(access, _)
+            | Self::ListWithOpposite(access, _)
             | Self::Command(access)
-            | Self::Test(access)
+            | Self::HealthCommand(access)
             | Self::Environment(access) => *access(object) = json::read(value),
             Self::Constraints(access) => *access(object) = read_constraints(value),
             Self::Hosts(access) => *access(object) = read_hosts(value),
@@ -166,7 +164,7 @@ impl<O> Form<O> {
 
 /// Converts milliseconds to Docker's nanoseconds. A duration that does not fit an `i64` becomes the longest that does.
 fn to_nanoseconds(ms: u64) -> i64 {
-    i64::try_from(ms.saturating_mul(NS)).unwrap_or(i64::MAX)
+    i64::try_from(ms.saturating_mul(NANOS_PER_MS)).unwrap_or(i64::MAX)
 }
 
 fn read_duration_ms(value: &Value) -> u64 {
@@ -182,7 +180,7 @@ fn read_millionths(value: &Value) -> u32 {
 /// Reads and normalizes placement constraints. An invalid one is kept as it is, so that the managers refuse it.
 fn read_constraints(value: &Value) -> Vec<String> {
     let constraints: Vec<String> = json::read(value);
-    constraints.into_iter().map(|text| constraint(&text).unwrap_or(text)).collect()
+    constraints.into_iter().map(|text| normalize_constraint(&text).unwrap_or(text)).collect()
 }
 
 /// Converts entries of the form `NAME:ADDRESS` into lines of /etc/hosts, which have the form `ADDRESS NAME`.

@@ -8,10 +8,10 @@ mod service;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use wardroom_api::Words;
+use wardroom_api::LabelTable;
 use wardroom_api::v1::{ContainerOptions, Device, HealthCheck, RestartCondition, ServiceSpec, Ulimit};
 
-pub use json::{POLICIES, clear, container_request, field, object, read, without_empty, write};
+pub use json::{POLICIES, clear, container_request, field_mut, read, to_json_object, without_empty, write};
 pub use parts::{MOUNT, NETWORK, NETWORK_USE, SUBNET};
 pub use service::SETTINGS;
 
@@ -27,15 +27,13 @@ pub struct Setting<O: 'static = ServiceSpec> {
     /// is none.
     pub option: &'static str,
     /// The placeholder for the option's value in the help text.
-    // RENAME: value_name
-    pub value: &'static str,
+    pub value_name: &'static str,
     pub help: &'static str,
     /// The JSON pointer to the setting's field in Docker's API. It is empty if no single field corresponds to it.
     pub field: &'static str,
     /// The JSON pointer to the setting's field in a request that creates a container. It is empty if that request does
     /// not have the setting, or if other code writes it.
-    // RENAME: container_field
-    pub container: &'static str,
+    pub container_field: &'static str,
     pub form: Form<O>,
 }
 
@@ -54,21 +52,18 @@ pub enum Form<O: 'static> {
     /// A number of CPUs, stored in billionths.
     Cpus(Access<O, i64>),
     /// A duration, stored in milliseconds.
-    // RENAME: Duration
-    Span(Access<O, u64>),
+    Duration(Access<O, u64>),
     /// A duration in milliseconds for which 0 means something else than not being set.
-    // RENAME: OptionalDuration
-    OptionalSpan(Access<O, Option<u64>>),
+    OptionalDuration(Access<O, Option<u64>>),
     /// A fraction, stored in millionths.
     Ratio(Access<O, u32>),
     Permissions(Access<O, u32>),
     /// One of the given labels, stored as the number of an enum value.
-    Choice(Access<O, i32>, Words),
+    Choice(Access<O, i32>, LabelTable),
     Texts(Access<O, Vec<String>>),
     /// A list that has an opposite, as `cap_add` has `cap_drop`. A value that is added to the first list is removed
     /// from the second.
-    // RENAME: ListWithOpposite
-    Either(Access<O, Vec<String>>, Access<O, Vec<String>>),
+    ListWithOpposite(Access<O, Vec<String>>, Access<O, Vec<String>>),
     /// Entries for /etc/hosts, each written as `NAME:ADDRESS` or `NAME=ADDRESS`.
     Hosts(Access<O, Vec<String>>),
     /// Placement constraints, such as `node.role==worker`.
@@ -76,8 +71,7 @@ pub enum Form<O: 'static> {
     /// A command line, stored as a list of arguments.
     Command(Access<O, Vec<String>>),
     /// The command of a health check. The first element is its type, such as `CMD-SHELL`.
-    // RENAME: HealthCommand
-    Test(Access<O, Vec<String>>),
+    HealthCommand(Access<O, Vec<String>>),
     /// Environment variables, each as `NAME=value`. Other code parses them, because a value may come from the user's
     /// own environment or from a file.
     Environment(Access<O, Vec<String>>),
@@ -111,7 +105,7 @@ pub enum Part {
 impl<O> Setting<O> {
     /// Creates a setting that has no names yet. The rows of the tables fill in those that they have.
     const fn new(form: Form<O>) -> Self {
-        Self { key: "", option: "", value: "", help: "", field: "", container: "", form }
+        Self { key: "", option: "", value_name: "", help: "", field: "", container_field: "", form }
     }
 
     /// Whether the setting has a field in Docker's API.
@@ -142,7 +136,7 @@ impl<O> Form<O> {
         matches!(
             self,
             Self::Texts(_)
-                | Self::Either(..)
+                | Self::ListWithOpposite(..)
                 | Self::Hosts(_)
                 | Self::Constraints(_)
                 | Self::Environment(_)
@@ -183,8 +177,7 @@ pub fn signal_name(text: &str) -> String {
 
 /// Normalizes a placement constraint: `node.Role == worker` becomes `node.role==worker`. Returns `None` if the
 /// constraint has no operator or no value, or if its key is not a property of nodes.
-// RENAME: normalize_constraint
-pub fn constraint(text: &str) -> Option<String> {
+pub fn normalize_constraint(text: &str) -> Option<String> {
     let operator_start = ["==", "!="].into_iter().filter_map(|operator| text.find(operator)).min()?;
     let operator_end = operator_start + 2;
     let key = normalize_constraint_key(text[..operator_start].trim())?;
@@ -228,7 +221,7 @@ mod tests {
             ("node.colour==red", None),
             ("node.labels.==x", None),
         ] {
-            assert_eq!(constraint(sent).as_deref(), normal, "{sent}");
+            assert_eq!(normalize_constraint(sent).as_deref(), normal, "{sent}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! Lists the settings of the parts of which a service can have several: mounts, networks and their subnets.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{Mount, MountKind, Network, NetworkUse, Subnet};
 
 use super::{Form, Setting};
@@ -11,7 +11,7 @@ pub const MOUNT: &[Setting<Mount>] = &[
         key: "type",
         option: "type",
         field: "/Type",
-        ..Setting::new(Form::Choice(|mount| &mut mount.kind, MountKind::WORDS))
+        ..Setting::new(Form::Choice(|mount| &mut mount.kind, MountKind::LABELS))
     },
     Setting {
         key: "source",

@@ -100,8 +100,7 @@ impl SharedKeyring {
 
     /// Saves the node's TLS key in the form that the keyring requires: encrypted under the newest DEK while autolock is
     /// on, and unencrypted otherwise. Blocks until the disk has written it.
-    // RENAME: save_node_key
-    pub fn rest_node_key(&self) -> io::Result<()> {
+    pub fn save_node_key(&self) -> io::Result<()> {
         let _guard = self.lock_changes();
         let keyring = self.current();
         let dek = if keyring.status().autolock { Some(keyring.dek()) } else { None };
@@ -185,14 +184,14 @@ mod tests {
     #[test]
     fn the_node_key_is_encrypted_only_while_autolock_is_on() {
         let (shared, store) = shared();
-        shared.rest_node_key().expect("memory");
+        shared.save_node_key().expect("memory");
         assert_eq!(store.node_key_epoch(), None);
         let lock = |keyring: &mut Keyring| {
             keyring.set_autolock(true);
             keyring.begin_dek_rotation(&SeededRandom::new(2), 1, 5)
         };
         assert!(shared.change(lock).expect("memory"));
-        shared.rest_node_key().expect("memory");
+        shared.save_node_key().expect("memory");
         assert_eq!(store.node_key_epoch(), Some(2), "the new DEK, not the old one");
     }
 }

@@ -147,7 +147,7 @@ fn encrypted_bytes_of_the_state_can_be_decrypted() {
         let cluster = field(&case, "cluster");
         let context = ValueContext { cluster, secret: field(&case, "secret"), version: field(&case, "version") };
         let value = SecretBytes::new(bytes(&case, "value"));
-        let decrypted = root.open(&context, &bytes(&case, "wrapped-key"), &bytes(&case, "ciphertext"));
+        let decrypted = root.decrypt(&context, &bytes(&case, "wrapped-key"), &bytes(&case, "ciphertext"));
         let decrypted = decrypted.unwrap_or_else(|error| panic!("{error}"));
         assert!(decrypted.value.equals(value.expose()));
         let digest = receipt_digest(decrypted.digest_key.expose(), value.expose());

@@ -25,7 +25,7 @@ macro_rules! secret_types {
 secret_types!(
     wardroom_keys::SecretBytes,
     wardroom_keys::MasterKey,
-    wardroom_keys::Opened,
+    wardroom_keys::Decrypted,
     wardroom_keys::UnlockKey,
     wardroom_keys::Dek,
     wardroom_keys::SegmentCipher,

@@ -114,8 +114,7 @@ pub fn parent_of(path: &str) -> &str {
 }
 
 /// Returns `path` unchanged, or `InvalidInput` if it could lead outside the disk's root.
-// RENAME: check_path
-pub fn checked(path: &str) -> io::Result<&str> {
+pub fn check_path(path: &str) -> io::Result<&str> {
     let is_inside_root =
         path.is_empty() || path.split('/').all(|part| !matches!(part, "" | "." | "..") && !part.contains('\0'));
     if is_inside_root { Ok(path) } else { Err(io::ErrorKind::InvalidInput.into()) }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use super::{Disk, DiskFile, checked, parent_of};
+use super::{Disk, DiskFile, check_path, parent_of};
 
 /// A [`Disk`] of real files under one directory. Directories get mode 0700, and files 0600.
 #[derive(Clone, Debug)]
@@ -29,8 +29,7 @@ impl RealDisk {
 
     /// Makes the disk simulate a full file system whenever `is_full` is set.
     #[must_use]
-    // RENAME: simulate_full_while
-    pub fn full_while(self, is_full: Arc<AtomicBool>) -> Self {
+    pub fn simulate_full_while(self, is_full: Arc<AtomicBool>) -> Self {
         Self { is_full, ..self }
     }
 
@@ -44,7 +43,7 @@ impl RealDisk {
 
     /// Resolves `path` against the root. Fails if it could lead outside the root.
     fn path(&self, path: &str) -> io::Result<PathBuf> {
-        Ok(self.root.join(checked(path)?))
+        Ok(self.root.join(check_path(path)?))
     }
 }
 

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use wardroom_keys::SeededRandom;
-use wardroom_log::{Disk, DiskFile, checked, parent_of};
+use wardroom_log::{Disk, DiskFile, check_path, parent_of};
 
 use inode::{Inode, draw};
 
@@ -260,8 +260,7 @@ impl MemDisk {
     }
 
     /// Restores the disk to an earlier [`MemDisk::copy`]. Files that were opened before no longer work.
-    // RENAME: restore
-    pub fn put_back(&self, copy: &Self) {
+    pub fn restore(&self, copy: &Self) {
         let earlier = copy.inner().clone();
         let mut inner = self.inner();
         *inner = Inner { boot: inner.boot + 1, ..earlier };
@@ -274,8 +273,7 @@ impl MemDisk {
     }
 
     /// Removes the injected fault if it has not happened yet.
-    // RENAME: clear_fault
-    pub fn heal(&self) {
+    pub fn clear_fault(&self) {
         self.inner().fault = None;
     }
 
@@ -342,7 +340,7 @@ impl MemDisk {
 
 impl Disk for MemDisk {
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        let dir = checked(dir)?;
+        let dir = check_path(dir)?;
         let mut inner = self.inner();
         inner.begin(Operation::Change)?.into_result()?;
         if !inner.has_dir(dir) {
@@ -352,7 +350,7 @@ impl Disk for MemDisk {
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        let dir = checked(dir)?;
+        let dir = check_path(dir)?;
         let inner = self.inner();
         if !inner.has_dir(dir) {
             return Err(not_found());
@@ -362,7 +360,7 @@ impl Disk for MemDisk {
     }
 
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let path = checked(path)?;
+        let path = check_path(path)?;
         let mut inner = self.inner();
         if inner.names.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
@@ -379,32 +377,32 @@ impl Disk for MemDisk {
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         let mut inner = self.inner();
-        let inode = inner.find_inode(checked(path)?)?;
+        let inode = inner.find_inode(check_path(path)?)?;
         Ok(self.open_inode(&mut inner, inode))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let to = checked(to)?;
+        let to = check_path(to)?;
         let mut inner = self.inner();
-        inner.find_inode(checked(from)?)?;
+        inner.find_inode(check_path(from)?)?;
         inner.change_names(NameChange::Rename { from: from.to_owned(), to: to.to_owned() })
     }
 
     fn exchange(&self, one: &str, other: &str) -> io::Result<()> {
         let mut inner = self.inner();
-        inner.find_inode(checked(one)?)?;
-        inner.find_inode(checked(other)?)?;
+        inner.find_inode(check_path(one)?)?;
+        inner.find_inode(check_path(other)?)?;
         inner.change_names(NameChange::Exchange { one: one.to_owned(), other: other.to_owned() })
     }
 
     fn unlink(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
-        inner.find_inode(checked(path)?)?;
+        inner.find_inode(check_path(path)?)?;
         inner.change_names(NameChange::Remove { path: path.to_owned() })
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        let dir = checked(dir)?;
+        let dir = check_path(dir)?;
         let inner = &mut *self.inner();
         inner.begin(Operation::Sync)?.into_result()?;
         for change in inner.unsynced_names.extract_if(.., |change| change.touches(dir)) {

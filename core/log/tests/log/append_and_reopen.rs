@@ -15,7 +15,7 @@ fn all_records_are_there_after_a_restart() {
     let (log, cut) = machine.open().unwrap();
     let reader = log.reader();
     assert_eq!((reader.vote(), reader.committed(), cut), (Some(vec![1; 12]), Some(vec![9]), None));
-    assert_eq!((reader.bounds(), reader.uses()[0].records), (Some((1, 3)), 5));
+    assert_eq!((reader.bounds(), reader.epoch_usage()[0].records), (Some((1, 3)), 5));
     assert_eq!(entries(&log), [entry(1), entry(2), entry(3)]);
 }
 

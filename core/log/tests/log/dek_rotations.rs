@@ -143,11 +143,11 @@ impl Machine {
         assert_eq!(rolled.epoch, 2);
         self.write(running, 2)?;
         let last = Self::snapshot(running)?;
-        assert!(rolled.upto <= Some(last));
+        assert!(rolled.last_index_under_old_key <= Some(last));
         self.write(running, 1)?;
         running.log.append(&[purge(last)]).map_err(|error| error.to_string())?;
         let snapshots = running.snapshots.epochs().map_err(|error| error.to_string())?;
-        if running.log.reader().uses()[0].epoch < 2 || snapshots.iter().any(|epoch| *epoch < 2) {
+        if running.log.reader().epoch_usage()[0].epoch < 2 || snapshots.iter().any(|epoch| *epoch < 2) {
             return Err("the old key is still in use".into());
         }
         let finish = |keyring: &mut Keyring| keyring.finish_dek_rotation(&*self.random);
@@ -208,7 +208,7 @@ fn cut_at(after: u64, seed: u64) {
     let done = machine.rotate(&mut running);
     drop(running);
     machine.disk.crash(seed);
-    machine.disk.heal();
+    machine.disk.clear_fault();
 
     let mut running = machine.start();
     machine.check(&running, &context);

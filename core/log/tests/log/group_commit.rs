@@ -116,16 +116,16 @@ async fn free_space_on_a_full_disk_is_noticed_without_a_write() {
         index += 1;
         assert!(index < 100, "the disk never became full");
         write(&writer, vec![sized_entry(index, 300)]).await.unwrap();
-        if let Some(room) = writer.reader().room() {
+        if let Some(room) = writer.reader().space_left_on_full_disk() {
             break room;
         }
     };
     assert!((300..2048).contains(&room), "the remaining space is known: {room}");
-    writer.look_for_room().await;
-    assert_eq!(writer.reader().room(), Some(room), "the disk is still full");
+    writer.probe_disk_space().await;
+    assert_eq!(writer.reader().space_left_on_full_disk(), Some(room), "the disk is still full");
     machine.disk.set_capacity(None);
-    writer.look_for_room().await;
-    assert_eq!(writer.reader().room(), None);
+    writer.probe_disk_space().await;
+    assert_eq!(writer.reader().space_left_on_full_disk(), None);
     write(&writer, vec![sized_entry(index + 1, 300)]).await.unwrap();
 }
 
@@ -136,10 +136,10 @@ async fn a_full_disk_is_noticed_while_the_segment_is_almost_empty() {
     machine.disk.set_capacity(Some(2048));
     let writer = Writer::spawn(log, Spawn::Task);
     write(&writer, vec![sized_entry(1, 100)]).await.unwrap();
-    assert_eq!(writer.reader().room(), None, "the disk was not checked yet");
-    assert!((1024..2048).contains(&writer.reader().left()));
-    writer.look_for_room().await;
-    assert!(writer.reader().room().is_some(), "there is no space for another segment");
+    assert_eq!(writer.reader().space_left_on_full_disk(), None, "the disk was not checked yet");
+    assert!((1024..2048).contains(&writer.reader().preallocated_space()));
+    writer.probe_disk_space().await;
+    assert!(writer.reader().space_left_on_full_disk().is_some(), "there is no space for another segment");
 }
 
 #[tokio::test]
@@ -147,8 +147,8 @@ async fn a_failed_disk_does_not_count_as_full() {
     let machine = small();
     let writer = Writer::spawn(machine.log(), Spawn::Task);
     machine.disk.inject(Fault::Error { after: 0 });
-    writer.look_for_room().await;
-    assert_eq!(writer.reader().room(), None);
+    writer.probe_disk_space().await;
+    assert_eq!(writer.reader().space_left_on_full_disk(), None);
 }
 
 #[tokio::test]
@@ -164,5 +164,5 @@ async fn a_full_disk_is_noticed_before_the_first_write() {
     drop(log);
     let writer = Writer::spawn(machine.log(), Spawn::Task);
     write(&writer, Vec::new()).await.unwrap();
-    assert!(writer.reader().room().is_some());
+    assert!(writer.reader().space_left_on_full_disk().is_some());
 }

@@ -1,7 +1,7 @@
 //! Tests how the log continues under a new key: its cost, and when the last segment of the old key is removed.
 
 use crate::support::{Machine, entries, entry, machine, purge, sized_entry, vote, write};
-use wardroom_log::{EpochUse, Log, LogError, LogOptions, Record, Rolled, Spawn, Writer};
+use wardroom_log::{EpochUsage, Log, LogError, LogOptions, Record, Rekeyed, Spawn, Writer};
 use wardroom_log_testing::Fault;
 
 fn small() -> Machine {
@@ -9,7 +9,7 @@ fn small() -> Machine {
 }
 
 fn oldest(log: &Log) -> u32 {
-    log.reader().uses()[0].epoch
+    log.reader().epoch_usage()[0].epoch
 }
 
 fn operations(machine: &Machine, work: impl FnOnce()) -> u64 {
@@ -32,7 +32,7 @@ fn a_new_key_costs_one_write_and_sync_each_for_the_header_and_the_marks() {
         "the key has not changed"
     );
     machine.begin_rotation();
-    let rolled = Rolled { epoch: 2, upto: Some(3) };
+    let rolled = Rekeyed { epoch: 2, last_index_under_old_key: Some(3) };
     assert_eq!(operations(&machine, || assert_eq!(log.start_segment_under_new_key().unwrap(), rolled)), 4);
     assert_eq!(operations(&machine, || assert_eq!(log.start_segment_under_new_key().unwrap(), rolled)), 0);
 }
@@ -47,7 +47,7 @@ fn without_a_prepared_segment_a_new_key_gets_a_small_one() {
     let cost = operations(&machine, || assert_eq!(log.start_segment_under_new_key().unwrap().epoch, 2));
     assert_eq!(cost, 8, "create, fill, sync and name it; then header and marks");
     assert_eq!(machine.segment_bytes(2).len(), 256 << 10);
-    assert!(log.reader().left() < 256 << 10, "the remaining space is known");
+    assert!(log.reader().preallocated_space() < 256 << 10, "the remaining space is known");
     // The segment is soon half full, and the next one is prepared with the usual size.
     for index in 2..=4 {
         log.append(&[sized_entry(index, 60 << 10)]).unwrap();
@@ -64,11 +64,11 @@ fn a_purge_of_the_last_old_entry_removes_the_old_segments() {
         log.append(&[sized_entry(index, 400), vote(3)]).unwrap();
     }
     machine.begin_rotation();
-    assert_eq!(log.start_segment_under_new_key().unwrap().upto, Some(9));
+    assert_eq!(log.start_segment_under_new_key().unwrap().last_index_under_old_key, Some(9));
     log.append(&[sized_entry(10, 400), purge(8)]).unwrap();
     assert_eq!(oldest(&log), 1, "entry 9 is still needed");
     log.append(&[purge(9)]).unwrap();
-    assert_eq!((oldest(&log), log.start_segment_under_new_key().unwrap().upto), (2, None));
+    assert_eq!((oldest(&log), log.start_segment_under_new_key().unwrap().last_index_under_old_key), (2, None));
     machine.finish_rotation();
     drop(log);
     let log = machine.log();
@@ -90,7 +90,11 @@ fn truncated_entries_do_not_keep_old_segments() {
             log = machine.log();
         }
         machine.begin_rotation();
-        assert_eq!(log.start_segment_under_new_key().unwrap().upto, Some(3), "entry 12 no longer counts");
+        assert_eq!(
+            log.start_segment_under_new_key().unwrap().last_index_under_old_key,
+            Some(3),
+            "entry 12 no longer counts"
+        );
         log.append(&[purge(3)]).unwrap();
         assert_eq!(oldest(&log), 2);
         log.append(&[sized_entry(4, 50)]).unwrap();
@@ -109,8 +113,8 @@ fn old_segments_without_live_entries_are_removed_at_once() {
         }
         machine.begin_rotation();
         let rolled = log.start_segment_under_new_key().unwrap();
-        assert_eq!((rolled.upto, oldest(&log)), (None, 2), "{purged}");
-        assert_eq!(log.reader().uses().len(), 1);
+        assert_eq!((rolled.last_index_under_old_key, oldest(&log)), (None, 2), "{purged}");
+        assert_eq!(log.reader().epoch_usage().len(), 1);
         machine.finish_rotation();
         drop(log);
         let mut log = machine.log();
@@ -130,11 +134,11 @@ fn a_rotation_continues_after_a_restart() {
     drop(log);
     let mut log = machine.log();
     log.append(&[entry(2)]).unwrap(); // still in the old segment
-    assert_eq!(log.start_segment_under_new_key().unwrap().upto, Some(2));
+    assert_eq!(log.start_segment_under_new_key().unwrap().last_index_under_old_key, Some(2));
     log.append(&[purge(2)]).unwrap();
     drop(log);
     let mut log = machine.log();
-    assert_eq!((log.start_segment_under_new_key().unwrap().upto, oldest(&log)), (None, 2));
+    assert_eq!((log.start_segment_under_new_key().unwrap().last_index_under_old_key, oldest(&log)), (None, 2));
 }
 
 #[test]
@@ -162,14 +166,14 @@ fn uses_are_counted_by_epoch_also_after_a_restart() {
     machine.begin_rotation();
     log.start_segment_under_new_key().unwrap();
     log.append(&[entry(7), entry(8)]).unwrap();
-    let uses = log.reader().uses();
+    let uses = log.reader().epoch_usage();
     let [old, new] = uses[..] else {
         panic!("{uses:?}");
     };
     assert_eq!((old.epoch, old.segments, old.bytes, old.records), (1, 2, 4096, 6));
     // Two entries, and the record that the log wrote for itself.
-    assert!(matches!(new, EpochUse { epoch: 2, segments: 1, records: 3, .. }));
-    assert_eq!(machine.log().reader().uses(), uses);
+    assert!(matches!(new, EpochUsage { epoch: 2, segments: 1, records: 3, .. }));
+    assert_eq!(machine.log().reader().epoch_usage(), uses);
 }
 
 #[test]
@@ -182,7 +186,7 @@ fn a_new_key_without_disk_space_changes_nothing() {
     assert!(matches!(log.start_segment_under_new_key(), Err(LogError::NoSpace { segment: 2 })));
     log.append(&[entry(2)]).unwrap();
     machine.disk.set_capacity(None);
-    assert_eq!(log.start_segment_under_new_key().unwrap().upto, Some(2));
+    assert_eq!(log.start_segment_under_new_key().unwrap().last_index_under_old_key, Some(2));
 }
 
 #[tokio::test]
@@ -195,7 +199,7 @@ async fn a_writer_changes_the_key_between_two_batches_without_further_delay() {
             if index == 31 && rolls {
                 machine.begin_rotation();
                 let rolling = writer.clone(); // queued between other writes
-                waiting.push(tokio::spawn(async move { rolling.roll().await.map(|_| ()) }));
+                waiting.push(tokio::spawn(async move { rolling.switch_to_new_key().await.map(|_| ()) }));
                 tokio::task::yield_now().await;
             }
             let writer = writer.clone();
@@ -205,7 +209,7 @@ async fn a_writer_changes_the_key_between_two_batches_without_further_delay() {
         for answer in waiting {
             answer.await.unwrap().unwrap();
         }
-        let uses = writer.reader().uses();
+        let uses = writer.reader().epoch_usage();
         writer.shutdown().await;
         assert_eq!(machine.log().reader().bounds(), Some((1, 60)));
         (machine.disk.operations(), uses)
@@ -225,14 +229,14 @@ async fn records_submitted_after_a_key_change_use_the_new_key() {
             write(&writer, vec![sized_entry(index, 300)]).await.unwrap();
         }
         machine.begin_rotation();
-        let upto = writer.roll().await.unwrap().upto;
+        let upto = writer.switch_to_new_key().await.unwrap().last_index_under_old_key;
         assert_eq!(upto, Some(8));
         write(&writer, vec![entry(9), purge(8)]).await.unwrap();
-        writer.look_for_room().await; // purged segments are removed before
-        assert_eq!(writer.reader().uses()[0].epoch, 2);
+        writer.probe_disk_space().await; // purged segments are removed before
+        assert_eq!(writer.reader().epoch_usage()[0].epoch, 2);
         machine.finish_rotation();
         writer.shutdown().await;
-        assert!(matches!(writer.roll().await, Err(LogError::Closed)));
+        assert!(matches!(writer.switch_to_new_key().await, Err(LogError::Closed)));
         assert_eq!(entries(&machine.log()), [entry(9)]);
     }
 }

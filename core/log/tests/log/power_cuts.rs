@@ -185,14 +185,14 @@ fn a_full_disk_is_reported_and_the_log_continues_once_there_is_space() {
     };
     assert!(matches!(error, LogError::NoSpace { .. }), "{error}");
     assert!(error.to_string().contains("nothing was written"), "{error}");
-    assert!(log.reader().room().is_some(), "the log reported low space before");
+    assert!(log.reader().space_left_on_full_disk().is_some(), "the log reported low space before");
     assert!(matches!(log.append(&[sized_entry(index, 300)]), Err(LogError::NoSpace { .. })));
     log.append(&[vote(9)]).unwrap(); // a vote still fits
     let acknowledged = Model::of(&log);
 
     machine.disk.set_capacity(None);
     log.append(&[sized_entry(index, 300)]).unwrap();
-    assert!(log.reader().room().is_none());
+    assert!(log.reader().space_left_on_full_disk().is_none());
     drop(log);
     machine.disk.crash(3);
     let found = Model::of(&machine.log());

@@ -108,8 +108,8 @@ fn room_for_a_snapshot_is_checked_without_leaving_a_file() {
     let machine = machine();
     let snapshots = open(&machine).unwrap();
     machine.disk.set_capacity(Some(1 << 20));
-    assert!(snapshots.has_room(900_000));
-    assert!(!snapshots.has_room(1 << 20));
+    assert!(snapshots.has_space_for(900_000));
+    assert!(!snapshots.has_space_for(1 << 20));
     assert!(machine.disk.dump().is_empty());
 }
 

@@ -77,7 +77,7 @@ fn read(name: &str) {
     assert_eq!(entries(&log), expected);
     assert_eq!((reader.vote(), reader.committed()), (Some(vec![3; 12]), Some(vec![5; 9])));
     assert_eq!(reader.purged().unwrap().index, 2);
-    let uses: Vec<_> = reader.uses().iter().map(|found| (found.epoch, found.segments)).collect();
+    let uses: Vec<_> = reader.epoch_usage().iter().map(|found| (found.epoch, found.segments)).collect();
     assert_eq!(uses, [(1, 3), (2, 1)]);
     let snapshots = snapshots(&disk, &keyring, &random);
     assert_eq!(snapshots.epochs().unwrap()[0], 2);

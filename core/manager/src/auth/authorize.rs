@@ -10,7 +10,7 @@ use crate::auth::denial::Denial;
 /// Checks whether the caller's role allows the gRPC method at `path`. An unknown method is denied to everyone.
 pub(crate) fn check(path: &str, caller: &Caller) -> Result<(), Denial> {
     let Some(rpc) = Rpc::with_path(path) else {
-        return Err(Denial::NoRule { method: short(path) });
+        return Err(Denial::NoRule { method: short_method_name(path) });
     };
     let rights = rpc.rights();
     if is_allowed(rights.callers, &caller.identity) {
@@ -19,7 +19,7 @@ pub(crate) fn check(path: &str, caller: &Caller) -> Result<(), Denial> {
 
     let action = match rights.action {
         Some(action) => action.to_owned(),
-        None => format!("call {}", short(path)),
+        None => format!("call {}", short_method_name(path)),
     };
     Err(wrong_role(rights.callers, caller, action))
 }
@@ -42,7 +42,7 @@ fn is_allowed(allowed: Callers, identity: &Identity) -> bool {
         }
         Callers::Operators(_) => matches!(identity, Identity::Local(_) | Identity::Operator(Admin | Operator, _)),
         Callers::Admins => matches!(identity, Identity::Local(_) | Identity::Operator(Admin, _)),
-        Callers::Machine => matches!(identity, Identity::Local(_)),
+        Callers::LocalAdmins => matches!(identity, Identity::Local(_)),
         Callers::Nodes => matches!(identity, Identity::Worker(_) | Identity::Manager(_)),
         Callers::Managers => matches!(identity, Identity::Manager(_)),
         Callers::Joiners => matches!(identity, Identity::Nobody | Identity::Worker(_) | Identity::Manager(_)),
@@ -55,7 +55,7 @@ fn wrong_role(allowed: Callers, caller: &Caller, action: String) -> Denial {
         Callers::Viewers(_) => "this requires the viewer, operator or admin role",
         Callers::Operators(_) => "this requires the operator or admin role",
         Callers::Admins => "this requires the admin role",
-        Callers::Machine => "this requires the admin role, on that machine's local socket",
+        Callers::LocalAdmins => "this requires the admin role, on that machine's local socket",
         Callers::Nodes => "use a node certificate of this cluster",
         Callers::Managers => "use a manager's certificate",
         Callers::Joiners => "only joining nodes may call it",
@@ -76,8 +76,7 @@ fn describe_identity(identity: &Identity) -> String {
 
 /// Shortens `/wardroom.v1.Control/List` to `Control/List`. The result has at most 64 characters, because a caller can
 /// send any path.
-// RENAME: short_method_name
-pub(crate) fn short(path: &str) -> String {
+pub(crate) fn short_method_name(path: &str) -> String {
     path.strip_prefix("/wardroom.v1.").unwrap_or(path).chars().take(64).collect()
 }
 
@@ -102,7 +101,7 @@ mod tests {
         let caller = caller(identity);
         let mut services: Vec<(String, usize)> = Vec::new();
         for path in Rpc::ALL.iter().map(|rpc| rpc.path()).filter(|path| check(path, &caller).is_ok()) {
-            let service = short(path).split('/').next().unwrap_or_default().to_owned();
+            let service = short_method_name(path).split('/').next().unwrap_or_default().to_owned();
             match services.last_mut() {
                 Some((last, count)) if *last == service => *count += 1,
                 _ => services.push((service, 1)),

@@ -23,19 +23,17 @@ use wardroom_state::State;
 use wardroom_state::command::Actor;
 use wardroom_state::model::ids::OperatorId;
 use wardroom_state::model::operator::OperatorRole;
-use wardroom_state::model::team::GROUP_ADMIN;
+use wardroom_state::model::team::GROUP_ADMIN_PREFIX;
 
 /// The header of a forwarded call that names the original caller. It is accepted only from managers.
-// RENAME: ACTOR_HEADER
-pub(crate) const ACTOR: &str = "wardroom-actor";
+pub(crate) const ACTOR_HEADER: &str = "wardroom-actor";
 /// The header of a forwarded call that has the original caller's address. It is accepted only from managers.
 pub(crate) const FROM: &str = "wardroom-from";
 /// The header of a forwarded call that has the original caller's subject. It is accepted only from managers.
 pub(crate) const SUBJECT: &str = "wardroom-subject";
 /// A manager forwards denied calls to the leader for the audit log. This header says how many calls one forwarded call
 /// represents. It is accepted only from managers.
-// RENAME: COUNT_HEADER
-pub(crate) const COUNT: &str = "wardroom-count";
+pub(crate) const COUNT_HEADER: &str = "wardroom-count";
 
 /// Who a caller is, according to its certificate or its Unix user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,8 +53,7 @@ pub(crate) enum Identity {
 
 impl Identity {
     /// The identity of a Unix user who has been given `role`. An admin gets the full rights of the local socket.
-    // RENAME: for_unix_user
-    pub(crate) fn of_unix_user(role: OperatorRole, name: String) -> Self {
+    pub(crate) fn for_unix_user(role: OperatorRole, name: String) -> Self {
         if role == OperatorRole::Admin { Self::Local(name) } else { Self::Operator(role, name) }
     }
 
@@ -117,8 +114,8 @@ fn operator_prefix(role: OperatorRole) -> &'static str {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) identity: Identity,
-    /// The id by which the caller's removal and team are looked up: the id of a node or an operator, or [`GROUP_ADMIN`]
-    /// and a user name for a user in the socket's group. It is `None` for root.
+    /// The id by which the caller's removal and team are looked up: the id of a node or an operator, or
+    /// [`GROUP_ADMIN_PREFIX`] and a user name for a user in the socket's group. It is `None` for root.
     pub(crate) subject: Option<String>,
     /// The caller's network address, or `local` for the local socket.
     pub(crate) from: String,
@@ -128,8 +125,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Returns the caller that the access check has attached to the request, or [`Identity::Nobody`] if there is none.
-    // RENAME: from_request
-    pub(crate) fn of<T>(request: &Request<T>) -> Self {
+    pub(crate) fn from_request<T>(request: &Request<T>) -> Self {
         match request.extensions().get::<Self>() {
             Some(caller) => caller.clone(),
             None => Self::new(Identity::Nobody, "unknown"),
@@ -147,13 +143,12 @@ impl Caller {
 
     /// The name of the Unix user, if the caller has access only as a member of the socket's group.
     pub(crate) fn group_user(&self) -> Option<&str> {
-        self.subject.as_deref()?.strip_prefix(GROUP_ADMIN)
+        self.subject.as_deref()?.strip_prefix(GROUP_ADMIN_PREFIX)
     }
 
     /// Gives a user in the socket's group the role that the state has for that user. Other callers are unchanged, and
     /// so are users whom the group makes admins. Any other user without a role becomes [`Identity::Unlisted`].
-    // RENAME: with_unix_user_role
-    pub(crate) fn with_role(self, state: &State) -> Self {
+    pub(crate) fn with_unix_user_role(self, state: &State) -> Self {
         let Some(user) = self.group_user() else { return self };
         if state.teams().is_group_admin(user) {
             return self;
@@ -163,7 +158,7 @@ impl Caller {
         let Some(operator) = operator else {
             return Self { identity: Identity::Unlisted(user.to_owned()), ..self };
         };
-        let identity = Identity::of_unix_user(operator.role, operator.name.clone());
+        let identity = Identity::for_unix_user(operator.role, operator.name.clone());
         Self { identity, subject: Some(operator.id.to_string()), ..self }
     }
 
@@ -176,9 +171,8 @@ impl Caller {
 
     /// Returns the caller that the headers name, if `self` is a manager that forwards a call. Otherwise returns `self`,
     /// because nobody else may act for another caller.
-    // RENAME: original_caller
-    pub(crate) fn resolve(&self, headers: &HeaderMap) -> Self {
-        let (Identity::Manager(_), Some(actor)) = (&self.identity, header_text(headers, ACTOR)) else {
+    pub(crate) fn original_caller(&self, headers: &HeaderMap) -> Self {
+        let (Identity::Manager(_), Some(actor)) = (&self.identity, header_text(headers, ACTOR_HEADER)) else {
             return self.clone();
         };
         Self {
@@ -190,9 +184,8 @@ impl Caller {
     }
 
     /// Adds the headers that name this caller to a request that a manager forwards on its behalf.
-    // RENAME: add_forwarding_headers
-    pub(crate) fn vouch<M>(&self, mut request: Request<M>) -> Request<M> {
-        request.metadata_mut().insert(ACTOR, header_value(&self.identity.actor_name()));
+    pub(crate) fn add_forwarding_headers<M>(&self, mut request: Request<M>) -> Request<M> {
+        request.metadata_mut().insert(ACTOR_HEADER, header_value(&self.identity.actor_name()));
         request.metadata_mut().insert(FROM, header_value(&self.from));
         if let Some(subject) = &self.subject {
             request.metadata_mut().insert(SUBJECT, header_value(subject));
@@ -202,10 +195,9 @@ impl Caller {
 
     /// How many denied calls this call represents in the audit log. This is 1, unless a manager forwards the call with
     /// a count.
-    // RENAME: denied_call_count
-    pub(crate) fn stands_for(&self, headers: &HeaderMap) -> u32 {
-        let is_forwarded = matches!(self.identity, Identity::Manager(_)) && headers.contains_key(ACTOR);
-        match header_text(headers, COUNT) {
+    pub(crate) fn denied_call_count(&self, headers: &HeaderMap) -> u32 {
+        let is_forwarded = matches!(self.identity, Identity::Manager(_)) && headers.contains_key(ACTOR_HEADER);
+        match header_text(headers, COUNT_HEADER) {
             Some(count) if is_forwarded => count.parse().unwrap_or(1),
             _ => 1,
         }
@@ -244,7 +236,7 @@ mod tests {
 
     fn headers(actor: &str) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        headers.insert(ACTOR, actor.parse().unwrap());
+        headers.insert(ACTOR_HEADER, actor.parse().unwrap());
         headers.insert(FROM, "local".parse().unwrap());
         headers
     }
@@ -252,14 +244,14 @@ mod tests {
     #[test]
     fn a_manager_can_forward_calls_for_other_callers() {
         let manager = Caller::new(Identity::Manager("m1".into()), "10.0.0.1:9");
-        let resolved = manager.resolve(&headers("admin:root"));
+        let resolved = manager.original_caller(&headers("admin:root"));
         assert_eq!(resolved.identity, Identity::Local("root".into()));
         assert_eq!(resolved.from, "local");
         assert_eq!(resolved.subject, None);
         assert!(resolved.forwarded);
         let mut named = headers("viewer:ada");
         named.insert(SUBJECT, "o1".parse().unwrap());
-        assert_eq!(manager.resolve(&named).subject.as_deref(), Some("o1"));
+        assert_eq!(manager.original_caller(&named).subject.as_deref(), Some("o1"));
     }
 
     #[test]
@@ -272,21 +264,21 @@ mod tests {
             Identity::Unlisted("o1".into()),
         ] {
             let caller = Caller::new(identity, "10.0.0.2:9");
-            assert_eq!(caller.resolve(&headers("admin:root")), caller);
+            assert_eq!(caller.original_caller(&headers("admin:root")), caller);
         }
     }
 
     #[test]
     fn only_a_manager_can_send_a_count_of_denied_calls() {
         let mut headers = headers("worker:w1");
-        headers.insert(COUNT, "40".parse().unwrap());
-        let counts = |identity| Caller::new(identity, "10.0.0.2:9").stands_for(&headers);
+        headers.insert(COUNT_HEADER, "40".parse().unwrap());
+        let counts = |identity| Caller::new(identity, "10.0.0.2:9").denied_call_count(&headers);
         assert_eq!(counts(Identity::Manager("m1".into())), 40);
         assert_eq!(counts(Identity::Worker("w1".into())), 1);
         assert_eq!(counts(Identity::Local("me".into())), 1);
-        headers.insert(COUNT, "many".parse().unwrap());
+        headers.insert(COUNT_HEADER, "many".parse().unwrap());
         let manager = Caller::new(Identity::Manager("m1".into()), "10.0.0.2:9");
-        assert_eq!(manager.stands_for(&headers), 1);
+        assert_eq!(manager.denied_call_count(&headers), 1);
     }
 
     #[test]

@@ -32,8 +32,7 @@ pub(crate) enum Denial {
 
 impl Denial {
     /// Appends a remark to the reason of an [`Self::OutsideTeam`] denial. Other denials are returned unchanged.
-    // RENAME: with_remark
-    pub(crate) fn and(mut self, remark: &str) -> Self {
+    pub(crate) fn with_remark(mut self, remark: &str) -> Self {
         if let Self::OutsideTeam { reason, .. } = &mut self {
             *reason = format!("{reason}; {remark}");
         }

@@ -6,7 +6,7 @@ use wardroom_api::teams::{self, STACK_LABEL, owns, owns_path};
 use wardroom_state::State;
 use wardroom_state::model::ids::OperatorId;
 use wardroom_state::model::secret::Secret;
-use wardroom_state::validate::{CONFIG, SOURCE};
+use wardroom_state::validate::{CONFIG_PREFIX, SOURCE_PREFIX};
 
 use crate::auth::caller::Caller;
 use crate::auth::denial::Denial;
@@ -26,15 +26,13 @@ pub(crate) struct Member<'a> {
 
 impl<'a> Member<'a> {
     /// Returns `None` if the caller is not restricted by a team.
-    // RENAME: for_caller
-    pub(crate) fn of(state: &'a State, caller: &Caller) -> Option<Self> {
-        Self::with_id(state, &OperatorId::new(caller.subject.as_deref()?))
+    pub(crate) fn for_caller(state: &'a State, caller: &Caller) -> Option<Self> {
+        Self::for_operator(state, &OperatorId::new(caller.subject.as_deref()?))
     }
 
     /// Returns `None` if the operator does not exist or is not in a team.
-    // RENAME: for_operator
-    pub(crate) fn with_id(state: &'a State, id: &OperatorId) -> Option<Self> {
-        let (team, patterns) = state.teams().of(id)?;
+    pub(crate) fn for_operator(state: &'a State, id: &OperatorId) -> Option<Self> {
+        let (team, patterns) = state.teams().team_of(id)?;
         let operator = state.operators().get(id)?;
         Some(Self { state, name: &operator.name, team, patterns })
     }
@@ -55,8 +53,7 @@ impl<'a> Member<'a> {
 
     /// Checks that the team owns `name`. The denial puts `action` before the name, so `action` has to end with the kind
     /// of object, as in `change service`.
-    // RENAME: check_owns
-    pub(crate) fn check(&self, action: &str, name: &str) -> Result<(), Denial> {
+    pub(crate) fn check_owns(&self, action: &str, name: &str) -> Result<(), Denial> {
         if self.owns(name) {
             return Ok(());
         }
@@ -69,9 +66,9 @@ impl<'a> Member<'a> {
         if self.owns(name) {
             return Ok(());
         }
-        let (noun, display_name) = if let Some(config) = name.strip_prefix(CONFIG) {
+        let (noun, display_name) = if let Some(config) = name.strip_prefix(CONFIG_PREFIX) {
             ("config", config)
-        } else if let Some(source) = name.strip_prefix(SOURCE) {
+        } else if let Some(source) = name.strip_prefix(SOURCE_PREFIX) {
             ("source", source)
         } else {
             ("secret", name)
@@ -84,7 +81,7 @@ impl<'a> Member<'a> {
     pub(crate) fn check_stack(&self, name: &str, labels: &BTreeMap<String, String>) -> Result<(), Denial> {
         let Some(stack) = labels.get(STACK_LABEL) else { return Ok(()) };
         let stack_prefix = format!("{stack}_");
-        let is_named_after_stack = name.strip_prefix(CONFIG).unwrap_or(name).starts_with(&stack_prefix);
+        let is_named_after_stack = name.strip_prefix(CONFIG_PREFIX).unwrap_or(name).starts_with(&stack_prefix);
         if is_named_after_stack || self.owns(&stack_prefix) {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use wardroom_state::State;
 use wardroom_state::model::ids::RotationId;
 use wardroom_state::model::secret::{Schedule, Secret};
 use wardroom_state::refusal::Refusal;
-use wardroom_state::validate::CONFIG;
+use wardroom_state::validate::CONFIG_PREFIX;
 
 use crate::auth::caller::Caller;
 use crate::auth::denial::Denial;
@@ -18,8 +18,7 @@ use crate::auth::member::Member;
 
 /// Why a member's request is rejected.
 #[derive(Debug, thiserror::Error)]
-// RENAME: TeamRuleError
-pub(crate) enum Stop {
+pub(crate) enum TeamRuleError {
     #[error(transparent)]
     Denied(#[from] Denial),
     /// A reference in the request matches no object. The request must not continue, because the reference could match
@@ -29,8 +28,8 @@ pub(crate) enum Stop {
 }
 
 /// Checks that the caller's team may make the request. A caller who is not in a team always passes.
-pub(crate) fn check<R: RpcRequest>(state: &State, caller: &Caller, request: &R) -> Result<(), Stop> {
-    let Some(member) = Member::of(state, caller) else { return Ok(()) };
+pub(crate) fn check<R: RpcRequest>(state: &State, caller: &Caller, request: &R) -> Result<(), TeamRuleError> {
+    let Some(member) = Member::for_caller(state, caller) else { return Ok(()) };
     match R::RPC.rights().callers {
         Callers::Viewers(TeamRule::AnyRequest) | Callers::Operators(TeamRule::AnyRequest) => Ok(()),
         Callers::Viewers(_) | Callers::Operators(_) => check_named_objects(member, request.to_ref()),
@@ -39,7 +38,7 @@ pub(crate) fn check<R: RpcRequest>(state: &State, caller: &Caller, request: &R) 
 }
 
 /// Checks that the member's team can access every object that the request names. Denies all other kinds of request.
-fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<(), Stop> {
+fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<(), TeamRuleError> {
     match request {
         RequestRef::CreateSecret(request) => {
             member.check_secret("create", &request.name)?;
@@ -100,7 +99,7 @@ fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<()
                 member.check_secret("deploy", &secret.name)?;
             }
             for spec in &request.services {
-                member.check("deploy service", &spec.name)?;
+                member.check_owns("deploy service", &spec.name)?;
             }
         }
         RequestRef::Logs(request) => {
@@ -114,7 +113,7 @@ fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<()
                 check_new_network(member, network)?;
             }
             for name in &request.network_rm {
-                member.check("remove network", name)?;
+                member.check_owns("remove network", name)?;
             }
         }
         _ => return Err(not_for_teams(member)),
@@ -122,19 +121,19 @@ fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<()
     Ok(())
 }
 
-fn not_for_teams(member: Member<'_>) -> Stop {
+fn not_for_teams(member: Member<'_>) -> TeamRuleError {
     member.denial("make this call", "no team may").into()
 }
 
 /// Looks up a secret, and checks that the team owns it. `verb` describes the attempted action in the denial.
-fn find_owned_secret<'a>(member: Member<'a>, verb: &str, reference: &str) -> Result<&'a Secret, Stop> {
+fn find_owned_secret<'a>(member: Member<'a>, verb: &str, reference: &str) -> Result<&'a Secret, TeamRuleError> {
     let secret = member.state.find_secret(reference)?;
     member.check_secret(verb, &secret.name)?;
     Ok(secret)
 }
 
 /// Checks that the team owns the secret of a rotation. `reference` is the rotation's id, or refers to the secret.
-fn check_rotation(member: Member<'_>, reference: &str) -> Result<(), Stop> {
+fn check_rotation(member: Member<'_>, reference: &str) -> Result<(), TeamRuleError> {
     let secret_reference = match member.state.rotations().get(&RotationId::new(reference)) {
         Some(rotation) => rotation.secret.as_str(),
         None => reference,
@@ -155,23 +154,23 @@ fn check_erasure_confirmation(member: Member<'_>, file_record_id: &str) -> Resul
 }
 
 /// Checks that the team owns the object, or that it is a config that one of the team's services was granted.
-fn check_config_read(member: Member<'_>, reference: &str) -> Result<(), Stop> {
+fn check_config_read(member: Member<'_>, reference: &str) -> Result<(), TeamRuleError> {
     let config = member.state.for_reading().secret(reference)?;
-    if config.name.starts_with(CONFIG) && member.can_read(config) {
+    if config.name.starts_with(CONFIG_PREFIX) && member.can_read(config) {
         return Ok(());
     }
     Ok(member.check_secret("read", &config.name)?)
 }
 
 /// Looks up a service, and checks that the team owns it.
-fn check_service(member: Member<'_>, action: &str, reference: &str) -> Result<(), Stop> {
+fn check_service(member: Member<'_>, action: &str, reference: &str) -> Result<(), TeamRuleError> {
     let service = member.state.find_service(reference)?;
-    Ok(member.check(action, &service.spec.name)?)
+    Ok(member.check_owns(action, &service.spec.name)?)
 }
 
 /// Checks that the team owns the name and the stack of a new network, and that the member does not choose its subnets.
 fn check_new_network(member: Member<'_>, network: &v1::ClusterNetwork) -> Result<(), Denial> {
-    member.check("create network", &network.name)?;
+    member.check_owns("create network", &network.name)?;
     let Some(settings) = &network.network else { return Ok(()) };
     if !settings.subnets.is_empty() {
         let reason = "it would become a route on the nodes; omit it, or ask an admin to create the network";
@@ -185,12 +184,12 @@ fn check_new_service(member: Member<'_>, spec: &v1::ServiceSpec) -> Result<(), D
     if spec.one_off && !member.owns(&spec.name) {
         return Err(member.denial("run programs on a manager", "use the token of a runner of the team"));
     }
-    member.check("create service", &spec.name)
+    member.check_owns("create service", &spec.name)
 }
 
 /// Checks that the team owns the service whose logs are requested. `reference` refers to a service or to a task. A task
 /// can outlive its service, so the service's name is taken from the task's name.
-fn check_logs(member: Member<'_>, reference: &str) -> Result<(), Stop> {
+fn check_logs(member: Member<'_>, reference: &str) -> Result<(), TeamRuleError> {
     let service_name = match member.state.for_reading().service(reference) {
         Ok(service) => service.spec.name.as_str(),
         Err(no_such_service) => match member.state.for_reading().task(reference) {
@@ -198,7 +197,7 @@ fn check_logs(member: Member<'_>, reference: &str) -> Result<(), Stop> {
             Err(_) => return Err(no_such_service.into()),
         },
     };
-    Ok(member.check("read the output of service", service_name)?)
+    Ok(member.check_owns("read the output of service", service_name)?)
 }
 
 /// Checks that the team owns the source path of a request, if it has one. The path that `secret` already follows is

@@ -37,8 +37,7 @@ const MASTER_KEY_BYTES: usize = 32;
 const LISTED_PROBLEMS_MAX: usize = 5;
 
 /// The data to write into a backup.
-// RENAME: BackupContent
-pub struct Content<'a> {
+pub struct BackupContent<'a> {
     pub cluster_id: &'a str,
     pub created_at_ms: i64,
     pub state: &'a State,
@@ -46,8 +45,7 @@ pub struct Content<'a> {
 }
 
 /// The data that was read from a backup. The values in its state are still encrypted with `master_key`.
-// RENAME: DecryptedBackup
-pub struct Opened {
+pub struct DecryptedBackup {
     pub cluster_id: String,
     /// The Raft index of the state.
     pub index: u64,
@@ -56,7 +54,7 @@ pub struct Opened {
     pub master_key: SecretBytes,
 }
 
-impl Opened {
+impl DecryptedBackup {
     /// Decrypts the current value of each secret, one at a time, and returns it with the secret's name. Configs and the
     /// credentials of sources are included, under names with their internal prefix.
     pub fn current_values(&self) -> impl Iterator<Item = Result<(&str, SecretBytes), BackupError>> {
@@ -120,8 +118,7 @@ pub enum BackupError {
 
 /// Decrypts a backup, and checks that it is complete, that its state is consistent and that every value in it can be
 /// decrypted. With a passphrase this takes about a second, so do not call it on an async thread.
-// RENAME: read
-pub fn open(file: &[u8], key: &BackupKey) -> Result<Opened, BackupError> {
+pub fn read(file: &[u8], key: &BackupKey) -> Result<DecryptedBackup, BackupError> {
     let plaintext = encryption::decrypt(file, key)?;
     let backup = decode(plaintext.expose())?;
     check_consistency(&backup)?;
@@ -129,7 +126,11 @@ pub fn open(file: &[u8], key: &BackupKey) -> Result<Opened, BackupError> {
 }
 
 /// Encrypts a backup and writes it to `out`. Returns the errors of `out` unchanged.
-pub fn write(content: &Content<'_>, encryption: BackupEncryption, out: impl std::io::Write) -> std::io::Result<()> {
+pub fn write(
+    content: &BackupContent<'_>,
+    encryption: BackupEncryption,
+    out: impl std::io::Write,
+) -> std::io::Result<()> {
     encryption::encrypt(&encode(content), encryption, out)
 }
 
@@ -139,7 +140,7 @@ fn format_for(state: &State) -> u8 {
 }
 
 /// Encodes the plaintext of a backup, in the layout that the module's documentation describes.
-fn encode(content: &Content<'_>) -> SecretBytes {
+fn encode(content: &BackupContent<'_>) -> SecretBytes {
     let state_bytes = content.state.encode();
     // Allocate the full size at once, so that no partial copy of the key stays in memory.
     let size_without_state = MAGIC.len() + 1 + MASTER_KEY_BYTES + 8 + 8 + 2 + content.cluster_id.len() + 8 + 32;
@@ -162,7 +163,7 @@ fn encode(content: &Content<'_>) -> SecretBytes {
 }
 
 /// Decodes the plaintext of a backup, and checks the state against the stored digest and index.
-fn decode(bytes: &[u8]) -> Result<Opened, BackupError> {
+fn decode(bytes: &[u8]) -> Result<DecryptedBackup, BackupError> {
     let mut reader = Reader { remaining: bytes };
     if reader.take_array::<8>()? != *MAGIC {
         return Err(BackupError::Format(0));
@@ -191,7 +192,7 @@ fn decode(bytes: &[u8]) -> Result<Opened, BackupError> {
     if (is_digest_comparable && !digest_matches) || !reader.remaining.is_empty() || state.index() != index {
         return Err(BackupError::Damaged);
     }
-    Ok(Opened { cluster_id, index, created_at_ms, state, master_key })
+    Ok(DecryptedBackup { cluster_id, index, created_at_ms, state, master_key })
 }
 
 /// Reads the fields of a backup in order. Reading past the end reports the backup as damaged.
@@ -212,7 +213,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Checks that the state and the master key of a backup belong together, and that a cluster can be restored from them.
-fn check_consistency(backup: &Opened) -> Result<(), BackupError> {
+fn check_consistency(backup: &DecryptedBackup) -> Result<(), BackupError> {
     let master_key = MasterKey::from_bytes(&backup.master_key).ok_or(BackupError::Damaged)?;
     let Some(cluster) = backup.state.cluster() else {
         return Err(BackupError::Broken("it contains no cluster".to_owned()));
@@ -230,7 +231,7 @@ fn check_consistency(backup: &Opened) -> Result<(), BackupError> {
 
 /// Returns the broken invariants of the state, and every key, join token and value in it that cannot be decrypted.
 fn find_problems(state: &State, cluster: &Cluster, master_key: &MasterKey) -> Vec<String> {
-    let mut problems = state.check();
+    let mut problems = state.invariant_violations();
     if let Err(problem) = check_root_ca(master_key, cluster) {
         problems.push(problem);
     }
@@ -298,6 +299,6 @@ fn decrypt_value(
     encrypted: &EncryptedValue,
 ) -> Option<SecretBytes> {
     let context = ValueContext { cluster: cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
-    let decrypted = master_key.open(&context, encrypted.wrapped_key(), encrypted.ciphertext()).ok()?;
+    let decrypted = master_key.decrypt(&context, encrypted.wrapped_key(), encrypted.ciphertext()).ok()?;
     Some(decrypted.value)
 }

@@ -110,7 +110,8 @@ fn secret(master_key: &MasterKey) -> Command {
 }
 
 fn write_backup(state: &State, master_key: &MasterKey, encryption: BackupEncryption) -> Vec<u8> {
-    let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &master_key.danger_expose() };
+    let content =
+        BackupContent { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &master_key.danger_expose() };
     let mut file = Vec::new();
     write(&content, encryption, &mut file).unwrap();
     file
@@ -133,7 +134,7 @@ fn passphrase(text: &[u8]) -> BackupKey {
 }
 
 fn refusal(file: &[u8], key: &BackupKey) -> BackupError {
-    open(file, key).err().expect("the backup is refused")
+    read(file, key).err().expect("the backup is refused")
 }
 
 #[test]
@@ -145,7 +146,7 @@ fn each_recipient_can_read_the_whole_backup_alone() {
     recipients.extend(more);
     let file = write_backup(&state, &master_key, BackupEncryption::to_recipients(&recipients).unwrap());
     for holder in [&one, &two] {
-        let opened = open(&file, &key_of(holder)).unwrap();
+        let opened = read(&file, &key_of(holder)).unwrap();
         assert_eq!(opened.state, state);
         assert_eq!((opened.cluster_id.as_str(), opened.index, opened.created_at_ms), (CLUSTER, 2, 5));
         assert!(opened.master_key.equals(master_key.danger_expose().expose()));
@@ -165,7 +166,7 @@ fn a_backup_with_a_passphrase_opens_with_that_passphrase_only() {
     let encryption = BackupEncryption::to_passphrase(&SecretBytes::new(PASSPHRASE.to_vec())).unwrap();
     let file = write_backup(&state, &master_key, encryption);
     assert!(began.elapsed() < std::time::Duration::from_secs(20), "the limit is high enough for an unoptimised build");
-    assert_eq!(open(&file, &passphrase(PASSPHRASE)).unwrap().state, state);
+    assert_eq!(read(&file, &passphrase(PASSPHRASE)).unwrap().state, state);
     assert!(matches!(refusal(&file, &passphrase(b"correct horse battery")), BackupError::WrongKey));
     assert!(matches!(refusal(&file, &key_of(&identity().0)), BackupError::WantsPassphrase));
 }
@@ -176,7 +177,7 @@ fn a_passphrase_that_was_stored_with_a_byte_order_mark_works_without_it() {
     let state = state(&master_key);
     let marked = SecretBytes::new([b"\xef\xbb\xbf", PASSPHRASE].concat());
     let file = write_backup(&state, &master_key, BackupEncryption::to_passphrase(&marked).unwrap());
-    assert_eq!(open(&file, &passphrase(PASSPHRASE)).unwrap().state, state);
+    assert_eq!(read(&file, &passphrase(PASSPHRASE)).unwrap().state, state);
 }
 
 #[test]
@@ -248,10 +249,10 @@ fn every_truncation_is_detected() {
     let file = write_backup(&state(&master_key), &master_key, BackupEncryption::to_recipients(&recipients).unwrap());
     let key = key_of(&holder);
     for length in (0..file.len()).step_by(7) {
-        assert!(open(&file[..length], &key).is_err(), "cut at {length} of {}", file.len());
+        assert!(read(&file[..length], &key).is_err(), "cut at {length} of {}", file.len());
     }
     let longer = [file.as_slice(), b"x"].concat();
-    assert!(open(&longer, &key).is_err());
+    assert!(read(&longer, &key).is_err());
     assert!(matches!(refusal(b"not an age file at all, but long enough", &key), BackupError::NotAge));
 }
 
@@ -278,7 +279,8 @@ fn the_digest_is_checked_unless_it_is_of_another_kind() {
     let master_key = MasterKey::generate(&random());
     let mut state = state(&master_key);
     let opens_with_another_digest = |state: &State, format: u8| {
-        let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &master_key.danger_expose() };
+        let content =
+            BackupContent { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &master_key.danger_expose() };
         let mut bytes = encode(&content).expose().to_vec();
         assert_eq!((bytes[MAGIC.len()], &decode(&bytes).unwrap().state), (format_for(state), state));
         bytes[MAGIC.len()] = format;
@@ -302,6 +304,6 @@ fn any_damage_is_detected() {
         let by = random_below(&random, 255) + 1;
         let mut damaged = file.clone();
         damaged[at] ^= u8::try_from(by).unwrap();
-        assert!(open(&damaged, &key).is_err(), "byte {at}");
+        assert!(read(&damaged, &key).is_err(), "byte {at}");
     }
 }

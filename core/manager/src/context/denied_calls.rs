@@ -18,8 +18,8 @@ use wardroom_api::channel::CALL_DEADLINE;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 
-use crate::auth::authorize::short;
-use crate::auth::caller::{COUNT, Caller, Identity};
+use crate::auth::authorize::short_method_name;
+use crate::auth::caller::{COUNT_HEADER, Caller, Identity};
 use crate::net::Peer;
 use crate::net::channel_pool::Lane;
 use crate::propose::forwarding::Proposer;
@@ -122,8 +122,7 @@ fn is_total_limit_reached(caller: &Caller, counters: &BTreeMap<Kind, Counter>) -
 
 impl DeniedCalls {
     /// Adds `count` identical denied calls. They are written to the audit chain in the background.
-    // RENAME: record
-    pub(crate) fn note(&self, caller: &Caller, path: &str, reason: &str, count: u32) {
+    pub(crate) fn record(&self, caller: &Caller, path: &str, reason: &str, count: u32) {
         // The caller chooses the path, so limit its length.
         let path: String = path.chars().take(128).collect();
         tracing::info!(actor = caller.identity.actor_name(), from = caller.from, method = path, "refused a call");
@@ -194,9 +193,9 @@ async fn write_record(proposer: &Proposer, counter: &Counter) -> bool {
         return repeat_on_leader(proposer, leader, counter).await;
     }
 
-    let proposer = if other_leader.is_some() { &proposer.routed() } else { proposer };
+    let proposer = if other_leader.is_some() { &proposer.with_forwarding() } else { proposer };
     let reason = audit::DeniedCall { reason: &counter.reason, count: counter.count }.to_string();
-    let command = Command::NoteRefusal { method: short(&counter.path), reason };
+    let command = Command::NoteRefusal { method: short_method_name(&counter.path), reason };
     // The state refuses the record if the cluster has not been created yet. There is no audit chain then, so drop it.
     matches!(proposer.propose(counter.caller.actor(), command).await, Ok(_) | Err(ProposeError::Refused(_)))
 }
@@ -205,8 +204,8 @@ async fn write_record(proposer: &Proposer, counter: &Counter) -> bool {
 /// `false` if the leader did not answer, so that the call has to be retried.
 async fn repeat_on_leader(proposer: &Proposer, leader: &Peer, counter: &Counter) -> bool {
     // The leader checks access before it reads the body, so the request needs only headers.
-    let mut grpc_request = counter.caller.vouch(Request::new(()));
-    grpc_request.metadata_mut().insert(COUNT, counter.count.into());
+    let mut grpc_request = counter.caller.add_forwarding_headers(Request::new(()));
+    grpc_request.metadata_mut().insert(COUNT_HEADER, counter.count.into());
     let Ok(mut request) = http::Request::post(&counter.path).body(tonic::body::Body::empty()) else {
         tracing::error!(path = counter.path, "cannot record denied calls of a method with an invalid path");
         return true;
@@ -215,10 +214,10 @@ async fn repeat_on_leader(proposer: &Proposer, leader: &Peer, counter: &Counter)
     *request.headers_mut() = metadata.into_headers();
     request.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/grpc"));
 
-    let (connection, attempt) = proposer.channels.attempt(leader, Lane::Urgent);
+    let (connection, attempt) = proposer.channels.start_attempt(leader, Lane::Urgent);
     let is_answered = matches!(tokio::time::timeout(CALL_DEADLINE, connection.oneshot(request)).await, Ok(Ok(_)));
     if is_answered {
-        attempt.answered();
+        attempt.mark_answered();
     }
     is_answered
 }
@@ -235,11 +234,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_first_denied_call_is_recorded_at_once_and_repetitions_are_counted() {
         let denied_calls = DeniedCalls::default();
-        denied_calls.note(&worker("w1"), "/x/List", "no", 1);
+        denied_calls.record(&worker("w1"), "/x/List", "no", 1);
         let taken = denied_calls.take_due(Instant::now());
         assert_eq!(taken.iter().map(|counter| counter.count).collect::<Vec<_>>(), [1]);
         for _ in 0..1_000 {
-            denied_calls.note(&worker("w1"), "/x/List", "no", 1);
+            denied_calls.record(&worker("w1"), "/x/List", "no", 1);
         }
         assert!(denied_calls.take_due(Instant::now()).is_empty());
         tokio::time::advance(RECORD_INTERVAL).await;
@@ -254,10 +253,10 @@ mod tests {
     async fn invented_methods_cannot_use_unlimited_memory() {
         let denied_calls = DeniedCalls::default();
         for number in 0..10_000 {
-            denied_calls.note(&worker("w1"), &format!("/x/{number}"), "no", 1);
+            denied_calls.record(&worker("w1"), &format!("/x/{number}"), "no", 1);
         }
         for number in 0..1_000 {
-            denied_calls.note(&worker(&format!("other{number}")), "/x/List", "no", 1);
+            denied_calls.record(&worker(&format!("other{number}")), "/x/List", "no", 1);
         }
         let taken = denied_calls.take_due(Instant::now());
         assert_eq!(taken.len(), KINDS_MAX + 1);
@@ -272,7 +271,7 @@ mod tests {
     async fn callers_without_a_certificate_are_distinguished_by_host() {
         let denied_calls = DeniedCalls::default();
         for from in ["10.0.0.7:1", "10.0.0.7:2", "10.0.0.8:1"] {
-            denied_calls.note(&Caller::new(Identity::Nobody, from), "/x/Admit", "no", 1);
+            denied_calls.record(&Caller::new(Identity::Nobody, from), "/x/Admit", "no", 1);
         }
         let mut counts: Vec<_> = denied_calls.take_due(Instant::now()).iter().map(|counter| counter.count).collect();
         counts.sort_unstable();
@@ -284,7 +283,7 @@ mod tests {
         let denied_calls = DeniedCalls::default();
         for number in 0..1_000 {
             let from = format!("10.0.{}.{}:1", number / 200, number % 200);
-            denied_calls.note(&Caller::new(Identity::Nobody, from), &format!("/a{number}"), "no", 1);
+            denied_calls.record(&Caller::new(Identity::Nobody, from), &format!("/a{number}"), "no", 1);
         }
         let taken = denied_calls.take_due(Instant::now());
         assert_eq!(taken.len(), ANONYMOUS_KINDS_MAX + 1, "however many hosts and methods they use");
@@ -294,8 +293,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_forwarded_count_is_added_in_full() {
         let denied_calls = DeniedCalls::default();
-        denied_calls.note(&worker("w1"), "/x/List", "no", 40);
-        denied_calls.note(&worker("w1"), "/x/List", "no", 2);
+        denied_calls.record(&worker("w1"), "/x/List", "no", 40);
+        denied_calls.record(&worker("w1"), "/x/List", "no", 2);
         let taken = denied_calls.take_due(Instant::now());
         assert_eq!(taken.iter().map(|counter| counter.count).collect::<Vec<_>>(), [42]);
     }
@@ -303,7 +302,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_record_that_could_not_be_written_is_retried() {
         let denied_calls = DeniedCalls::default();
-        denied_calls.note(&worker("w1"), "/x/List", "no", 1);
+        denied_calls.record(&worker("w1"), "/x/List", "no", 1);
         let taken = denied_calls.take_due(Instant::now());
         denied_calls.put_back(&taken[0]);
         tokio::time::advance(RECORD_INTERVAL).await;
@@ -315,7 +314,7 @@ mod tests {
         for caller in [worker("w1"), Caller::new(Identity::Nobody, "10.0.0.7:1")] {
             let denied_calls = DeniedCalls::default();
             for reason in ["secret a", "secret b", "secret b", "secret c"] {
-                denied_calls.note(&caller, "/x/Lend", reason, 1);
+                denied_calls.record(&caller, "/x/Lend", reason, 1);
             }
             let taken = denied_calls.take_due(Instant::now());
             let records: Vec<_> = taken.iter().map(|counter| (counter.reason.as_str(), counter.count)).collect();

@@ -31,26 +31,22 @@ const OPEN_REQUESTS_MAX: usize = 4_096;
 
 /// Sends log lines to one reader. The channel is bounded, so a slow reader slows down the workers instead of filling
 /// this manager's memory.
-// RENAME: LineSender
-pub(crate) type Lines = mpsc::Sender<Result<v1::LogLine, Status>>;
+pub(crate) type LineSender = mpsc::Sender<Result<v1::LogLine, Status>>;
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: LogRequestEnd
-pub(crate) enum End {
+pub(crate) enum LogRequestEnd {
     /// The worker has sent all lines.
     Complete,
     /// The worker disconnected, or its version does not support logs.
-    // RENAME: Interrupted
-    Cut,
+    Interrupted,
 }
 
 /// Why a request could not be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogRequestError {
     /// The worker is not connected for log requests.
-    // RENAME: NotConnected
-    Away,
+    NotConnected,
     /// The worker or this manager has too many open requests.
     Busy,
 }
@@ -79,16 +75,15 @@ struct Request {
     node: NodeId,
     /// The names of the requested tasks, by task id.
     task_names: BTreeMap<String, String>,
-    lines: Lines,
+    lines: LineSender,
     /// Tells the reader the request's id and how it ended.
-    end_sender: mpsc::UnboundedSender<(String, End)>,
+    end_sender: mpsc::UnboundedSender<(String, LogRequestEnd)>,
     is_being_answered: bool,
 }
 
 impl Logs {
     /// Connects a worker, and returns the stream of log requests for it. The stream ends with the worker's session.
-    // RENAME: connect_worker
-    pub(crate) fn requests(
+    pub(crate) fn connect_worker(
         &self,
         node: NodeId,
         session: String,
@@ -113,8 +108,7 @@ impl Logs {
     }
 
     /// Waits until at least one of these workers is connected for log requests.
-    // RENAME: wait_for_any_worker
-    pub(crate) async fn any_listens(&self, nodes: &BTreeSet<NodeId>) {
+    pub(crate) async fn wait_for_any_worker(&self, nodes: &BTreeSet<NodeId>) {
         let mut worker_connected = self.worker_connected.subscribe();
         loop {
             if nodes.iter().any(|node| self.table.lock().workers.contains_key(node)) {
@@ -127,18 +121,17 @@ impl Logs {
 
     /// Asks a worker for the logs of the tasks in `task_names`, which maps their ids to their names. The lines are sent
     /// to `lines`, and the end of the request is reported to `end_sender`.
-    // RENAME: send_request
-    pub(crate) fn ask(
+    pub(crate) fn send_request(
         &self,
         node: NodeId,
         task_names: BTreeMap<String, String>,
         request: v1::LogRequest,
-        lines: Lines,
-        end_sender: mpsc::UnboundedSender<(String, End)>,
+        lines: LineSender,
+        end_sender: mpsc::UnboundedSender<(String, LogRequestEnd)>,
     ) -> Result<(), LogRequestError> {
         let mut table = self.table.lock();
         let Some(worker) = table.workers.get(&node) else {
-            return Err(LogRequestError::Away);
+            return Err(LogRequestError::NotConnected);
         };
         if table.requests.len() >= OPEN_REQUESTS_MAX {
             return Err(LogRequestError::Busy);
@@ -154,8 +147,7 @@ impl Logs {
     }
 
     /// Removes a request whose lines the reader no longer wants, and tells the worker to stop answering it.
-    // RENAME: cancel_request
-    pub(crate) fn forget(&self, id: &str) {
+    pub(crate) fn cancel_request(&self, id: &str) {
         let mut table = self.table.lock();
         let Some(request) = table.requests.remove(id) else {
             return;
@@ -168,8 +160,7 @@ impl Logs {
     }
 
     /// Returns whether the worker has started to answer this request.
-    // RENAME: is_being_answered
-    pub(crate) fn has_begun(&self, id: &str) -> bool {
+    pub(crate) fn is_being_answered(&self, id: &str) -> bool {
         self.table.lock().requests.get(id).is_some_and(|request| request.is_being_answered)
     }
 
@@ -189,15 +180,15 @@ impl Logs {
         tokio::select! {
             biased;
             () = session_ended.cancelled() => {
-                self.end_request(&id, End::Cut);
+                self.end_request(&id, LogRequestEnd::Interrupted);
                 Ok(())
             }
             () = lines.closed() => {
-                self.forget(&id);
+                self.cancel_request(&id);
                 Ok(())
             }
             result = forward_lines(&task_names, node, first_batch, &mut batches, &lines) => {
-                let end = if result.is_ok() { End::Complete } else { End::Cut };
+                let end = if result.is_ok() { LogRequestEnd::Complete } else { LogRequestEnd::Interrupted };
                 self.end_request(&id, end);
                 result
             }
@@ -206,7 +197,7 @@ impl Logs {
 
     /// Marks a request as being answered. Returns the names of its tasks and the reader's channel, or `None` if this
     /// worker has no such request, or is already answering it.
-    fn begin_answer(&self, node: &NodeId, id: &str) -> Option<(BTreeMap<String, String>, Lines)> {
+    fn begin_answer(&self, node: &NodeId, id: &str) -> Option<(BTreeMap<String, String>, LineSender)> {
         let mut table = self.table.lock();
         let request = table.requests.get_mut(id)?;
         if request.node != *node || request.is_being_answered {
@@ -217,7 +208,7 @@ impl Logs {
     }
 
     /// Removes a request, and tells its reader how it ended.
-    fn end_request(&self, id: &str, end: End) {
+    fn end_request(&self, id: &str, end: LogRequestEnd) {
         if let Some(request) = self.table.lock().requests.remove(id) {
             // Ignore the error: the reader may have disconnected.
             let _ = request.end_sender.send((id.to_owned(), end));
@@ -232,7 +223,7 @@ impl Logs {
             requests.map(|(id, _)| id.clone()).collect()
         };
         for id in request_ids {
-            self.end_request(&id, End::Cut);
+            self.end_request(&id, LogRequestEnd::Interrupted);
         }
     }
 }
@@ -264,7 +255,7 @@ async fn forward_lines(
     node: &NodeId,
     first_batch: v1::LogBatch,
     batches: &mut Streaming<v1::LogBatch>,
-    lines: &Lines,
+    lines: &LineSender,
 ) -> Result<(), Status> {
     let mut next_batch = Some(first_batch);
     while let Some(batch) = next_batch {
@@ -312,49 +303,49 @@ mod tests {
         let logs = Logs::default();
         let (lines, _reader) = mpsc::channel(4);
         let (ended, mut ends) = mpsc::unbounded_channel();
-        let unsent = logs.ask(node("w1"), tasks(), operation("a"), lines.clone(), ended.clone());
-        assert_eq!(unsent, Err(LogRequestError::Away), "no worker is connected");
+        let unsent = logs.send_request(node("w1"), tasks(), operation("a"), lines.clone(), ended.clone());
+        assert_eq!(unsent, Err(LogRequestError::NotConnected), "no worker is connected");
         let away = [node("w1")].into();
-        let mut back = Box::pin(logs.any_listens(&away));
+        let mut back = Box::pin(logs.wait_for_any_worker(&away));
         assert!(back.as_mut().now_or_never().is_none());
         let over = CancellationToken::new();
-        let mut requests = Box::pin(logs.requests(node("w1"), "s1".into(), over.clone()));
+        let mut requests = Box::pin(logs.connect_worker(node("w1"), "s1".into(), over.clone()));
         assert!(back.now_or_never().is_some(), "the worker is connected");
-        logs.ask(node("w1"), tasks(), operation("b"), lines.clone(), ended.clone()).unwrap();
+        logs.send_request(node("w1"), tasks(), operation("b"), lines.clone(), ended.clone()).unwrap();
         let first_request = requests.next().await.unwrap().unwrap();
         assert_eq!((first_request.id.as_str(), first_request.task_ids.as_slice()), ("b", &["t1".to_owned()][..]));
-        logs.forget("b");
+        logs.cancel_request("b");
         let request = requests.next().await.unwrap().unwrap();
         assert!(request.over && request.id == "b");
         // Open requests end with the worker's session.
-        logs.ask(node("w1"), tasks(), operation("c"), lines, ended).unwrap();
+        logs.send_request(node("w1"), tasks(), operation("c"), lines, ended).unwrap();
         requests.next().await.unwrap().unwrap();
         over.cancel();
         assert!(requests.next().await.is_none());
         drop(requests);
-        assert_eq!(ends.recv().await.unwrap(), ("c".to_owned(), End::Cut));
+        assert_eq!(ends.recv().await.unwrap(), ("c".to_owned(), LogRequestEnd::Interrupted));
         assert!(logs.table.lock().requests.is_empty() && logs.table.lock().workers.is_empty());
     }
 
     #[tokio::test]
     async fn the_end_of_an_old_session_does_not_affect_the_new_one() {
         let logs = Logs::default();
-        let old = logs.requests(node("w1"), "s1".into(), CancellationToken::new());
-        let mut new = Box::pin(logs.requests(node("w1"), "s2".into(), CancellationToken::new()));
+        let old = logs.connect_worker(node("w1"), "s1".into(), CancellationToken::new());
+        let mut new = Box::pin(logs.connect_worker(node("w1"), "s2".into(), CancellationToken::new()));
         drop(old);
         let (lines, _reader) = mpsc::channel(4);
         let (ended, _ends) = mpsc::unbounded_channel();
-        logs.ask(node("w1"), tasks(), operation("a"), lines, ended).unwrap();
+        logs.send_request(node("w1"), tasks(), operation("a"), lines, ended).unwrap();
         assert!(new.next().now_or_never().is_some());
     }
 
     #[test]
     fn a_worker_can_send_lines_of_requested_tasks_only() {
         let logs = Logs::default();
-        let _listening = logs.requests(node("w1"), "s1".into(), CancellationToken::new());
+        let _listening = logs.connect_worker(node("w1"), "s1".into(), CancellationToken::new());
         let (lines, _reader) = mpsc::channel(4);
         let (ended, _ends) = mpsc::unbounded_channel();
-        logs.ask(node("w1"), tasks(), operation("a"), lines, ended).unwrap();
+        logs.send_request(node("w1"), tasks(), operation("a"), lines, ended).unwrap();
         assert!(logs.begin_answer(&node("w2"), "a").is_none(), "the request is for another worker");
         assert!(logs.begin_answer(&node("w1"), "b").is_none(), "there is no such request");
         let (tasks, _) = logs.begin_answer(&node("w1"), "a").unwrap();

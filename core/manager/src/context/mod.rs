@@ -90,22 +90,19 @@ pub(crate) struct SharedTables {
     /// Open connections by the subject of their certificate.
     pub(crate) connections: Connections,
     /// Machines that have recently tried wrong join tokens.
-    // RENAME: wrong_tokens
-    pub(crate) attempts: WrongTokens,
+    pub(crate) wrong_tokens: WrongTokens,
     /// Allows one backup at a time, because each needs memory for a copy of the state.
     pub(crate) backup_permit: Arc<Semaphore>,
     /// Allows one search for leaked values at a time.
     pub(crate) scan_permit: Arc<Semaphore>,
     /// Denied calls that are not in the audit chain yet.
-    // RENAME: denied_calls
-    pub(crate) refusals: DeniedCalls,
+    pub(crate) denied_calls: DeniedCalls,
     /// Log readers, and the workers that send the lines.
     pub(crate) logs: Logs,
     /// Limits the number of concurrent log readers.
     pub(crate) log_reader_permits: Arc<Semaphore>,
     /// The results of this manager's recent requests to each source.
-    // RENAME: source_statuses
-    pub(crate) sources: SourceStatuses,
+    pub(crate) source_statuses: SourceStatuses,
 }
 
 impl SharedTables {
@@ -114,13 +111,13 @@ impl SharedTables {
             wakeups: Wakeups::default(),
             sessions: Sessions::default(),
             connections: Connections::default(),
-            attempts: WrongTokens::default(),
+            wrong_tokens: WrongTokens::default(),
             backup_permit: Arc::new(Semaphore::new(1)),
             scan_permit: Arc::new(Semaphore::new(1)),
-            refusals: DeniedCalls::default(),
+            denied_calls: DeniedCalls::default(),
             logs: Logs::default(),
             log_reader_permits: Arc::new(Semaphore::new(LOG_READERS_MAX)),
-            sources: SourceStatuses::default(),
+            source_statuses: SourceStatuses::default(),
         }
     }
 }

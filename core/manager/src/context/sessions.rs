@@ -32,11 +32,9 @@ pub(crate) struct Liveness {
     /// The current heartbeat period.
     pub(crate) period: Duration,
     /// If the period was changed in this term: the previous period, and until when workers may still use it.
-    // RENAME: previous_period
-    pub(crate) previous: Option<(Duration, Instant)>,
+    pub(crate) previous_period: Option<(Duration, Instant)>,
     /// When this leader last received a heartbeat from each worker that has a session.
-    // RENAME: last_heartbeats
-    pub(crate) heard: BTreeMap<NodeId, Instant>,
+    pub(crate) last_heartbeats: BTreeMap<NodeId, Instant>,
 }
 
 /// Why a worker's call is refused.
@@ -44,11 +42,9 @@ pub(crate) struct Liveness {
 pub(crate) enum SessionError {
     NotLeading,
     /// The worker has opened too many sessions in a short time.
-    // RENAME: RateLimited
-    TooOften,
+    RateLimited,
     /// The worker has no session with this id.
-    // RENAME: UnknownSession
-    Unknown,
+    UnknownSession,
 }
 
 /// The workers' sessions while this manager leads. Cheap to clone. All clones share one table.
@@ -123,8 +119,7 @@ impl Drop for Session {
 
 impl Sessions {
     /// Starts accepting sessions, until the returned guard is dropped. Call this when this manager becomes the leader.
-    // RENAME: begin_term
-    pub(crate) fn lead(&self, now: Instant) -> SessionTerm {
+    pub(crate) fn begin_term(&self, now: Instant) -> SessionTerm {
         let ended = CancellationToken::new();
         let term = Term { since: now, period: None, previous_period: None, ended, sessions: BTreeMap::new() };
         self.0.lock().term = Some(term);
@@ -133,8 +128,7 @@ impl Sessions {
 
     /// Checks that a worker may open a session now. If it may, the attempt counts towards its rate limit, even if the
     /// registration fails later.
-    // RENAME: admit_registration
-    pub(crate) fn admit(&self, node: &NodeId, now: Instant) -> Result<(), SessionError> {
+    pub(crate) fn admit_registration(&self, node: &NodeId, now: Instant) -> Result<(), SessionError> {
         let mut table = self.0.lock();
         if table.term.is_none() {
             return Err(SessionError::NotLeading);
@@ -144,7 +138,7 @@ impl Sessions {
         let times = table.registrations.entry(node.clone()).or_default();
         times.retain(|&time| is_within_window(time, now));
         if times.len() >= REGISTRATIONS_MAX {
-            return Err(SessionError::TooOften);
+            return Err(SessionError::RateLimited);
         }
         times.push_back(now);
         Ok(())
@@ -167,8 +161,12 @@ impl Sessions {
 
     /// Records a heartbeat; every call of a worker in its session counts as one. The returned token is cancelled when
     /// the session ends.
-    // RENAME: record_heartbeat
-    pub(crate) fn hear(&self, node: &NodeId, id: &str, now: Instant) -> Result<CancellationToken, SessionError> {
+    pub(crate) fn record_heartbeat(
+        &self,
+        node: &NodeId,
+        id: &str,
+        now: Instant,
+    ) -> Result<CancellationToken, SessionError> {
         self.with_session(node, id, |session| {
             session.last_heartbeat = now;
             session.ended.clone()
@@ -186,26 +184,27 @@ impl Sessions {
         let term = table.term.as_mut().ok_or(SessionError::NotLeading)?;
         match term.sessions.get_mut(node) {
             Some(session) if session.id == id => Ok(action(session)),
-            _ => Err(SessionError::Unknown),
+            _ => Err(SessionError::UnknownSession),
         }
     }
 
     /// Records that the inventory which the worker sent in this session has been applied.
-    // RENAME: mark_inventory_applied
-    pub(crate) fn note_inventory(&self, node: &NodeId, id: &str) {
+    pub(crate) fn mark_inventory_applied(&self, node: &NodeId, id: &str) {
         // Ignore the error: the session may have ended.
         let _ = self.with_session(node, id, |session| session.is_inventory_applied.send_replace(true));
     }
 
     /// Returns a receiver whose value becomes true once the inventory of this session has been applied.
-    // RENAME: watch_inventory_applied
-    pub(crate) fn inventoried(&self, node: &NodeId, id: &str) -> Result<watch::Receiver<bool>, SessionError> {
+    pub(crate) fn watch_inventory_applied(
+        &self,
+        node: &NodeId,
+        id: &str,
+    ) -> Result<watch::Receiver<bool>, SessionError> {
         self.with_session(node, id, |session| session.is_inventory_applied.subscribe())
     }
 
     /// Ends a node's session, so that the node has to register again.
-    // RENAME: end_session
-    pub(crate) fn drop_node(&self, node: &NodeId) {
+    pub(crate) fn end_session(&self, node: &NodeId) {
         if let Some(term) = &mut self.0.lock().term {
             term.sessions.remove(node);
         }
@@ -224,7 +223,12 @@ impl Sessions {
         term.period = Some(period);
 
         let heartbeats = term.sessions.iter().map(|(node, session)| (node.clone(), session.last_heartbeat)).collect();
-        Some(Liveness { leading_since: term.since, period, previous: term.previous_period, heard: heartbeats })
+        Some(Liveness {
+            leading_since: term.since,
+            period,
+            previous_period: term.previous_period,
+            last_heartbeats: heartbeats,
+        })
     }
 }
 
@@ -242,62 +246,65 @@ mod tests {
     async fn workers_are_refused_before_and_after_a_term() {
         let sessions = Sessions::default();
         assert_eq!(sessions.register(&node(), "a", Instant::now()).unwrap_err(), SessionError::NotLeading);
-        let term = sessions.lead(Instant::now());
+        let term = sessions.begin_term(Instant::now());
         let over = sessions.register(&node(), "a", Instant::now()).unwrap();
         assert!(!over.is_cancelled());
         drop(term);
         assert!(over.is_cancelled());
-        assert_eq!(sessions.hear(&node(), "a", Instant::now()).unwrap_err(), SessionError::NotLeading);
+        assert_eq!(sessions.record_heartbeat(&node(), "a", Instant::now()).unwrap_err(), SessionError::NotLeading);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_new_session_ends_the_previous_one() {
         let sessions = Sessions::default();
-        let _term = sessions.lead(Instant::now());
+        let _term = sessions.begin_term(Instant::now());
         let first = sessions.register(&node(), "a", Instant::now()).unwrap();
         let second = sessions.register(&node(), "b", Instant::now()).unwrap();
         assert!(first.is_cancelled() && !second.is_cancelled());
-        assert_eq!(sessions.hear(&node(), "a", Instant::now()).unwrap_err(), SessionError::Unknown);
-        assert!(sessions.hear(&node(), "b", Instant::now()).is_ok());
-        assert_eq!(sessions.hear(&NodeId::new("w2"), "b", Instant::now()).unwrap_err(), SessionError::Unknown);
+        assert_eq!(sessions.record_heartbeat(&node(), "a", Instant::now()).unwrap_err(), SessionError::UnknownSession);
+        assert!(sessions.record_heartbeat(&node(), "b", Instant::now()).is_ok());
+        assert_eq!(
+            sessions.record_heartbeat(&NodeId::new("w2"), "b", Instant::now()).unwrap_err(),
+            SessionError::UnknownSession
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn registrations_are_limited_per_node() {
         let sessions = Sessions::default();
-        let _term = sessions.lead(Instant::now());
+        let _term = sessions.begin_term(Instant::now());
         for _ in 0..3 {
-            assert!(sessions.admit(&node(), Instant::now()).is_ok());
+            assert!(sessions.admit_registration(&node(), Instant::now()).is_ok());
         }
-        assert_eq!(sessions.admit(&node(), Instant::now()).unwrap_err(), SessionError::TooOften);
-        assert!(sessions.admit(&NodeId::new("w2"), Instant::now()).is_ok());
+        assert_eq!(sessions.admit_registration(&node(), Instant::now()).unwrap_err(), SessionError::RateLimited);
+        assert!(sessions.admit_registration(&NodeId::new("w2"), Instant::now()).is_ok());
         tokio::time::advance(REGISTRATION_WINDOW).await;
-        assert!(sessions.admit(&node(), Instant::now()).is_ok());
+        assert!(sessions.admit_registration(&node(), Instant::now()).is_ok());
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_inventory_belongs_to_its_session() {
         let sessions = Sessions::default();
-        let _term = sessions.lead(Instant::now());
+        let _term = sessions.begin_term(Instant::now());
         sessions.register(&node(), "a", Instant::now()).unwrap();
-        let first = sessions.inventoried(&node(), "a").unwrap();
+        let first = sessions.watch_inventory_applied(&node(), "a").unwrap();
         assert!(!*first.borrow());
-        sessions.note_inventory(&node(), "a");
+        sessions.mark_inventory_applied(&node(), "a");
         assert!(*first.borrow());
         sessions.register(&node(), "b", Instant::now()).unwrap();
-        sessions.note_inventory(&node(), "a");
-        assert!(!*sessions.inventoried(&node(), "b").unwrap().borrow());
-        assert_eq!(sessions.inventoried(&node(), "a").unwrap_err(), SessionError::Unknown);
+        sessions.mark_inventory_applied(&node(), "a");
+        assert!(!*sessions.watch_inventory_applied(&node(), "b").unwrap().borrow());
+        assert_eq!(sessions.watch_inventory_applied(&node(), "a").unwrap_err(), SessionError::UnknownSession);
     }
 
     #[tokio::test(start_paused = true)]
     async fn every_call_counts_as_a_heartbeat() {
         let sessions = Sessions::default();
-        let _term = sessions.lead(Instant::now());
+        let _term = sessions.begin_term(Instant::now());
         sessions.register(&node(), "a", Instant::now()).unwrap();
         tokio::time::advance(Duration::from_secs(4)).await;
-        sessions.hear(&node(), "a", Instant::now()).unwrap();
+        sessions.record_heartbeat(&node(), "a", Instant::now()).unwrap();
         let liveness = sessions.liveness(Duration::from_secs(5)).unwrap();
-        assert_eq!(liveness.heard[&node()], Instant::now());
+        assert_eq!(liveness.last_heartbeats[&node()], Instant::now());
     }
 }

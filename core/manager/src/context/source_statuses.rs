@@ -31,8 +31,7 @@ impl SourceStatuses {
     }
 
     /// Records the result of a request to a source. A success also clears any error about the source's credentials.
-    // RENAME: record_check
-    pub(crate) fn note_check(&self, source: &str, check: SourceCheck) {
+    pub(crate) fn record_check(&self, source: &str, check: SourceCheck) {
         self.edit(source, |status| {
             let has_succeeded = check.error.is_empty();
             if has_succeeded {
@@ -56,8 +55,7 @@ impl SourceStatuses {
     }
 
     /// Records when a source's credentials expire, and why they could not be renewed. `error` is empty after a success.
-    // RENAME: record_renewal
-    pub(crate) fn note_login(&self, source: &str, expire_at_ms: i64, error: String) {
+    pub(crate) fn record_renewal(&self, source: &str, expire_at_ms: i64, error: String) {
         self.edit(source, |status| {
             status.credentials_expire_at_ms = expire_at_ms;
             status.credentials_error = error;
@@ -65,8 +63,7 @@ impl SourceStatuses {
     }
 
     /// Forgets all sources that are not in the list.
-    // RENAME: retain_sources
-    pub(crate) fn keep(&self, sources: &[String]) {
+    pub(crate) fn retain_sources(&self, sources: &[String]) {
         self.0.send_if_modified(|table| {
             let count_before = table.len();
             table.retain(|name, _| sources.iter().any(|source| source.eq_ignore_ascii_case(name)));
@@ -92,7 +89,7 @@ mod tests {
     use super::*;
 
     fn check(statuses: &SourceStatuses, seconds: i64, error: &str) {
-        statuses.note_check("Vault", SourceCheck { at_ms: seconds * 1_000, error: error.to_owned() });
+        statuses.record_check("Vault", SourceCheck { at_ms: seconds * 1_000, error: error.to_owned() });
     }
 
     #[test]
@@ -111,12 +108,12 @@ mod tests {
     #[test]
     fn an_answer_ends_the_failure_of_a_login() {
         let statuses = SourceStatuses::default();
-        statuses.note_login("vault", 0, "refused".to_owned());
+        statuses.record_renewal("vault", 0, "refused".to_owned());
         check(&statuses, 0, "refused");
         assert_eq!(statuses.all()[0].credentials_error, "refused");
         check(&statuses, 1, "");
         assert_eq!(statuses.all()[0].credentials_error, "");
-        statuses.keep(&[]);
+        statuses.retain_sources(&[]);
         assert_eq!(statuses.all(), []);
     }
 }

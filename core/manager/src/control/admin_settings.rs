@@ -32,7 +32,7 @@ pub(super) fn check_secret_update(
     match old_schedule {
         Some(Schedule::Hook(_)) => check_admin(caller, &format!("remove the rotate hook of {name}")),
         Some(Schedule::Follow { from, .. }) => {
-            let Some(member) = Member::of(state, caller) else { return Ok(()) };
+            let Some(member) = Member::for_caller(state, caller) else { return Ok(()) };
             let keeps_path = matches!(new_schedule, Some(Schedule::Follow { from: new_from, .. }) if new_from == from);
             if keeps_path || member.check_path(from).is_ok() {
                 return Ok(());

@@ -10,7 +10,7 @@ use wardroom_state::command::{Command, Proposal};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
-use crate::auth::team_rules::{self, Stop};
+use crate::auth::team_rules::{self, TeamRuleError};
 use crate::context::Context;
 use crate::control::plan::{Health, Plan};
 use crate::propose::local::Committed;
@@ -52,14 +52,14 @@ impl Call {
         let Some(subject) = &call.caller.subject else { return Ok(call) };
         // The first access check ran before this manager had caught up with the leader, so it may have missed a
         // removal.
-        if call.replica.read(|state| state.subject_removed(subject)) {
+        if call.replica.read(|state| state.is_subject_removed(subject)) {
             let caller = call.caller.identity.actor_name();
             return Err(Failure::Denied(format!("Permission denied: {caller} was removed")));
         }
         match call.replica.read(|state| team_rules::check(state, &call.caller, request)) {
             Ok(()) => Ok(call),
-            Err(Stop::Denied(denial)) => Err(call.deny(denial)),
-            Err(Stop::Unresolved(refusal)) => Err(refusal.into()),
+            Err(TeamRuleError::Denied(denial)) => Err(call.deny(denial)),
+            Err(TeamRuleError::Unresolved(refusal)) => Err(refusal.into()),
         }
     }
 
@@ -179,7 +179,7 @@ impl Call {
 
     /// Records in the audit log that the caller was refused access, whatever kind of error the caller gets.
     pub(crate) fn record_refusal(&self, reason: &str) {
-        self.tables.refusals.note(&self.caller, self.method, reason, 1);
+        self.tables.denied_calls.record(&self.caller, self.method, reason, 1);
     }
 
     /// Checks that the caller is an administrator, for the parts of a call that only administrators may use.

@@ -124,24 +124,24 @@ impl Control for ControlHandler {
         if secrets::needs_source(request.get_ref()) {
             forward::write(&self.context, request, secrets::create).await
         } else {
-            forward::write_unread(&self.context, request, secrets::create).await
+            forward::write_without_catch_up(&self.context, request, secrets::create).await
         }
     }
 
     async fn list(&self, request: Request<v1::ListRequest>) -> Result<Response<v1::ListResponse>, Status> {
         if !request.get_ref().stale {
-            forward::check_current(&self.context).await?;
+            forward::catch_up_for_read(&self.context).await?;
         }
         let Context { replica, time, .. } = &self.context;
-        let caller = Caller::of(&request);
-        let objects =
-            replica.read(|state| list::list(state, Member::of(state, &caller), request.get_ref(), time.now_ms(state)));
+        let caller = Caller::from_request(&request);
+        let objects = replica
+            .read(|state| list::list(state, Member::for_caller(state, &caller), request.get_ref(), time.now_ms(state)));
         Ok(objects?.into())
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let context = &self.context;
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let request = request.get_ref();
         let managers = if request.managers { Some(context.managers.subscribe()) } else { None };
         let watcher = Watcher::new(context.replica.clone(), context.time.clone(), caller, request, managers);
@@ -165,7 +165,7 @@ impl Control for ControlHandler {
         for (node_id, entry) in context.managers.subscribe().borrow().since(0) {
             match entry {
                 StatusEntry::Status(entry) => status.managers.push(v1::ManagerStatus::clone(entry)),
-                StatusEntry::Lost(reason) => {
+                StatusEntry::Unreachable(reason) => {
                     status.lost.push(v1::ManagerLost { node_id: node_id.to_owned(), reason: reason.clone() });
                 }
             }
@@ -174,7 +174,7 @@ impl Control for ControlHandler {
     }
 
     async fn rehearse(&self, request: Request<v1::RehearseRequest>) -> RpcResult<v1::RehearseRequest> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         rehearsal::rehearse(&self.context, caller, request.into_inner()).await.map(Response::new)
     }
 
@@ -182,8 +182,8 @@ impl Control for ControlHandler {
         &self,
         request: Request<v1::ReadConfigRequest>,
     ) -> Result<Response<v1::ReadConfigResponse>, Status> {
-        forward::check_current(&self.context).await?;
-        let call = Call::new(self.context.clone(), Caller::of(&request), request.get_ref())?;
+        forward::catch_up_for_read(&self.context).await?;
+        let call = Call::new(self.context.clone(), Caller::from_request(&request), request.get_ref())?;
         Ok(Response::new(secrets::read_config(&call, request.get_ref())?))
     }
 
@@ -191,8 +191,8 @@ impl Control for ControlHandler {
         &self,
         request: Request<v1::CheckDeploymentRequest>,
     ) -> Result<Response<v1::CheckDeploymentResponse>, Status> {
-        forward::check_current(&self.context).await?;
-        let call = Call::new(self.context.clone(), Caller::of(&request), request.get_ref())?;
+        forward::catch_up_for_read(&self.context).await?;
+        let call = Call::new(self.context.clone(), Caller::from_request(&request), request.get_ref())?;
         Ok(Response::new(deployments::check(&call, request.into_inner()).await?))
     }
 
@@ -200,8 +200,8 @@ impl Control for ControlHandler {
         &self,
         request: Request<v1::TestSourceRequest>,
     ) -> Result<Response<v1::TestSourceResponse>, Status> {
-        forward::check_current(&self.context).await?;
-        let call = Call::new(self.context.clone(), Caller::of(&request), request.get_ref())?;
+        forward::catch_up_for_read(&self.context).await?;
+        let call = Call::new(self.context.clone(), Caller::from_request(&request), request.get_ref())?;
         Ok(Response::new(source_checks::test(call, request.into_inner()).await?))
     }
 

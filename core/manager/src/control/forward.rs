@@ -2,7 +2,7 @@
 //!
 //! The manager that was called catches up with the leader, prepares the change and sends only the change to the leader
 //! ([`crate::propose::forwarding`]). If the leader fails, the next leader gets the change, and applies it once. New
-//! secrets skip the catching up ([`write_unread`]).
+//! secrets skip the catching up ([`write_without_catch_up`]).
 //!
 //! The whole call is forwarded instead, on behalf of the caller, if only the leader can handle it, if a manager does
 //! not support format 4, or if this manager cannot keep up with the leader.
@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 use wardroom_api::channel::{self, CALL_DEADLINE};
 use wardroom_api::v1::control_client::ControlClient;
-use wardroom_api::{Method, Plaintext, Written, is_not_leader};
+use wardroom_api::{ChangeAnswer, Method, Plaintext, is_not_leader};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 
@@ -28,9 +28,9 @@ use crate::auth::team_rules;
 use crate::context::Context;
 use crate::control::call::Call;
 use crate::net::Peer;
-use crate::net::channel_pool::{Lane, is_late};
-use crate::propose::forwarding::{PAUSE, was_never_sent};
-use crate::raft::{Leadership, ProposeError, Room};
+use crate::net::channel_pool::{Lane, is_timeout};
+use crate::propose::forwarding::{RETRY_PAUSE, was_never_sent};
+use crate::raft::{DiskSpace, Leadership, ProposeError};
 use crate::wire::error::{Failure, LEADER};
 
 /// How long a write waits for a leader before it fails.
@@ -50,10 +50,10 @@ pub(crate) async fn write<M, H>(
     handler: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written>,
+    M: Method<Answer: ChangeAnswer>,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
-    let caller = Caller::of(&request);
+    let caller = Caller::from_request(&request);
     if caller.forwarded || !can_handle_write(context).await {
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
     }
@@ -63,7 +63,7 @@ where
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
     }
 
-    let context = Context { proposer: context.proposer.routed(), ..context.clone() };
+    let context = Context { proposer: context.proposer.with_forwarding(), ..context.clone() };
     let call = Call::new(context, caller, request.get_ref())?;
     match handler(call, request.into_inner()).await {
         Ok(answer) => Ok(Response::new(answer)),
@@ -77,17 +77,16 @@ where
 ///
 /// A leader can skip asking a quorum whether it still leads, because only the current leader can commit the change. A
 /// follower can skip catching up, because the leader checks whether the caller was removed.
-// RENAME: write_without_catch_up
-pub(crate) async fn write_unread<M, H>(
+pub(crate) async fn write_without_catch_up<M, H>(
     context: &Context,
     mut request: Request<M>,
     handler: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written>,
+    M: Method<Answer: ChangeAnswer>,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
-    let caller = Caller::of(&request);
+    let caller = Caller::from_request(&request);
     let leadership = context.leadership.borrow().clone();
     // If this possibly outdated state denies a team member's request, `write` decides again after catching up.
     let is_allowed = context.replica.read(|state| team_rules::check(state, &caller, request.get_ref()).is_ok());
@@ -96,7 +95,8 @@ where
         && can_handle_write(context).await
         && may_skip_catch_up(context, &leadership).await;
     if skips_catch_up {
-        let fast_context = Context { proposer: context.proposer.unread(leadership.term, &caller), ..context.clone() };
+        let fast_context =
+            Context { proposer: context.proposer.without_catch_up(leadership.term, &caller), ..context.clone() };
         let message = request.get_ref().clone();
         // The original request is kept for a second attempt. It must not hold plaintext while the first attempt waits
         // for a quorum.
@@ -112,17 +112,17 @@ where
 
 /// Whether this manager is a follower in contact with the leader, or a leader that has applied all committed entries.
 async fn may_skip_catch_up(context: &Context, leadership: &Leadership) -> bool {
-    if !leadership.mine {
-        return context.proposer.other_leader().is_some() && context.proposer.is_in_contact(leadership.term);
+    if !leadership.leads_here {
+        return context.proposer.other_leader().is_some() && context.proposer.has_recently_caught_up(leadership.term);
     }
     // The wait has a limit, because a leader whose disk hangs applies nothing, and another manager will take over.
-    matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, context.consensus.apply_committed()).await, Ok(Ok(())))
+    matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, context.consensus.wait_for_committed_entries()).await, Ok(Ok(())))
 }
 
 /// Whether this manager can handle a write: every manager must accept forwarded proposals, and this one must have disk
 /// space to follow the log.
 async fn can_handle_write(context: &Context) -> bool {
-    context.replica.read(State::has_format_4) && context.consensus.log.room(0).await == Room::Enough
+    context.replica.read(State::has_format_4) && context.consensus.log.check_space(0).await == DiskSpace::Enough
 }
 
 /// Runs the handler of a write on the leader, which may be this manager. Retries until the call's deadline if the
@@ -136,10 +136,10 @@ pub(crate) async fn write_on_leader<M, H>(
     handler: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written>,
+    M: Method<Answer: ChangeAnswer>,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
-    let caller = Caller::of(&request);
+    let caller = Caller::from_request(&request);
     let message = request.into_inner();
     let deadline = Instant::now() + CALL_DEADLINE;
     loop {
@@ -147,14 +147,14 @@ where
             None => run_locally(context, &caller, message.clone(), &handler).await.map_err(Status::from),
             Some(leader) => {
                 let remaining = deadline.saturating_duration_since(Instant::now());
-                let mut request = caller.vouch(channel::request(message.clone(), remaining));
+                let mut request = caller.add_forwarding_headers(channel::request(message.clone(), remaining));
                 encrypt_plaintext(context, request.get_mut());
                 let answer = tokio::select! {
                     biased;
                     answer = context.channels.send(&leader, Lane::Urgent, request, remaining) => answer,
                     () = wait_until_replaced(context, &leader, grace_period) => return Err(Failure::Unconfirmed.into()),
                 };
-                if answer.as_ref().is_err_and(is_late) {
+                if answer.as_ref().is_err_and(is_timeout) {
                     return Err(Failure::Unconfirmed.into());
                 }
                 answer.and_then(|answer| decrypt_answer(context, answer))
@@ -170,10 +170,10 @@ where
             let is_transport_error = std::error::Error::source(&status).is_some();
             return Err(if is_transport_error { Failure::Unconfirmed.into() } else { status });
         }
-        if Instant::now() + PAUSE >= deadline {
+        if Instant::now() + RETRY_PAUSE >= deadline {
             return Err(Failure::NoLeader.into());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -198,20 +198,20 @@ where
     let deadline = Instant::now() + time_limit;
     loop {
         let Some(leader) = find_leader(context, caller.forwarded).await? else { return Ok(None) };
-        let (connection, attempt) = context.channels.attempt(&leader, Lane::Bulk);
+        let (connection, attempt) = context.channels.start_attempt(&leader, Lane::Bulk);
         // The deadline applies only until the stream opens. As metadata of the call, it would end the stream.
-        let mut request = caller.vouch(Request::new(message.clone()));
+        let mut request = caller.add_forwarding_headers(Request::new(message.clone()));
         encrypt_plaintext(context, request.get_mut());
         let result = tokio::time::timeout_at(deadline, open(channel::control(connection), request)).await;
         let Ok(response) = result else {
             return Err(Failure::Unavailable("the leader did not respond in time; try again".into()).into());
         };
-        attempt.answered();
+        attempt.mark_answered();
         match response {
             Ok(stream) => return Ok(Some(stream.into_inner().boxed())),
             // That manager no longer leads. Find the new leader and ask again.
-            Err(status) if is_safe_to_retry(&status) && Instant::now() + PAUSE < deadline => {
-                tokio::time::sleep(PAUSE).await;
+            Err(status) if is_safe_to_retry(&status) && Instant::now() + RETRY_PAUSE < deadline => {
+                tokio::time::sleep(RETRY_PAUSE).await;
             }
             Err(status) => return Err(status),
         }
@@ -263,8 +263,7 @@ pub(super) fn decrypt_plaintext(context: &Context, message: &mut impl Plaintext)
 
 /// Waits until this manager has applied every change that was acknowledged before the call. Fails after a short wait if
 /// there is no leader with a quorum, or if this manager cannot catch up, for example because its disk is full.
-// RENAME: catch_up_for_read
-pub(crate) async fn check_current(context: &Context) -> Result<(), Failure> {
+pub(crate) async fn catch_up_for_read(context: &Context) -> Result<(), Failure> {
     let Err(error) = context.proposer.catch_up(READ_TIMEOUT).await else { return Ok(()) };
     if matches!(error, ProposeError::NotLeader { .. }) {
         return Err(Failure::NoLeader);
@@ -296,7 +295,7 @@ async fn find_leader(context: &Context, is_forwarded: bool) -> Result<Option<Pee
         Ok(Err(_)) | Err(_) => return Err(Failure::NoLeader),
     };
 
-    if leadership.mine {
+    if leadership.leads_here {
         return Ok(None);
     }
     if is_forwarded {
@@ -326,8 +325,8 @@ fn is_safe_to_retry(status: &Status) -> bool {
 
 /// Waits until this manager has applied the change that the leader has made, so that the caller's next read includes
 /// it.
-async fn respond_once_applied<R: Written>(context: &Context, answer: R, deadline: Instant) -> Response<R> {
-    if context.consensus.log.room(0).await != Room::Enough {
+async fn respond_once_applied<R: ChangeAnswer>(context: &Context, answer: R, deadline: Instant) -> Response<R> {
+    if context.consensus.log.check_space(0).await != DiskSpace::Enough {
         // With a full disk this manager applies nothing new, so do not wait.
         return Response::new(answer);
     }

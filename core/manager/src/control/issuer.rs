@@ -25,9 +25,9 @@ impl Issuer {
     /// Decrypts the key of the cluster's current root.
     pub(super) fn load(context: &Context) -> Result<Self, Failure> {
         let cluster = read_cluster(context)?;
-        let root = root_ca::open(&context.keyring.master_key(), &cluster).map_err(|error| match error {
-            RootError::Encrypted(_) => Failure::precondition(error.to_string()),
-            RootError::Parts(error) => issue_failure(&error),
+        let root = root_ca::decrypt_root(&context.keyring.master_key(), &cluster).map_err(|error| match error {
+            RootError::Decrypt(_) => Failure::precondition(error.to_string()),
+            RootError::Issue(error) => issue_failure(&error),
         })?;
         Ok(Self { cluster, root, now_ms: context.clock.now_ms(), state_index: context.replica.index() })
     }
@@ -51,11 +51,11 @@ impl Issuer {
         let signed = self.root.sign(csr_pem, &request, &self.intermediates_pem(), self.state_index);
         let signed = signed.map_err(|error| issue_failure(&error))?;
         let certificate = Certificate {
-            fingerprint: signed.facts.fingerprint,
+            fingerprint: signed.info.fingerprint,
             key_fingerprint: signed.key_fingerprint,
-            issuer: signed.facts.issuer,
-            not_before_ms: signed.facts.not_before_ms,
-            not_after_ms: signed.facts.not_after_ms,
+            issuer: signed.info.issuer,
+            not_before_ms: signed.info.not_before_ms,
+            not_after_ms: signed.info.not_after_ms,
         };
         Ok((signed.certificate_pem, certificate))
     }

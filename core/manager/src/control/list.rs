@@ -47,7 +47,7 @@ pub(crate) fn list(
     }
 
     let objects = if request.references.is_empty() {
-        wire::objects(state, kind, request.after_sequence)
+        wire::objects_of_kind(state, kind, request.after_sequence)
     } else {
         Box::new(resolve_references(state, kind, &request.references)?.into_iter())
     };
@@ -64,7 +64,7 @@ pub(crate) fn list(
 /// Adds the older audit records of changes, which the state keeps in a separate hash chain. The cluster object comes
 /// first, because it has the hashes with which the client verifies both chains at the same index.
 fn add_earlier_changes(state: &State, after_sequence: u64, filter: &ListFilter, list: &mut EncodedList) {
-    for cluster in wire::objects(state, v1::Kind::Cluster, 0) {
+    for cluster in wire::objects_of_kind(state, v1::Kind::Cluster, 0) {
         list.push(&cluster);
     }
     for record in state.earlier_changes().records.iter().filter(|record| record.sequence > after_sequence) {
@@ -147,7 +147,7 @@ fn objects_after<'a>(
             Box::new(records.map(|(key, record)| wire::file_record_to_proto(state, key, record)))
         }
         v1::Kind::Cluster | v1::Kind::Monitoring | v1::Kind::Teams | v1::Kind::Audit | v1::Kind::Unspecified => {
-            wire::objects(state, kind, 0)
+            wire::objects_of_kind(state, kind, 0)
         }
     })
 }
@@ -275,7 +275,7 @@ impl ListFilter {
                 self.matches_secret(&record.secret_id) && self.matches_node(&record.node_id)
             }
             Some(Body::Audit(record)) => {
-                self.audit.takes(record, |id| Some(state.nodes().get(&NodeId::new(id))?.hostname.as_str()))
+                self.audit.matches(record, |id| Some(state.nodes().get(&NodeId::new(id))?.hostname.as_str()))
             }
             Some(Body::Rotation(rotation)) => self.matches_secret(&rotation.secret_id),
             Some(Body::Service(service)) => {
@@ -442,7 +442,7 @@ mod tests {
         }
         let mut view = wardroom_api::ClusterView::default();
         view.apply(&v1::WatchMessage { index: 1, body: Some(Snapshot(snapshot)) });
-        let entries = wardroom_view::attention::attention(&view, now_ms);
+        let entries = wardroom_view::attention::visible_findings(&view, now_ms);
         let texts = entries.iter().map(|entry| format!("{:?} {}", entry.severity, entry.text())).collect();
         Findings { texts, secrets: view.secret_count(), current_secrets: view.current_secret_count() }
     }

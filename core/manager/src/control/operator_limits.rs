@@ -12,7 +12,7 @@ use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::operator::OperatorRole;
 use wardroom_state::model::service::{Grant, ServiceSpec};
-use wardroom_state::validate::CONFIG;
+use wardroom_state::validate::CONFIG_PREFIX;
 
 use crate::auth::authorize;
 use crate::auth::caller::{Caller, Identity};
@@ -20,7 +20,7 @@ use crate::auth::denial::Denial;
 use crate::auth::member::Member;
 use crate::control::call::Call;
 use crate::control::teams::service_limits;
-use crate::placement::satisfies;
+use crate::placement::is_node_eligible;
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -36,7 +36,7 @@ pub(super) fn restrict(call: &Call, spec: ServiceSpec, before: Option<&ServiceSp
 pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &ServiceSpec) -> Result<(), Failure> {
     let result = call.replica.read(|state| {
         check_swarm_executor(&call.caller, previous, Some(current))?;
-        let Some(member) = Member::of(state, &call.caller) else { return Ok(()) };
+        let Some(member) = Member::for_caller(state, &call.caller) else { return Ok(()) };
         let needs_restriction = service_limits::restrict_spec(member, previous.clone(), Some(current))? != *previous;
         if needs_restriction {
             let reason = "its previous spec could reach the workers of other teams; update it instead";
@@ -54,17 +54,17 @@ pub(super) fn check_config(call: &Call, secret: &SecretId) -> Result<(), Failure
 }
 
 fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Result<(), Denial> {
-    if let Some(member) = Member::of(state, caller) {
+    if let Some(member) = Member::for_caller(state, caller) {
         service_limits::check_config(member, secret)?;
     }
-    let Some(config) = state.secret_name(secret).strip_prefix(CONFIG) else { return Ok(()) };
+    let Some(config) = state.secret_name(secret).strip_prefix(CONFIG_PREFIX) else { return Ok(()) };
     if !is_limited_to_workers(state, caller) {
         return Ok(());
     }
 
     for spec in service_limits::specs_with_grant(state, secret) {
         let controls_manager = wire::controls_machine(&spec.run)
-            && state.managers().any(|node| node.runs_tasks && satisfies(state, node, spec));
+            && state.managers().any(|node| node.runs_tasks && is_node_eligible(state, node, spec));
         if controls_manager {
             let action = format!("change config {config}, because service {} may run it on a manager", spec.name);
             return Err(manager_denial(caller, &action));
@@ -93,7 +93,7 @@ fn manager_denial(caller: &Caller, action: &str) -> Denial {
 }
 
 fn config_grants<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Grant> {
-    spec.grants.iter().filter(|grant| state.secret_name(&grant.secret).starts_with(CONFIG))
+    spec.grants.iter().filter(|grant| state.secret_name(&grant.secret).starts_with(CONFIG_PREFIX))
 }
 
 /// Adds a constraint to the spec if it could control a machine that the caller must not control. Fails if that
@@ -105,7 +105,7 @@ pub(super) fn restrict_spec(
     before: Option<&ServiceSpec>,
 ) -> Result<ServiceSpec, Denial> {
     check_swarm_executor(caller, &spec, before)?;
-    if let Some(member) = Member::of(state, caller) {
+    if let Some(member) = Member::for_caller(state, caller) {
         // A team's own nodes are never managers, so the limits for members include those for operators.
         return service_limits::restrict_spec(member, spec, before);
     }
@@ -140,7 +140,7 @@ fn was_allowed_on_managers(state: &State, before: &ServiceSpec, after: &ServiceS
 }
 
 fn has_suitable_node(state: &State, spec: &ServiceSpec) -> bool {
-    state.nodes().values().any(|node| node.runs_tasks && satisfies(state, node, spec))
+    state.nodes().values().any(|node| node.runs_tasks && is_node_eligible(state, node, spec))
 }
 
 #[cfg(test)]
@@ -159,7 +159,7 @@ mod tests {
 
     fn spec(run: v1::RunSpec) -> ServiceSpec {
         let spec = v1::ServiceSpec { name: "web".into(), run: Some(run), replicas: 1, ..Default::default() };
-        wire::service_spec(&State::default(), spec, &[]).unwrap()
+        wire::requested_service_spec(&State::default(), spec, &[]).unwrap()
     }
 
     fn process(program: &str) -> ServiceSpec {

@@ -50,7 +50,7 @@ impl Rehearsal<'_> {
         let Some(rpc) = call.rpc() else { return Ok(false) };
         if let Err(denial) = authorize::check(rpc.path(), &self.caller) {
             let reason = denial.to_string();
-            self.context.tables.refusals.note(&self.caller, rpc.path(), &reason, 1);
+            self.context.tables.denied_calls.record(&self.caller, rpc.path(), &reason, 1);
             return Err(Status::permission_denied(reason));
         }
         // A handler belongs here only if it changes nothing before `Call::propose` or `Call::stop_if_rehearsal`.
@@ -101,7 +101,7 @@ impl Rehearsal<'_> {
         Box::pin(async move {
             let request: R = call.decode_request()?;
             if self.state_copy.is_none() {
-                forward::check_current(self.context).await?;
+                forward::catch_up_for_read(self.context).await?;
             }
             let state_copy = self.state_copy.get_or_insert_with(|| self.context.replica.read(State::clone));
             let call = Call::new(self.context.clone(), self.caller.clone(), &request)?;

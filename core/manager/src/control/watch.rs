@@ -59,7 +59,7 @@ impl Watcher {
         // cluster, or from a log that was lost.
         let can_resume = request.resume_index != 0 && request.resume_index <= replica.index();
         Self {
-            applied_index: replica.indices(),
+            applied_index: replica.subscribe_index(),
             replica,
             caller,
             kinds: Kinds { requested: request.kinds.iter().copied().collect() },
@@ -145,7 +145,7 @@ impl Watcher {
         for (node_id, entry) in table.since(self.sent_revision) {
             let body = match entry {
                 StatusEntry::Status(status) => v1::watch_message::Body::Manager(v1::ManagerStatus::clone(status)),
-                StatusEntry::Lost(reason) => v1::watch_message::Body::ManagerLost(v1::ManagerLost {
+                StatusEntry::Unreachable(reason) => v1::watch_message::Body::ManagerLost(v1::ManagerLost {
                     node_id: node_id.to_owned(),
                     reason: reason.clone(),
                 }),
@@ -202,7 +202,7 @@ impl Kinds {
                     snapshot.objects.extend(secrets);
                     snapshot.left_out = Some(left_out);
                 }
-                _ => snapshot.objects.extend(wire::objects(state, kind, from_audit)),
+                _ => snapshot.objects.extend(wire::objects_of_kind(state, kind, from_audit)),
             }
         }
         v1::WatchMessage { index: state.index(), body: Some(v1::watch_message::Body::Snapshot(snapshot)) }

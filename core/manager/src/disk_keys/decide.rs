@@ -58,11 +58,11 @@ pub(super) fn decide(state: &State, keys: &KeyStatus, record_count: u64, now_ms:
         return KeyStep::ContinueRotation;
     }
 
-    let last_dek_order = state.keys().last_order;
+    let last_dek_order = state.keys().last_dek_order;
     if keys.dek_order < last_dek_order {
         return KeyStep::BeginRotation { dek_order: last_dek_order };
     }
-    let due_ms = due_ms(keys);
+    let due_ms = dek_rotation_due_ms(keys);
     if now_ms >= due_ms || record_count >= DEK_RECORDS {
         return KeyStep::BeginRotation { dek_order: keys.dek_order };
     }
@@ -70,8 +70,7 @@ pub(super) fn decide(state: &State, keys: &KeyStatus, record_count: u64, now_ms:
 }
 
 /// Returns when the current DEK must be replaced because of its age, in Unix milliseconds.
-// RENAME: dek_rotation_due_ms
-pub(crate) fn due_ms(keys: &KeyStatus) -> i64 {
+pub(crate) fn dek_rotation_due_ms(keys: &KeyStatus) -> i64 {
     keys.dek_created_at_ms.saturating_add(DEK_AGE_MS)
 }
 
@@ -80,7 +79,7 @@ pub(crate) fn due_ms(keys: &KeyStatus) -> i64 {
 /// A new unlock key is used only once an operator has confirmed it, because otherwise nobody might be able to unlock
 /// the disk.
 fn required_rewrap(state: &State, keys: &KeyStatus) -> Option<KeyringTarget> {
-    let (epoch, confirmed_key) = state.keys().kept_unlock_key();
+    let (epoch, confirmed_key) = state.keys().confirmed_unlock_key();
     let autolock = state.disks_need_unlock_key();
     if keys.kek_epoch < epoch {
         return Some(KeyringTarget { epoch, autolock, new_unlock_key: confirmed_key.cloned() });

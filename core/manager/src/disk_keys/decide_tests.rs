@@ -4,7 +4,7 @@
 use wardroom_keys::{KeyMemory, KeyStatus};
 use wardroom_state::command::{Command, NewUnlockKey};
 
-use super::decide::{KeyStep, KeyringTarget, decide, due_ms};
+use super::decide::{KeyStep, KeyringTarget, decide, dek_rotation_due_ms};
 use crate::reconcile::cluster_fixture::TestCluster;
 
 const DAY_MS: i64 = 86_400_000;
@@ -31,7 +31,7 @@ fn set_unlock_key(epoch: u32) -> Command {
 }
 
 fn confirm_key(epoch: u32) -> Command {
-    Command::KeepUnlockKey { epoch }
+    Command::ConfirmUnlockKey { epoch }
 }
 
 fn turn_off_autolock() -> Command {
@@ -71,7 +71,7 @@ fn a_new_unlock_key_comes_first_and_the_order_after_it() {
     let begun = KeyStatus { pending_dek_epoch: Some(2), pending_dek_order: Some(1), ..rewrapped };
     assert_eq!(decide(&cluster.state, &begun, 0, 0), KeyStep::ContinueRotation);
     let finished = KeyStatus { dek_epoch: 2, dek_order: 1, ..rewrapped };
-    let until_ms = Some(due_ms(&finished));
+    let until_ms = Some(dek_rotation_due_ms(&finished));
     assert_eq!(decide(&cluster.state, &finished, 0, 0), KeyStep::Wait { until_ms });
 }
 
@@ -103,7 +103,7 @@ fn a_manager_that_was_down_gets_the_newest_key_and_one_new_dek() {
 #[test]
 fn an_unconfirmed_unlock_key_is_not_used() {
     let cluster = cluster(vec![set_unlock_key(2)]);
-    let until_ms = Some(due_ms(&keys()));
+    let until_ms = Some(dek_rotation_due_ms(&keys()));
     assert_eq!(decide(&cluster.state, &keys(), 0, 0), KeyStep::Wait { until_ms });
     let mut cluster = cluster;
     cluster.apply(turn_off_autolock());

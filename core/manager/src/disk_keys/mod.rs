@@ -31,10 +31,10 @@ use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::keys::ManagerKeys;
 
 use crate::context::Context;
-use crate::replica::{Applied, next_change, skip};
+use crate::replica::{Applied, discard_queued, next_change};
 use crate::status_table::StatusTable;
 
-pub(crate) use decide::{KeyProgress, due_ms};
+pub(crate) use decide::{KeyProgress, dek_rotation_due_ms};
 
 /// Pause after a failed step, for example because the disk is full.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -59,7 +59,7 @@ impl KeyUpdater {
         // it. So the node key is saved again after the start, and after every failure.
         let mut is_node_key_saved = false;
         loop {
-            skip(&mut self.applied);
+            discard_queued(&mut self.applied);
             wait_until_state_is_current(&self.context).await;
             let result = match next_step(&self.context) {
                 KeyStep::Wait { until_ms } if is_node_key_saved => {
@@ -130,7 +130,7 @@ fn update_progress(sender: &watch::Sender<KeyProgress>, change: impl FnOnce(&mut
 /// Finds the next step from the current state.
 fn next_step(context: &Context) -> KeyStep {
     let keys = context.keyring.status();
-    let record_count = context.consensus.log.records();
+    let record_count = context.consensus.log.record_count();
     let now_ms = context.clock.now_ms();
     context.replica.read(|state| decide(state, &keys, record_count, now_ms))
 }
@@ -142,7 +142,7 @@ async fn wait_until_state_is_current(context: &Context) {
     if leadership.wait_for(|current| current.leader.is_some()).await.is_err() {
         return std::future::pending().await; // the manager is stopping
     }
-    let committed_index = context.consensus.view().pointers.committed;
+    let committed_index = context.consensus.status().log_indexes.committed;
     context.replica.wait_index(committed_index).await;
 }
 
@@ -177,12 +177,11 @@ async fn sleep_until_due(context: &Context, due_ms: Option<i64>) {
 const RECORD_PAUSE: Duration = Duration::from_millis(500);
 
 /// On the leader: records in the state which keys each manager reports in its status. Returns when the manager stops.
-// RENAME: record_manager_keys
-pub(crate) async fn record(context: Context) {
+pub(crate) async fn record_manager_keys(context: Context) {
     let mut statuses = context.managers.subscribe();
     let mut applied = context.replica.subscribe();
     loop {
-        skip(&mut applied);
+        discard_queued(&mut applied);
         let table = statuses.borrow_and_update().clone();
         let changed_keys = context.replica.read(|state| unrecorded_keys(state, &table));
         let mut must_retry = false;
@@ -231,11 +230,11 @@ fn to_manager_keys(status: &v1::KeyStatus) -> Option<ManagerKeys> {
     let dek_check = u32::from_str_radix(&status.dek_check, 16).ok()?.to_be_bytes();
     Some(ManagerKeys {
         kek_epoch: status.kek_epoch,
-        locks: status.autolock,
+        needs_unlock_key: status.autolock,
         dek_epoch: status.dek_epoch,
         dek_check,
         dek_created_at_ms: status.dek_created_at_ms,
-        order: status.dek_order,
+        dek_order: status.dek_order,
         at_ms: 0,
     })
 }
@@ -276,7 +275,7 @@ mod record_tests {
             assert_eq!(unrecorded_keys(&cluster.state, &table_with(node, 1)), [], "{node}");
         }
         let mut table = table_with("m2", 1);
-        table.entries.insert("m2".to_owned(), (2, StatusEntry::Lost("gone".to_owned())));
+        table.entries.insert("m2".to_owned(), (2, StatusEntry::Unreachable("gone".to_owned())));
         assert_eq!(unrecorded_keys(&cluster.state, &table), []);
     }
 }

@@ -148,7 +148,7 @@ fn show_step(sender: &watch::Sender<KeyProgress>, step: &'static str) {
 
 /// Saves the node's TLS key: encrypted with the current DEK, or unencrypted if autolock is off.
 pub(super) fn save_node_key(context: &Context) -> Result<(), KeyStepError> {
-    context.consensus.run_blocking(|| context.keyring.rest_node_key()).map_err(KeyStepError::WriteNodeKey)
+    context.consensus.run_blocking(|| context.keyring.save_node_key()).map_err(KeyStepError::WriteNodeKey)
 }
 
 /// Removes the old DEK from the keyring, provided that the log and all snapshots use the DEK of `epoch`.

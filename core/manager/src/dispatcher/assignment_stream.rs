@@ -136,7 +136,7 @@ impl AssignmentStream {
         if !*self.has_inventory.borrow() {
             return Ok(());
         }
-        for batch in receipts.chunks(limits::REPORTED) {
+        for batch in receipts.chunks(limits::REPORT_ITEMS_MAX) {
             let command = Command::Report {
                 node: self.node.clone(),
                 tasks: Vec::new(),

@@ -5,7 +5,7 @@
 
 use wardroom_api::v1;
 use wardroom_api::v1::assignment_change::Change;
-use wardroom_keys::{DecryptError, MasterKey, Opened, SecretBytes, TransitEncryptor, ValueContext};
+use wardroom_keys::{DecryptError, Decrypted, MasterKey, SecretBytes, TransitEncryptor, ValueContext};
 
 use crate::dispatcher::assignments::AssignmentUpdate;
 
@@ -22,7 +22,7 @@ pub(crate) fn build_message(
     let mut changes = Vec::with_capacity(update.versions.len() + update.tasks.len());
     for (mut secret, stored) in update.versions {
         let context = ValueContext { cluster, secret: &secret.secret_id, version: &secret.version_id };
-        let decrypted = master_key.open(&context, stored.wrapped_key(), stored.ciphertext())?;
+        let decrypted = master_key.decrypt(&context, stored.wrapped_key(), stored.ciphertext())?;
         secret.encrypted = transit.encrypt(&secret.version_id, &decrypted);
         changes.push(Change::Secret(secret));
     }
@@ -33,7 +33,7 @@ pub(crate) fn build_message(
             && !options.credentials.is_empty()
         {
             let stored_credentials = std::mem::take(&mut options.credentials);
-            let decrypted = Opened {
+            let decrypted = Decrypted {
                 value: master_key.decrypt_forwarded(cluster, &stored_credentials)?,
                 // This key is a placeholder, because workers send no digest of registry credentials.
                 digest_key: SecretBytes::new(vec![0; 32]),
@@ -102,7 +102,7 @@ mod tests {
             .iter()
             .map(|change| match change.change.as_ref().unwrap() {
                 Change::Secret(secret) => {
-                    let opened = from.open(&secret.version_id, &secret.encrypted).unwrap();
+                    let opened = from.decrypt(&secret.version_id, &secret.encrypted).unwrap();
                     format!("secret {} {}", secret.version_id, opened.value.equals(b"hunter2"))
                 }
                 Change::Task(task) => format!("task {}", task.id),

@@ -61,7 +61,7 @@ impl InstructionStream {
             // The node may have reported data that the old format could not store. Ending the session makes it report
             // that data again.
             if self.context.replica.read(State::format) > self.format {
-                self.context.tables.sessions.drop_node(&self.node);
+                self.context.tables.sessions.end_session(&self.node);
                 return None;
             }
 
@@ -69,7 +69,7 @@ impl InstructionStream {
             let message =
                 self.context.replica.read(|state| build_message(state, &self.node, &self.session_id, own_address));
             let Some(message) = message else {
-                self.context.tables.sessions.drop_node(&self.node);
+                self.context.tables.sessions.end_session(&self.node);
                 return Some(Err(node_removed_error(&self.node)));
             };
             if self.last_sent.as_ref() != Some(&message) {

@@ -8,11 +8,11 @@ use wardroom_state::command::Receipt;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
 use wardroom_state::model::ids::NodeId;
 
-use crate::wire::Reported;
+use crate::wire::WorkerReport;
 
 /// Removes the receipts and reads of lost versions from an inventory. They would count as failed deliveries, although
 /// the worker replaces these files as soon as it has its assignments.
-pub(super) fn remove_from_inventory(state: &State, node: &NodeId, inventory: &mut Reported) {
+pub(super) fn remove_from_inventory(state: &State, node: &NodeId, inventory: &mut WorkerReport) {
     // Only the first inventory after a restore can have lost versions. Until then, the worker is listed as suspect.
     if !state.suspect_machines().contains_key(node) {
         return;

@@ -34,7 +34,7 @@ use crate::context::sessions::heartbeat_ms;
 use crate::dispatcher::assignment_stream::AssignmentStream;
 use crate::dispatcher::instructions::InstructionStream;
 use crate::wire::error::Failure;
-use crate::wire::{self, Reported};
+use crate::wire::{self, WorkerReport};
 
 /// The maximum size of a message with assignments. One message contains all values of a node, so this limit is higher
 /// than for other messages. Workers use the same limit.
@@ -66,7 +66,7 @@ struct SessionCall {
 impl DispatcherHandler {
     /// Identifies the node that makes the call. Fails if the caller is not a node of this cluster.
     fn calling_node<T>(&self, request: &Request<T>) -> Result<(NodeId, Actor), Failure> {
-        let caller = Caller::of(request);
+        let caller = Caller::from_request(request);
         if let Some(node) = caller.identity.node_id().map(NodeId::new)
             && self.context.replica.read(|state| state.nodes().contains_key(&node))
         {
@@ -80,10 +80,10 @@ impl DispatcherHandler {
     fn session_failure(&self, node: &NodeId, error: SessionError) -> Failure {
         match error {
             SessionError::NotLeading => Failure::NotLeader { leader: self.address_of_other_leader() },
-            SessionError::TooOften => {
+            SessionError::RateLimited => {
                 Failure::Unavailable(format!("node {node} exceeded rate limit count of registrations"))
             }
-            SessionError::Unknown => Failure::invalid("the session is no longer valid; open a new one"),
+            SessionError::UnknownSession => Failure::invalid("the session is no longer valid; open a new one"),
         }
     }
 
@@ -102,21 +102,21 @@ impl DispatcherHandler {
 
     /// Records a sign of life in the node's session. Returns the token that is cancelled when that session ends.
     fn record_heartbeat(&self, node: &NodeId, session_id: &str) -> Result<CancellationToken, Failure> {
-        let result = self.context.tables.sessions.hear(node, session_id, Instant::now());
+        let result = self.context.tables.sessions.record_heartbeat(node, session_id, Instant::now());
         result.map_err(|error| self.session_failure(node, error))
     }
 
     /// Confirms with a quorum that this manager leads, before a worker gets any data. A leader that was disconnected or
     /// has just restarted may not know of its successor or of a revocation.
     async fn confirm_leadership(&self) -> Result<(), Failure> {
-        self.context.proposer.confirm().await?;
+        self.context.proposer.confirm_leadership().await?;
         Ok(())
     }
 
     /// Builds the command for a worker's report. Parts that the state's format cannot store yet are omitted. The worker
     /// sends them again in its next session.
-    fn report_command(&self, node: NodeId, reported: Reported, inventory: bool) -> Command {
-        let Reported { tasks, receipts, reads, swarms, syncing } = reported;
+    fn report_command(&self, node: NodeId, reported: WorkerReport, inventory: bool) -> Command {
+        let WorkerReport { tasks, receipts, reads, swarms, syncing } = reported;
         if !syncing.is_empty() && self.context.replica.read(State::format) >= 8 {
             return Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing };
         }
@@ -138,12 +138,12 @@ impl DispatcherHandler {
             .take(NODE_INFO_ENTRIES_MAX)
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
-        let has_changed = self.context.replica.read(|state| state.has_format_4() && *state.node_facts(node) != info);
+        let has_changed = self.context.replica.read(|state| state.has_format_4() && *state.node_info(node) != info);
         if !has_changed {
             return;
         }
 
-        let command = Command::SetNodeFacts { node: node.clone(), facts: info };
+        let command = Command::SetNodeInfo { node: node.clone(), info };
         if let Err(error) = self.context.proposer.propose(actor.clone(), command).await {
             tracing::warn!(%node, %error, "could not record a node's platform and engine");
         }
@@ -168,7 +168,7 @@ impl DispatcherHandler {
                 tracing::warn!(%node, %error, "could not record a node's hostname and version");
             }
         }
-        self.record_node_info(node, &actor, &request.facts).await;
+        self.record_node_info(node, &actor, &request.attributes).await;
 
         let is_ready = stored_node.is_some_and(|stored| stored.state == NodeState::Ready && stored.message.is_empty());
         if !is_ready {
@@ -194,7 +194,7 @@ impl Dispatcher for DispatcherHandler {
     async fn session(&self, request: Request<v1::SessionRequest>) -> Result<Response<Self::SessionStream>, Status> {
         let (node, actor) = self.calling_node(&request)?;
         let sessions = &self.context.tables.sessions;
-        sessions.admit(&node, Instant::now()).map_err(|error| self.session_failure(&node, error))?;
+        sessions.admit_registration(&node, Instant::now()).map_err(|error| self.session_failure(&node, error))?;
         self.confirm_leadership().await?;
 
         let session_id = self.context.new_id();
@@ -202,7 +202,7 @@ impl Dispatcher for DispatcherHandler {
             .register(&node, &session_id, Instant::now())
             .map_err(|error| self.session_failure(&node, error))?;
         if let Err(failure) = self.record_registration(&node, actor, request.get_ref()).await {
-            sessions.drop_node(&node);
+            sessions.end_session(&node);
             return Err(failure.into());
         }
 
@@ -232,8 +232,9 @@ impl Dispatcher for DispatcherHandler {
 
         let request = request.into_inner();
         let sessions = &self.context.tables.sessions;
-        let has_inventory =
-            sessions.inventoried(&node, &request.session_id).map_err(|error| self.session_failure(&node, error))?;
+        let has_inventory = sessions
+            .watch_inventory_applied(&node, &request.session_id)
+            .map_err(|error| self.session_failure(&node, error))?;
         let messages =
             AssignmentStream::open(self.context.clone(), node, session_ended, has_inventory, &request.transit_key)
                 .map_err(|error| Failure::invalid(error.to_string()))?;
@@ -246,7 +247,7 @@ impl Dispatcher for DispatcherHandler {
     ) -> Result<Response<Self::LogRequestsStream>, Status> {
         let SessionCall { node, session_ended, .. } = self.check_session(&request, &request.get_ref().session_id)?;
         let session_id = request.into_inner().session_id;
-        let requests = self.context.tables.logs.requests(node, session_id, session_ended);
+        let requests = self.context.tables.logs.connect_worker(node, session_id, session_ended);
         let manager_stopped = self.context.stop.clone().cancelled_owned();
         Ok(Response::new(requests.take_until(manager_stopped).boxed()))
     }
@@ -280,14 +281,14 @@ impl Dispatcher for DispatcherHandler {
             return Ok(Response::new(v1::ReportResponse { index: self.context.replica.index() }));
         }
 
-        let mut reported = wire::report(report, self.context.now_ms())?;
+        let mut reported = wire::report_from_proto(report, self.context.now_ms())?;
         if is_inventory {
             self.context.replica.read(|state| lost_versions::remove_from_inventory(state, &node, &mut reported));
         }
         let command = self.report_command(node.clone(), reported, is_inventory);
         let committed = self.context.proposer.propose(actor, command).await.map_err(Failure::from)?;
         if is_inventory {
-            self.context.tables.sessions.note_inventory(&node, &session_id);
+            self.context.tables.sessions.mark_inventory_applied(&node, &session_id);
         }
         Ok(Response::new(v1::ReportResponse { index: committed.index }))
     }

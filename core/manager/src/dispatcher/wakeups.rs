@@ -43,7 +43,7 @@ pub(crate) async fn run(context: Context) {
             instructions.close(node);
         }
 
-        if !pending_changes.next(&mut applied).await {
+        if !pending_changes.wait_for_any(&mut applied).await {
             return;
         }
     }

@@ -67,7 +67,7 @@ pub(crate) async fn run(context: Context, problem_sender: watch::Sender<Option<S
             has_changed
         });
 
-        if !context.leadership.borrow().mine {
+        if !context.leadership.borrow().leads_here {
             offset_tracker = OffsetTracker::default();
             continue;
         }

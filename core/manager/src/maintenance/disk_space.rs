@@ -17,14 +17,14 @@ const PAUSE: Duration = Duration::from_secs(5);
 pub(crate) async fn run(context: Context) {
     context.consensus.log.restore_reserves();
     let mut statuses = context.managers.subscribe();
-    let mut applied_index = context.replica.indices();
+    let mut applied_index = context.replica.subscribe_index();
     while statuses.wait_for(|table| needs_space(table, &context.config.node_id)).await.is_ok() {
         applied_index.mark_unchanged();
         // This check lets the log turn its reserve into a segment, before the snapshot can take a part of that space.
-        context.consensus.log.room(0).await;
+        context.consensus.log.check_space(0).await;
         let is_compacted = compact_log(&context).await;
         // Check again, so that the status shows whether there is space now.
-        context.consensus.log.room(0).await;
+        context.consensus.log.check_space(0).await;
         sleep(PAUSE).await;
 
         // A failed compaction is tried again. After a successful one, another helps only once the state has changed.

@@ -22,11 +22,11 @@ pub(crate) async fn lead(context: Context) {
     let mut statuses = context.managers.subscribe();
     while context.replica.read(|state| state.cluster().is_none() || state.format() < FORMAT) {
         let can_raise = context.replica.read(|state| can_raise_format(state, &statuses.borrow_and_update()));
-        if can_raise && propose(&context).await.is_ok() {
+        if can_raise && raise_format(&context).await.is_ok() {
             // Workers have to register again, to send details that the old format could not store.
             let node_ids: Vec<_> = context.replica.read(|state| state.nodes().keys().cloned().collect());
             for node_id in &node_ids {
-                context.tables.sessions.drop_node(node_id);
+                context.tables.sessions.end_session(node_id);
             }
             return;
         }
@@ -52,8 +52,7 @@ fn supports_newest_format(table: &StatusTable, manager_id: &str) -> bool {
 }
 
 /// Raises the cluster's format to the newest one, without checking whether the other managers support it.
-// RENAME: raise_format
-pub(crate) async fn propose(context: &Context) -> Result<(), ProposeError> {
+pub(crate) async fn raise_format(context: &Context) -> Result<(), ProposeError> {
     context.proposer.propose_as_system(Command::RaiseFormat { format: FORMAT }).await?;
     Ok(())
 }
@@ -91,7 +90,7 @@ mod tests {
             StatusTable { revision: 1, entries, ..StatusTable::default() }
         };
         assert!(can_raise_format(&cluster.state, &table(Some(status(FORMAT.into())))));
-        for missing in [Some(status(0)), Some(status(4)), Some(StatusEntry::Lost("gone".into())), None] {
+        for missing in [Some(status(0)), Some(status(4)), Some(StatusEntry::Unreachable("gone".into())), None] {
             assert!(!can_raise_format(&cluster.state, &table(missing)));
         }
         assert!(!can_raise_format(&State::default(), &table(Some(status(FORMAT.into())))));

@@ -5,10 +5,10 @@ use tonic::Status;
 use wardroom_ca::RefusedNodes;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::Node;
-use wardroom_state::model::team::NAMELESS;
+use wardroom_state::model::team::NAMELESS_USER_PREFIX;
 
 use crate::auth::authorize;
-use crate::auth::caller::{ACTOR, Caller, Identity};
+use crate::auth::caller::{ACTOR_HEADER, Caller, Identity};
 use crate::auth::denial::Denial;
 use crate::context::Context;
 use crate::context::denied_calls::DeniedCalls;
@@ -27,7 +27,7 @@ pub(crate) struct AccessCheck {
 impl AccessCheck {
     pub(super) fn new(context: &Context) -> Self {
         Self {
-            denied_calls: context.tables.refusals.clone(),
+            denied_calls: context.tables.denied_calls.clone(),
             removed: context.tls.refused().clone(),
             replica: context.replica.clone(),
         }
@@ -47,12 +47,12 @@ impl AccessCheck {
             return Err(self.deny(&peer, path, &denial, 1));
         }
 
-        let mut caller = peer.resolve(request.headers());
+        let mut caller = peer.original_caller(request.headers());
         if caller.group_user().is_some() {
-            caller = self.replica.read(|state| caller.with_role(state));
+            caller = self.replica.read(|state| caller.with_unix_user_role(state));
         }
         if let Err(denial) = self.check_caller(&caller, path) {
-            let call_count = peer.stands_for(request.headers());
+            let call_count = peer.denied_call_count(request.headers());
             return Err(self.deny(&caller, path, &denial, call_count));
         }
 
@@ -63,7 +63,7 @@ impl AccessCheck {
     /// Records `count` denied calls, and returns the error for the caller.
     fn deny(&self, caller: &Caller, path: &str, denial: &Denial, count: u32) -> Status {
         let reason = denial.to_string();
-        self.denied_calls.note(caller, path, &reason, count);
+        self.denied_calls.record(caller, path, &reason, count);
         Status::permission_denied(reason)
     }
 
@@ -71,7 +71,7 @@ impl AccessCheck {
     /// lists it. An unlisted manager may still call on its own behalf, because it may be newer than this state.
     fn check_peer(&self, peer: &Caller, headers: &HeaderMap) -> Result<(), Denial> {
         self.check_belongs_to_cluster(peer)?;
-        let is_forwarded = headers.contains_key(ACTOR);
+        let is_forwarded = headers.contains_key(ACTOR_HEADER);
         if let Identity::Manager(id) = &peer.identity
             && is_forwarded
             && !self.is_raft_member(id)
@@ -97,7 +97,7 @@ impl AccessCheck {
         if let Identity::Unlisted(_) = caller.identity
             && let Some(user) = caller.group_user()
         {
-            if user.starts_with(NAMELESS) {
+            if user.starts_with(NAMELESS_USER_PREFIX) {
                 return Err(Denial::UnixUserWithoutName { user: user.to_owned() });
             }
             return Err(Denial::UnixUserWithoutRole { user: user.to_owned() });

@@ -56,11 +56,11 @@ impl BackgroundTasks {
         let context = context.clone();
         self.spawn_until_stop(async move {
             let mut receiver = context.leadership.clone();
-            while receiver.wait_for(|leadership| leadership.mine).await.is_ok() {
+            while receiver.wait_for(|leadership| leadership.leads_here).await.is_ok() {
                 reach("manager.leads");
                 tokio::select! {
                     biased;
-                    _ = receiver.wait_for(|leadership| !leadership.mine) => {}
+                    _ = receiver.wait_for(|leadership| !leadership.leads_here) => {}
                     // If `lead` returns early, keep waiting, so that it does not start again in the same term.
                     () = async { lead(context.clone()).await; std::future::pending().await } => {}
                 }

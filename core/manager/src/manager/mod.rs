@@ -38,7 +38,7 @@ use crate::peer::lock_audit::{self, LockEvent};
 use crate::propose::forwarding::Proposer;
 use crate::propose::local::{Committed, LocalProposer};
 use crate::raft::{
-    self, CipherError, InitializeError, Leadership, NewClusterMarker, Opening, ProposeError, StopReason,
+    self, ConsensusParts, InitializeError, Leadership, NewClusterMarker, OpenError, ProposeError, StopReason,
 };
 use crate::replica::{Replica, next_change};
 use crate::root_ca::{self, RootError};
@@ -57,7 +57,7 @@ pub enum StartError {
     #[error("cannot read the manager's directory; check its disk and its permissions")]
     Disk(#[source] io::Error),
     #[error(transparent)]
-    Open(#[from] CipherError),
+    Open(#[from] OpenError),
 }
 
 /// A running manager. Cheap to clone; all clones are the same manager.
@@ -104,7 +104,7 @@ impl Manager {
             let managers = ManagerStatuses::new();
             let channels = ChannelPool::new(Arc::clone(&dependencies.net), tls.clone());
             let failure = ManagerFailure::default();
-            let opening = Opening {
+            let opening = ConsensusParts {
                 config: Arc::clone(&config),
                 keyring: Arc::clone(&keyring),
                 channels: channels.clone(),
@@ -194,7 +194,7 @@ impl Manager {
 
             let committed = context.proposer.propose(actor, bootstrap).await?;
             // The first members run this version, so the format can be raised at once.
-            upgrade::propose(context).await?;
+            upgrade::raise_format(context).await?;
             Ok(committed)
         })
     }
@@ -258,25 +258,23 @@ impl Manager {
 
     /// Records a lock event in the audit chain, in the background. Retries until a leader has recorded it or this
     /// manager stops.
-    // RENAME: audit_in_background
-    pub fn note(&self, event: LockEvent) {
+    pub fn audit_in_background(&self, event: LockEvent) {
         let context = self.0.context.clone();
-        self.0.tasks.spawn_until_stop(async move { lock_audit::write(&context, &event).await });
+        self.0.tasks.spawn_until_stop(async move { lock_audit::ensure_recorded(&context, &event).await });
     }
 
     /// Records a lock event in the audit chain, and waits until it is recorded. That may never happen, so use a
     /// timeout.
-    // RENAME: audit_and_wait
-    pub fn noted<'a>(&'a self, event: &'a LockEvent) -> BoxFuture<'a, ()> {
+    pub fn audit_and_wait<'a>(&'a self, event: &'a LockEvent) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            lock_audit::write(&self.0.context, event).await;
+            lock_audit::ensure_recorded(&self.0.context, event).await;
         })
     }
 
     /// Decrypts the root CA of `cluster`. The cluster is a parameter so that this also works before the state contains
     /// it.
     pub fn root(&self, cluster: &Cluster) -> Result<Root, RootError> {
-        root_ca::open(&self.0.context.keyring.master_key(), cluster)
+        root_ca::decrypt_root(&self.0.context.keyring.master_key(), cluster)
     }
 
     /// Decrypts the unlock key of an epoch. `None` if the state does not have it.
@@ -302,7 +300,7 @@ impl Manager {
 
     /// Starts a snapshot of the applied state in the background.
     pub fn take_snapshot(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
-        Box::pin(async move { self.0.context.consensus.snapshot().await })
+        Box::pin(async move { self.0.context.consensus.request_snapshot().await })
     }
 
     /// Stops serving, flushes the disk and gives open connections a moment to finish.
@@ -328,13 +326,13 @@ impl Manager {
         tasks.spawn_until_stop(disk_space::run(context.clone()));
         tasks.spawn_until_stop(disk_keys::run(context.clone(), key_progress));
         tasks.spawn_until_stop(clock_check::run(context.clone(), clock_problem));
-        tasks.spawn_until_stop(denied_calls::run(context.tables.refusals.clone(), context.proposer.clone()));
+        tasks.spawn_until_stop(denied_calls::run(context.tables.denied_calls.clone(), context.proposer.clone()));
 
         tasks.spawn_while_leading(context, reconcile::lead);
         tasks.spawn_while_leading(context, dispatcher::wakeups::run);
         tasks.spawn_while_leading(context, |context| run_once_listed(context, sources::scheduled_rotations::lead));
         tasks.spawn_while_leading(context, membership::lead);
-        tasks.spawn_while_leading(context, disk_keys::record);
+        tasks.spawn_while_leading(context, disk_keys::record_manager_keys);
         tasks.spawn_while_leading(context, upgrade::lead);
         tasks.spawn_while_leading(context, |context| run_once_listed(context, monitoring::lead));
     }
@@ -343,7 +341,7 @@ impl Manager {
     fn spawn_tls_server(&self, listener: Box<dyn wardroom_api::net::Listener>) {
         let Inner { context, tasks, .. } = &*self.0;
         // This comes first, so that the current state applies before the first caller is accepted.
-        tasks.spawn_until_stop(trust::keep(TrustKeeper {
+        tasks.spawn_until_stop(trust::keep_in_sync(TrustKeeper {
             replica: context.replica.clone(),
             tls: context.tls.clone(),
             connections: context.tables.connections.clone(),

@@ -15,7 +15,7 @@ use wardroom_state::FORMAT;
 use wardroom_state::model::ids::NodeId;
 
 use crate::context::Context;
-use crate::disk_keys::{KeyProgress, due_ms};
+use crate::disk_keys::{KeyProgress, dek_rotation_due_ms};
 use crate::manager::background_tasks::BackgroundTasks;
 use crate::net::Peer;
 use crate::raft::{Leadership, RaftStatus};
@@ -78,7 +78,7 @@ impl Reporter {
     /// Publishes the first status, and spawns the task that keeps it up to date until the manager stops.
     pub(crate) fn start(self, tasks: &BackgroundTasks) -> Reports {
         let mut state = ReporterState::default();
-        let raft_status = self.context.consensus.view();
+        let raft_status = self.context.consensus.status();
         let senders = Senders {
             status: watch::Sender::new(self.build_status(&raft_status, &mut state)),
             members: watch::Sender::new(raft_status.members()),
@@ -98,7 +98,7 @@ impl Reporter {
         let mut key_progress = self.key_progress.clone();
         let mut problems = self.problems.clone();
         let mut clock_problem = self.clock_problem.clone();
-        let mut sources = self.context.tables.sources.subscribe();
+        let mut sources = self.context.tables.source_statuses.subscribe();
         let mut lost_entries = self.context.consensus.acknowledgements.changes();
         let mut slow_motion = self.context.consensus.timing.slow_motion();
         let failure = &self.context.consensus.failure;
@@ -109,13 +109,13 @@ impl Reporter {
         loop {
             // A new leader may act only once it has applied the entries of earlier terms. Until then, watch Raft's
             // entries without any pause.
-            let is_becoming_leader = self.context.consensus.leads() && !self.leadership.borrow().mine;
+            let is_becoming_leader = self.context.consensus.is_leader() && !self.leadership.borrow().leads_here;
             let watches_data = is_becoming_leader || Instant::now() >= next_data_check;
             tokio::select! {
                 biased;
                 () = self.context.stop.cancelled() => return,
                 () = failure.wait() => return self.publish_stopped(&senders),
-                change = raft_changes.next_of(watches_data) => match change {
+                change = raft_changes.next_filtered(watches_data) => match change {
                     Ok(()) => {
                         next_data_check = Instant::now() + DATA_INTERVAL;
                         is_status_outdated |= self.handle_raft_change(&senders, &mut state);
@@ -142,18 +142,19 @@ impl Reporter {
                 Ok(()) = slow_motion.changed() => is_status_outdated = true,
                 () = sleep_until_or_forever(state.next_disk_check) => {
                     // Asking the log for its free space makes it check again whether the disk is full.
-                    self.context.consensus.log.room(0).await;
+                    self.context.consensus.log.check_space(0).await;
                     state.next_disk_check = None;
                     is_status_outdated = true;
                 }
                 () = sleep_until_or_forever(state.confirmed_until) => {
                     state.confirmed_until = None;
-                    is_status_outdated |= self.publish_leadership(&senders, &mut state, self.context.consensus.view());
+                    let raft_status = self.context.consensus.status();
+                    is_status_outdated |= self.publish_leadership(&senders, &mut state, raft_status);
                 }
                 () = tokio::time::sleep_until(next_publish), if is_status_outdated => {
                     is_status_outdated = false;
                     next_publish = Instant::now() + PUBLISH_INTERVAL;
-                    let status = self.build_status(&self.context.consensus.view(), &mut state);
+                    let status = self.build_status(&self.context.consensus.status(), &mut state);
                     senders.status.send_replace(status);
                 }
             }
@@ -163,7 +164,7 @@ impl Reporter {
     /// Processes Raft's new status. Returns whether it calls for a new status of this manager, which a mere heartbeat
     /// does not.
     fn handle_raft_change(&self, senders: &Senders, state: &mut ReporterState) -> bool {
-        let raft_status = self.context.consensus.view();
+        let raft_status = self.context.consensus.status();
         state.confirmed_until = self.confirmed_until(&raft_status);
         let published_answer_us = senders.status.borrow().answer_us;
         let have_stalled_followers_changed = self.update_stalled_followers(&raft_status, state);
@@ -208,7 +209,7 @@ impl Reporter {
 
         let leader = raft_status.leader_peer().map(|peer| peer.node_id);
         let now_ms = self.context.clock.now_ms();
-        state.elections.observe(raft_status.term, leader, now_ms, self.context.consensus.last_heard());
+        state.elections.observe(raft_status.term, leader, now_ms, self.context.consensus.previous_leader_last_heard());
         publish_if_changed(&self.leadership, raft_status.leadership(is_confirmed));
         publish_if_changed(&senders.members, raft_status.members());
 
@@ -224,7 +225,7 @@ impl Reporter {
         if raft_status.is_only_voter() {
             return Some(now + ONLY_VOTER_CONFIRMED_FOR);
         }
-        let remaining = raft_status.confirmation_left(self.context.consensus.timing.now())?;
+        let remaining = raft_status.confirmation_time_left(self.context.consensus.timing.current())?;
         Some(now + remaining)
     }
 
@@ -251,7 +252,7 @@ impl Reporter {
             state.next_disk_check = Some(Instant::now() + DISK_CHECK_INTERVAL);
         }
 
-        let timing = consensus.timing.now();
+        let timing = consensus.timing.current();
         let term_starts = consensus.log.reader().term_starts(TERMS_REPORTED).into_iter();
         let quorum_acked_ms = match raft_status.quorum_acked_ms_ago {
             Some(ms_ago) => at_ms.saturating_sub_unsigned(ms_ago),
@@ -267,11 +268,11 @@ impl Reporter {
             term: raft_status.term,
             voted_for: raft_status.node_id_of(raft_status.voted_for),
             leader: raft_status.leader_peer().map(|peer| peer.node_id).unwrap_or_default(),
-            first_index: raft_status.pointers.first,
-            last_index: raft_status.pointers.last,
-            committed: raft_status.pointers.committed,
+            first_index: raft_status.log_indexes.first,
+            last_index: raft_status.log_indexes.last,
+            committed: raft_status.log_indexes.committed,
             applied,
-            snapshot_index: raft_status.snapshot,
+            snapshot_index: raft_status.snapshot_index,
             followers: raft_status.followers(),
             stalled: state.stalled_followers.iter().cloned().collect(),
             elections: state.elections.recent(),
@@ -286,7 +287,7 @@ impl Reporter {
             troubles: self.all_problems(raft_status, is_disk_full, &log),
             answer_us: u64::try_from(consensus.timing.answer_time().as_micros()).unwrap_or(u64::MAX),
             is_disk_full,
-            sources: self.context.tables.sources.all(),
+            sources: self.context.tables.source_statuses.all(),
             is_embedded: config.is_embedded,
             is_slowed: *consensus.timing.slow_motion().borrow(),
             terms: term_starts.map(|(term, index)| v1::TermStart { term, index }).collect(),
@@ -307,7 +308,7 @@ impl Reporter {
     /// Returns a problem for each other manager that has lost log entries which it had confirmed to this one.
     fn lost_entries_problems(&self, raft_status: &RaftStatus) -> Vec<String> {
         let mut problems = Vec::new();
-        for raft_id in self.context.consensus.acknowledgements.broken() {
+        for raft_id in self.context.consensus.acknowledgements.managers_with_lost_entries() {
             let node_id = NodeId::new(raft_status.node_id_of(raft_id));
             let hostname = self.context.replica.read(|state| Some(state.nodes().get(&node_id)?.hostname.clone()));
             let Some(name) = hostname else { continue };
@@ -322,14 +323,14 @@ impl Reporter {
     fn key_status(&self) -> v1::KeyStatus {
         let keys = self.context.keyring.status();
         let progress = self.key_progress.borrow().clone();
-        let certificate = self.context.tls.facts();
+        let certificate = self.context.tls.certificate_info();
         v1::KeyStatus {
             kek_epoch: keys.kek_epoch,
             autolock: keys.autolock,
             kek_check: hex(&keys.kek_check),
             dek_epoch: keys.dek_epoch,
             dek_created_at_ms: keys.dek_created_at_ms,
-            dek_records: self.context.consensus.log.records(),
+            dek_records: self.context.consensus.log.record_count(),
             dek_check: hex(&keys.dek_check),
             certificate_fingerprint: certificate.fingerprint,
             certificate_not_before_ms: certificate.not_before_ms,
@@ -342,7 +343,7 @@ impl Reporter {
             pending_dek_order: keys.pending_dek_order.unwrap_or_default(),
             step: progress.step.to_owned(),
             uses: self.context.consensus.dek_uses(),
-            dek_due_ms: due_ms(&keys),
+            dek_due_ms: dek_rotation_due_ms(&keys),
             trouble: progress.error,
         }
     }

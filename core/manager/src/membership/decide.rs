@@ -89,7 +89,7 @@ impl MembershipView {
             own_raft_id,
             voters: members.voters,
             learners: members.learners,
-            is_joint: members.joint,
+            is_joint: members.is_joint,
             caught_up_learners,
             reachable,
             full_disks,
@@ -327,11 +327,9 @@ fn to_peer(node: &Node) -> Peer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QuorumRisk {
     /// The number of remaining voters that are reachable.
-    // RENAME: reachable
-    pub(crate) left: usize,
+    pub(crate) reachable: usize,
     /// The number of remaining voters.
-    // RENAME: total
-    pub(crate) of: usize,
+    pub(crate) total: usize,
 }
 
 /// Returns the node ids of the reachable managers, including this one.
@@ -341,15 +339,14 @@ fn reachable_managers(own_node_id: &str, table: &StatusTable) -> BTreeSet<String
 
 /// Returns Raft's membership as this manager sees it now.
 pub(crate) fn membership_view(context: &Context) -> MembershipView {
-    let full_disks = context.managers.full().into_keys().collect();
+    let full_disks = context.managers.with_full_disk().into_keys().collect();
     let reachable = reachable_managers(&context.config.node_id, &context.managers.subscribe().borrow());
     MembershipView::new(context.config.raft_id, context.consensus.members(), reachable, full_disks)
 }
 
 /// Checks that the cluster would keep a reachable quorum without `node`. Before it reports a risk, it waits a moment
 /// for more statuses, because a manager that has just started has not heard from the others yet.
-// RENAME: check_quorum_without
-pub(crate) async fn quorum_without(context: &Context, node: &NodeId) -> Result<(), QuorumRisk> {
+pub(crate) async fn check_quorum_without(context: &Context, node: &NodeId) -> Result<(), QuorumRisk> {
     let mut statuses = context.managers.subscribe();
     let deadline = Instant::now() + STATUS_TIMEOUT;
     loop {
@@ -369,7 +366,7 @@ fn check_removal(view: &MembershipView, node: &NodeId) -> Result<(), QuorumRisk>
         return Ok(());
     };
     let count = view.count_reachable(view.voters_except(*raft_id));
-    if count.is_quorum() { Ok(()) } else { Err(QuorumRisk { left: count.reachable, of: count.total }) }
+    if count.is_quorum() { Ok(()) } else { Err(QuorumRisk { reachable: count.reachable, total: count.total }) }
 }
 
 #[cfg(test)]
@@ -390,7 +387,7 @@ mod quorum_tests {
 
     fn risk(voters: &[&str], reachable: &[&str], node: &str) -> Option<(usize, usize)> {
         let risk = check_removal(&view(voters, reachable), &NodeId::new(node)).err();
-        risk.map(|risk| (risk.left, risk.of))
+        risk.map(|risk| (risk.reachable, risk.total))
     }
 
     #[test]
@@ -408,7 +405,7 @@ mod quorum_tests {
     fn a_manager_without_a_status_counts_as_not_answering() {
         let mut table = StatusTable::default();
         table.entries.insert("b".into(), (1, StatusEntry::Status(std::sync::Arc::default())));
-        table.entries.insert("c".into(), (2, StatusEntry::Lost("gone".into())));
+        table.entries.insert("c".into(), (2, StatusEntry::Unreachable("gone".into())));
         assert_eq!(reachable_managers("a", &table), ["a", "b"].map(str::to_owned).into());
     }
 }

@@ -32,7 +32,7 @@ use crate::raft::{ChangeMembersError, Changes, MemberChange, ProposeError, StopR
 use crate::replica::{Applied, next_change};
 use crate::status_table::StatusTable;
 
-pub(crate) use decide::{QuorumRisk, quorum_without};
+pub(crate) use decide::{QuorumRisk, check_quorum_without};
 pub(crate) use step_down::{StepDownError, step_down};
 
 /// Longest duration of one change. After that the loop decides again.
@@ -153,7 +153,7 @@ impl WakeEvents {
                 biased;
                 is_running = next_change(&mut self.applied, changes_a_node) => return is_running,
                 changed = self.statuses.changed() => changed.is_ok(),
-                changed = self.raft.next_of(has_learners) => changed.is_ok(),
+                changed = self.raft.next_filtered(has_learners) => changed.is_ok(),
                 () = tokio::time::sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
                     return true;
                 }
@@ -228,10 +228,10 @@ async fn propose(context: &Context, command: Command) -> Result<(), ChangeError>
 /// Checks that a new manager is reachable, has the identity and Raft id that the state gives it, and follows no other
 /// leader. Otherwise adding it could take a member away from another quorum.
 async fn probe_new_manager(context: &Context, raft_id: u64, peer: &Peer) -> Result<(), ChangeError> {
-    let (connection, attempt) = context.channels.attempt(peer, Lane::Urgent);
+    let (connection, attempt) = context.channels.start_attempt(peer, Lane::Urgent);
     let mut client = channel::peer(connection);
     let response = client.follow(v1::FollowRequest {}).await;
-    attempt.answered();
+    attempt.mark_answered();
     let mut statuses = response.map_err(Box::new)?.into_inner();
     let Some(status) = statuses.message().await.map_err(Box::new)? else {
         return Err(ChangeError::NoStatus { address: peer.address.clone() });
@@ -322,7 +322,7 @@ impl Retries {
     /// Delays the next attempt for `subject`, for longer with each failure in a row.
     pub(crate) fn note_failure(&mut self, subject: String, now: Instant) {
         let retry = self.0.entry(subject).or_insert(Retry { backoff: BACKOFF, not_before: now });
-        retry.not_before = now + retry.backoff.fail();
+        retry.not_before = now + retry.backoff.record_failure();
     }
 
     pub(crate) fn note_success(&mut self, subject: &str) {
@@ -371,6 +371,6 @@ mod backoff_tests {
         assert_eq!(pauses, [250, 500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000]);
         retries.note_success("2");
         retries.note_failure("2".to_owned(), Instant::now());
-        assert_eq!(retries.next_retry(Instant::now()), Some(Instant::now() + BACKOFF.pause()));
+        assert_eq!(retries.next_retry(Instant::now()), Some(Instant::now() + BACKOFF.next_pause()));
     }
 }

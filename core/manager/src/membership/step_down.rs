@@ -101,7 +101,7 @@ async fn hand_over(context: &Context, raft_id: u64, successor: &Peer) -> Result<
 /// Returns the Raft id and the address of the manager that should take over. Fails unless this manager leads.
 fn find_successor(context: &Context, to: Option<&NodeId>) -> Result<(u64, Peer), StepDownError> {
     let leadership = context.leadership.borrow().clone();
-    if !leadership.mine {
+    if !leadership.leads_here {
         return Err(StepDownError::NotLeader { leader: leadership.leader });
     }
     let view = membership_view(context);
@@ -166,7 +166,7 @@ fn stays_manager(state: &State, peer: &Peer) -> bool {
 async fn wait_until_caught_up(context: &Context, raft_id: u64) -> Result<(), StepDownError> {
     let mut changes = context.consensus.changes();
     while context.consensus.members().lag(raft_id) != Some(0) {
-        if changes.next().await.is_err() || !context.consensus.leads() {
+        if changes.next().await.is_err() || !context.consensus.is_leader() {
             return Err(StepDownError::NotLeader { leader: None });
         }
     }
@@ -180,7 +180,7 @@ async fn time_until_votes_are_granted(context: &Context) -> Duration {
     let lease = Duration::from_millis(timing.election_max_ms);
     let own_lease = context.consensus.remaining_lease(lease).await;
     let members = context.consensus.members();
-    if members.voters.len() <= 3 && !members.joint {
+    if members.voters.len() <= 3 && !members.is_joint {
         // The votes of this manager and its successor are a majority.
         return own_lease;
     }

@@ -29,7 +29,7 @@ pub(super) fn new_finding(
     why: String,
     command: String,
 ) -> Finding {
-    Finding { name: name.text, severity, since_ms: 0, what, why, command, secrets: Vec::new(), told_as: None }
+    Finding { name: name.text, severity, since_ms: 0, what, why, command, secrets: Vec::new(), notified_severity: None }
 }
 
 /// The refused calls of one caller.
@@ -117,7 +117,7 @@ fn access_finding(check: Check, record: &AuditRecord, person: &str, circumstance
     let why = format!("{} {} at {} UTC", record.action, record.object, time::clock(record.at_ms));
     // A name such as `root (ada)` is filtered by its first word.
     let command = format!("wardroom audit ls --filter who={}", person.split(' ').next().unwrap_or(person));
-    new_finding(Severity::Warning, check.about(person), what, why, command)
+    new_finding(Severity::Warning, check.finding_name(person), what, why, command)
 }
 
 fn refusals_finding(caller: &str, refusals: &Refusals) -> Finding {
@@ -125,7 +125,7 @@ fn refusals_finding(caller: &str, refusals: &Refusals) -> Finding {
     let what = format!("{caller} was refused {calls} times");
     let why = format!("last at {} from {}", newest_record.object, host(&newest_record.from));
     let command = "wardroom audit ls --filter refused".to_owned();
-    new_finding(Severity::Warning, Check::Refusals.about(caller), what, why, command)
+    new_finding(Severity::Warning, Check::Refusals.finding_name(caller), what, why, command)
 }
 
 /// Removes the port from an address.
@@ -146,9 +146,15 @@ fn check_forwarder(state: &State, name: &str, forwarder: &Forwarder, window_star
     let first_unsent = forwarder.sequence + 1;
     let why = match state.audit_record(first_unsent) {
         Some(record) if record.at_ms >= window_start_ms => return None,
-        Some(record) => format!("records have been waiting since {} UTC", time::date(record.at_ms)),
+        Some(record) => format!("records have been waiting since {} UTC", time::date_and_time(record.at_ms)),
         None => format!("record {} is lost, because the cluster no longer has it", format::number(first_unsent)),
     };
     let what = format!("the audit forwarder {name} has stopped");
-    Some(new_finding(Severity::Warning, Check::AuditForwarding.about(name), what, why, "wardroom alert ls".to_owned()))
+    Some(new_finding(
+        Severity::Warning,
+        Check::AuditForwarding.finding_name(name),
+        what,
+        why,
+        "wardroom alert ls".to_owned(),
+    ))
 }

@@ -18,7 +18,7 @@ use wardroom_state::model::monitoring::{Backup, BackupFile, BackupSchedule, Moni
 use wardroom_view::backups::surplus;
 
 use super::propose;
-use crate::backup::{self, BackupEncryption, Content};
+use crate::backup::{self, BackupContent, BackupEncryption};
 use crate::context::Context;
 use crate::hooks::Hooks;
 use crate::wire;
@@ -78,7 +78,7 @@ async fn back_up_and_record(context: &Context, schedule: &BackupSchedule) -> boo
             remove_old_backups(context, schedule).await
         }
         Err(error) => {
-            let reason = format!("{} on {}: {error}", schedule.folder, context.config.hostname);
+            let reason = format!("{} on {}: {error}", schedule.directory, context.config.hostname);
             tracing::warn!(reason, "cannot write a scheduled backup");
             propose(context, MonitoringChange::NoteBackupFailure { reason }).await
         }
@@ -97,14 +97,15 @@ async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Resul
     let time = Timestamp::from_millisecond(created_at_ms).unwrap_or_default().strftime("%Y%m%dT%H%M%SZ");
     // A restored cluster marks its files, because the original cluster may still write to the same directory.
     let suffix = if state.outside_held_since_ms().is_some() { "-restored" } else { "" };
-    let path = Path::new(&schedule.folder).join(format!("wardroom-{time}-{cluster_id:.6}-{index}{suffix}.age"));
+    let path = Path::new(&schedule.directory).join(format!("wardroom-{time}-{cluster_id:.6}-{index}{suffix}.age"));
     let file = BackupFile { hostname: context.config.hostname.clone(), path: path.display().to_string() };
 
     let master_key = context.keyring.master_key().danger_expose();
     let hooks = Arc::clone(&context.hooks);
     let writing = spawn_blocking(move || -> io::Result<u64> {
         let mut encrypted = Vec::new();
-        let plaintext = Content { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
+        let plaintext =
+            BackupContent { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
         backup::write(&plaintext, encryption, &mut encrypted)?;
         // If the write hangs, it must neither keep the master key in memory nor block an admin's backup.
         drop((permit, master_key, state));
@@ -116,8 +117,7 @@ async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Resul
 }
 
 /// Checks that backups can be written to the directory, by writing and removing a test file.
-// RENAME: test_backup_directory
-pub(crate) async fn try_folder(context: &Context, directory: &str) -> io::Result<()> {
+pub(crate) async fn test_backup_directory(context: &Context, directory: &str) -> io::Result<()> {
     let path = Path::new(directory).join(format!(".wardroom-test-{}", context.new_id()));
     let hooks = Arc::clone(&context.hooks);
     let test = spawn_blocking(move || {
@@ -151,9 +151,9 @@ async fn forget_deleted_backups(context: &Context) {
 /// directory. Returns `false` if the removal could not be recorded.
 async fn remove_old_backups(context: &Context, schedule: &BackupSchedule) -> bool {
     let old_files: Vec<BackupFile> = context.replica.read(|state| {
-        let backups = wire::monitoring(state).unwrap_or_default().backups;
+        let backups = wire::monitoring_to_proto(state).unwrap_or_default().backups;
         let restored_at_ms = state.outside_held_since_ms().unwrap_or(0);
-        surplus(&backups, &schedule.folder, schedule.keep, restored_at_ms)
+        surplus(&backups, &schedule.directory, schedule.keep, restored_at_ms)
             .map(|backup| BackupFile { hostname: backup.hostname.clone(), path: backup.file.clone() })
             .collect()
     });

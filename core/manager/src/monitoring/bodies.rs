@@ -134,7 +134,7 @@ impl BodyBuilder<'_> {
                 },
                 "check": check_name(message),
                 "name": message.name,
-                "severity": message.severity.word(),
+                "severity": message.severity.label(),
                 "text": message.text,
                 "command": message.command,
                 "since": format_time(message.since_ms),
@@ -180,7 +180,7 @@ impl BodyBuilder<'_> {
                 [format!("{cluster}: resolved: {}", message.name), format!("  it was: {}", message.text)]
             }
             _ => [
-                format!("{cluster}: {}: {}", message.severity.word(), message.text),
+                format!("{cluster}: {}: {}", message.severity.label(), message.text),
                 format!("  $ {}   ({})", message.command, message.name),
             ],
         }
@@ -253,7 +253,7 @@ impl BodyBuilder<'_> {
             MessageKind::Event => format!("{}/{}", message.name, message.number),
             _ => message.name.clone(),
         };
-        let mut labels = self.labels(check_name(message), severity.word());
+        let mut labels = self.labels(check_name(message), severity.label());
         labels["name"] = name.into();
         json!({
             "labels": labels,

@@ -16,7 +16,7 @@ use wardroom_state::command::MonitoringChange;
 use wardroom_state::model::monitoring::{
     Delivery, Destination, Message, MessageKind, Receiver, ReceiverKind, Severity,
 };
-use wardroom_view::attention::mute_of;
+use wardroom_view::attention::find_active_mute;
 
 use super::bodies::{BodyBuilder, Content, first_batch};
 use super::outbox::Outbox;
@@ -84,7 +84,7 @@ impl ReceiverLoop<'_> {
     async fn run(mut self) -> String {
         while let Some(receiver) = self.current_receiver() {
             // A restored cluster does not send to the receivers of the original cluster, which may still be running.
-            if self.context.replica.read(|state| state.holds_alerts_of(&receiver)) {
+            if self.context.replica.read(|state| state.is_receiver_suspended(&receiver)) {
                 self.wait_for_change(RECHECK_INTERVAL).await;
             } else {
                 self.step(&receiver).await;
@@ -193,7 +193,7 @@ impl ReceiverLoop<'_> {
             is_recorded = self.record_delivery(Delivery::Failed(text)).await;
         }
 
-        let pause = self.backoff.fail().max(error.retry_after.unwrap_or_default());
+        let pause = self.backoff.record_failure().max(error.retry_after.unwrap_or_default());
         let _ = timeout(pause, self.wait_for_repair(&receiver.destination, is_recorded)).await;
     }
 
@@ -241,26 +241,26 @@ fn is_permanent_refusal(error: &AlertError) -> bool {
 fn open_alerts(context: &Context, unrecorded: &Unrecorded) -> Vec<Message> {
     let now_ms = context.now_ms();
     context.replica.read(|state| {
-        let monitoring = wire::monitoring(state).unwrap_or_default();
+        let monitoring = wire::monitoring_to_proto(state).unwrap_or_default();
         let findings = unrecorded.applied_to(&state.monitoring().findings);
         findings
             .into_values()
-            .filter(|finding| finding.told_as.is_some() && mute_of(&monitoring, &finding.name, now_ms).is_none())
+            .filter(|finding| {
+                finding.notified_severity.is_some() && find_active_mute(&monitoring, &finding.name, now_ms).is_none()
+            })
             .map(|finding| finding.message(MessageKind::Began, now_ms))
             .collect()
     })
 }
 
 /// Sends a test message, to check that the destination accepts alerts.
-// RENAME: send_test
-pub(crate) async fn test(context: &Context, destination: &Destination) -> io::Result<()> {
+pub(crate) async fn send_test(context: &Context, destination: &Destination) -> io::Result<()> {
     send_with_timeout(TEST_TIMEOUT, context, destination, &Content::Test).await
 }
 
 /// Tells a destination that it will get no more alerts. The state no longer has the destination, so this is not
 /// retried.
-// RENAME: send_farewell
-pub(crate) async fn farewell(context: &Context, destination: &Destination, text: String) -> io::Result<()> {
+pub(crate) async fn send_farewell(context: &Context, destination: &Destination, text: String) -> io::Result<()> {
     let now_ms = context.now_ms();
     let message = Message {
         number: context.replica.read(|state| state.monitoring().last_message),
@@ -295,7 +295,7 @@ async fn send(context: &Context, destination: &Destination, payload: &Content<'_
     let builder = BodyBuilder { cluster: &cluster, cluster_id, restored_ms, now_ms: context.now_ms() };
     let body = builder.body(destination.kind, payload);
     if destination.kind == ReceiverKind::Hook {
-        return Ok(context.hooks.tell(&destination.target, &body).await?);
+        return Ok(context.hooks.run_alert_hook(&destination.target, &body).await?);
     }
 
     let address = decrypt_setting(context, &destination.encrypted_address)?;
@@ -306,7 +306,7 @@ async fn send(context: &Context, destination: &Destination, payload: &Content<'_
     let id = builder.request_id(payload);
     let request =
         AlertRequest { address: &address, key: key.as_ref(), ca_pem: &destination.ca_pem, id: &id, body: &body };
-    context.hooks.post(request).await
+    context.hooks.post_alert(request).await
 }
 
 /// Decrypts the address or the key of a destination.

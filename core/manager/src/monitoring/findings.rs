@@ -10,8 +10,8 @@ use wardroom_api::{ClusterView, v1::ManagerStatus};
 use wardroom_state::State;
 use wardroom_state::command::{Command, FindingChanges, MonitoringChange};
 use wardroom_state::model::monitoring::Finding;
-use wardroom_view::attention::{self, Attention, Check};
-use wardroom_view::states::States;
+use wardroom_view::attention::{self, Check, ClusterFinding};
+use wardroom_view::secret_index::SecretIndex;
 
 use super::tracker::{Round, Tracker};
 use super::unrecorded::Unrecorded;
@@ -37,7 +37,7 @@ pub(super) async fn run(
     mut value_findings: watch::Receiver<Option<Vec<Finding>>>,
     unrecorded: &watch::Sender<Unrecorded>,
 ) {
-    let mut applied = context.replica.indices();
+    let mut applied = context.replica.subscribe_index();
     let mut statuses = context.managers.subscribe();
     let mut tracker = Tracker::default();
     let mut objects_examined = 0;
@@ -99,14 +99,14 @@ fn latest_value_findings(
 }
 
 fn is_from_value_check(finding: &Finding) -> bool {
-    Check::of(&finding.name).is_some_and(|check| values::CHECKS.contains(&check))
+    Check::from_finding_name(&finding.name).is_some_and(|check| values::CHECKS.contains(&check))
 }
 
 /// The findings that every client derives from the view. The leader's own findings are excluded, because the view only
 /// repeats what the leader has recorded.
 fn status_findings(view: &ClusterView, now_ms: i64) -> Vec<Finding> {
-    let entries = attention::findings(view, &States::of(view, now_ms), now_ms);
-    entries.into_iter().filter(|entry| !entry.check.is_made_by_leader()).map(to_finding).collect()
+    let entries = attention::all_findings(view, &SecretIndex::build(view, now_ms), now_ms);
+    entries.into_iter().filter(|entry| !entry.check.runs_only_on_leader()).map(to_finding).collect()
 }
 
 /// Passes the current findings to the tracker, with the cluster's alert delay and mutes.
@@ -117,12 +117,14 @@ fn decide_changes(
     findings: Vec<Finding>,
     now_ms: i64,
 ) -> FindingChanges {
-    let unmuted = findings.iter().filter(|finding| attention::mute_of(monitoring, &finding.name, now_ms).is_none());
+    let unmuted =
+        findings.iter().filter(|finding| attention::find_active_mute(monitoring, &finding.name, now_ms).is_none());
     let duplicates = duplicates_of_manager_down(unmuted);
     let round = Round {
         recorded,
         is_muted: &|name| {
-            attention::mute_of(monitoring, name, now_ms).is_some() || duplicates.iter().any(|other| other == name)
+            attention::find_active_mute(monitoring, name, now_ms).is_some()
+                || duplicates.iter().any(|other| other == name)
         },
         delay: Duration::from_millis(monitoring.delay_ms),
         now: Instant::now(),
@@ -136,7 +138,7 @@ fn decide_changes(
 fn duplicates_of_manager_down<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
     let hostnames =
         findings.filter_map(|finding| finding.name.strip_prefix(Check::ManagerDown.name())?.strip_prefix('/'));
-    hostnames.map(|hostname| Check::NodeDown.about(hostname).text).collect()
+    hostnames.map(|hostname| Check::NodeDown.finding_name(hostname).text).collect()
 }
 
 /// Proposes the new changes together with those that are still unrecorded. If the disks are full, keeps them all in
@@ -173,8 +175,8 @@ async fn record_changes(
 fn status_view(state: &State, now_ms: i64) -> ClusterView {
     let (mut objects, left_out) = wire::secret_summary(state, now_ms);
     let other_kinds = attention::KINDS.iter().filter(|kind| **kind != Kind::Secret);
-    objects.extend(other_kinds.flat_map(|kind| wire::objects(state, *kind, 0)));
-    ClusterView::of(v1::Snapshot { caller: None, objects, left_out: Some(left_out) })
+    objects.extend(other_kinds.flat_map(|kind| wire::objects_of_kind(state, *kind, 0)));
+    ClusterView::from_snapshot(v1::Snapshot { caller: None, objects, left_out: Some(left_out) })
 }
 
 /// Adds the status of each manager to the view, or the reason why the manager is unreachable.
@@ -184,14 +186,14 @@ fn add_manager_statuses(view: &mut ClusterView, table: &StatusTable) {
             StatusEntry::Status(status) => {
                 view.managers.insert(node.to_owned(), ManagerStatus::clone(status));
             }
-            StatusEntry::Lost(reason) => {
-                view.lost_managers.insert(node.to_owned(), reason.clone());
+            StatusEntry::Unreachable(reason) => {
+                view.unreachable_managers.insert(node.to_owned(), reason.clone());
             }
         }
     }
 }
 
-fn to_finding(entry: Attention) -> Finding {
-    let Attention { name, severity, what, why, command, .. } = entry;
-    Finding { name, severity, since_ms: 0, what, why, command, secrets: Vec::new(), told_as: None }
+fn to_finding(entry: ClusterFinding) -> Finding {
+    let ClusterFinding { name, severity, what, why, command, .. } = entry;
+    Finding { name, severity, since_ms: 0, what, why, command, secrets: Vec::new(), notified_severity: None }
 }

@@ -90,13 +90,13 @@ impl Tracker {
     /// Opens a finding once it has lasted for the delay, or updates it if it is already open.
     fn open_or_update(&mut self, round: &Round<'_>, mut finding: Finding, changes: &mut FindingChanges) {
         // The leader's own checks report things that have already happened, so they need no delay.
-        let is_leader_check = Check::of(&finding.name).is_some_and(Check::is_made_by_leader);
+        let is_leader_check = Check::from_finding_name(&finding.name).is_some_and(Check::runs_only_on_leader);
         let recorded = round.recorded.get(&finding.name);
         if let Some(recorded) = recorded {
             // An open finding keeps its worst severity, which sorts first.
             finding.severity = finding.severity.min(recorded.severity);
             finding.since_ms = recorded.since_ms;
-            finding.told_as = recorded.told_as;
+            finding.notified_severity = recorded.notified_severity;
         } else {
             let first_seen = *self.first_seen.entry(finding.name.clone()).or_insert(round.now);
             let age = round.now - first_seen;
@@ -113,7 +113,9 @@ impl Tracker {
             // Clients show the recorded text of the leader's own checks, so it must be up to date.
             Some(recorded) if is_leader_check => *recorded != finding,
             // Other texts contain ages, which must not cost a log entry every minute.
-            Some(recorded) => recorded.severity != finding.severity || recorded.told_as != finding.told_as,
+            Some(recorded) => {
+                recorded.severity != finding.severity || recorded.notified_severity != finding.notified_severity
+            }
         };
         if needs_recording {
             changes.open.push(finding);
@@ -135,7 +137,7 @@ impl Tracker {
         self.absent_since.remove(&name);
         self.first_seen.remove(&name);
         let Some(recorded) = recorded else { return };
-        let was_alerted = recorded.told_as.is_some();
+        let was_alerted = recorded.notified_severity.is_some();
         if was_alerted {
             changes.messages.push(recorded.message(MessageKind::Ended, round.now_ms));
             self.resolutions.insert(name.clone(), Resolutions { count: flaps + 1, last_at: round.now });
@@ -158,14 +160,14 @@ fn is_full(changes: &FindingChanges) -> bool {
 /// Adds an alert message for a warning or a failure, unless it is muted or was already alerted with this severity.
 fn alert_if_new_or_worse(round: &Round<'_>, finding: &mut Finding, changes: &mut FindingChanges) {
     let is_warning_or_worse = finding.severity <= Severity::Warning;
-    if !is_warning_or_worse || finding.told_as == Some(finding.severity) || (round.is_muted)(&finding.name) {
+    if !is_warning_or_worse || finding.notified_severity == Some(finding.severity) || (round.is_muted)(&finding.name) {
         return;
     }
-    let kind = match finding.told_as {
+    let kind = match finding.notified_severity {
         Some(previous_severity) => MessageKind::Worsened(previous_severity),
         None => MessageKind::Began,
     };
-    finding.told_as = Some(finding.severity);
+    finding.notified_severity = Some(finding.severity);
     changes.messages.push(finding.message(kind, round.now_ms));
 }
 
@@ -185,7 +187,7 @@ fn limit_findings(round: &Round<'_>, findings: Vec<Finding>) -> Vec<Finding> {
     // Muted findings do not use up the allowance of their check.
     let mut unmuted_counts: BTreeMap<(Option<Check>, Severity), usize> = BTreeMap::new();
     for finding in selected.iter().filter(|finding| !(round.is_muted)(&finding.name)) {
-        *unmuted_counts.entry((Check::of(&finding.name), finding.severity)).or_default() += 1;
+        *unmuted_counts.entry((Check::from_finding_name(&finding.name), finding.severity)).or_default() += 1;
     }
 
     let mut overflows: BTreeMap<Check, Overflow> = BTreeMap::new();
@@ -197,7 +199,7 @@ fn limit_findings(round: &Round<'_>, findings: Vec<Finding>) -> Vec<Finding> {
             }
             continue;
         }
-        let check = Check::of(&finding.name);
+        let check = Check::from_finding_name(&finding.name);
         let count = unmuted_counts.entry((check, finding.severity)).or_default();
         if has_space || *count < PER_CHECK_AND_SEVERITY_MAX {
             *count += 1;
@@ -208,7 +210,7 @@ fn limit_findings(round: &Round<'_>, findings: Vec<Finding>) -> Vec<Finding> {
     }
 
     selected.extend(overflows.into_iter().map(|(check, Overflow { worst, count })| Finding {
-        name: check.about("(more)").text,
+        name: check.finding_name("(more)").text,
         what: format!("{count} more of this kind, such as: {}", worst.what),
         command: "wardroom status".to_owned(),
         ..worst
@@ -265,7 +267,7 @@ mod tests {
                     why: String::new(),
                     command: String::new(),
                     secrets: Vec::new(),
-                    told_as: None,
+                    notified_severity: None,
                 });
                 let is_muted = |_: &str| self.is_muted;
                 let delay = Duration::from_secs(30);
@@ -342,7 +344,7 @@ mod tests {
             why: String::new(),
             command: String::new(),
             secrets: Vec::new(),
-            told_as: None,
+            notified_severity: None,
         };
         for severity in [Severity::Warning, Severity::Failure] {
             let mut tracker = Tracker::default();

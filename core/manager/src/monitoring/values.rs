@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::yield_now;
-use wardroom_api::scan::{Piece, WINDOW, mark, pieces};
+use wardroom_api::scan::{Piece, WINDOW, extract_pieces, mark};
 use wardroom_api::{FormerAccess, v1};
 use wardroom_keys::SecretBytes;
 use wardroom_state::event::ObjectKey;
@@ -21,7 +21,7 @@ use wardroom_state::model::monitoring::{Finding, Severity};
 use wardroom_state::model::secret::{Secret, Template, is_sensitive};
 use wardroom_state::model::service::Service;
 use wardroom_state::model::team::Teams;
-use wardroom_state::validate::{CONFIG, SOURCE};
+use wardroom_state::validate::{CONFIG_PREFIX, SOURCE_PREFIX};
 use wardroom_state::{Objects, State};
 use wardroom_view::attention::Check;
 use wardroom_view::exposure::known_values::PastAccess;
@@ -29,7 +29,7 @@ use wardroom_view::{copies, environments};
 
 use super::activity::new_finding;
 use crate::context::Context;
-use crate::replica::{next_change, skip};
+use crate::replica::{discard_queued, next_change};
 use crate::{secret_values, wire};
 
 /// The checks whose findings come from this file.
@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context, findings: watch::Sender<Option<Vec<Fi
         // Wait first, so that one check covers a whole series of changes.
         let delay = Duration::from_millis(context.replica.read(|state| state.monitoring().delay_ms()));
         tokio::time::sleep(delay / 2).await;
-        skip(&mut applied);
+        discard_queued(&mut applied);
 
         let inventory = context.replica.read(Inventory::new);
         findings.send_replace(Some(inventory.findings(context).await));
@@ -100,17 +100,18 @@ struct Digests<'a> {
 
 impl Inventory {
     fn new(state: &State) -> Self {
-        let former_operators: Vec<_> = state.monitoring().former_operators.iter().map(wire::former_operator).collect();
+        let former_operators: Vec<_> =
+            state.monitoring().former_operators.iter().map(wire::former_operator_to_proto).collect();
         let former_names = former_operators.iter().map(|operator| operator.name.clone());
         let removed_names = former_names.filter(|name| state.operator_named(name, state.at_ms()).is_none()).collect();
         Self {
             secrets: state.secrets().clone(),
             services: state.services().clone(),
-            configs: state.secrets_by_name(CONFIG, "").cloned().collect(),
+            configs: state.secrets_by_name(CONFIG_PREFIX, "").cloned().collect(),
             teams: state.teams().clone(),
             removed_names,
             former_operators,
-            access_history: wire::access_history(state),
+            access_history: wire::access_history_to_proto(state),
         }
     }
 
@@ -173,7 +174,9 @@ impl Inventory {
         let past_accesses: Vec<PastAccess<'_>> = self
             .removed_names
             .iter()
-            .map(|name| PastAccess::of(name, self.access_history.as_ref(), &self.former_operators, context.now_ms()))
+            .map(|name| {
+                PastAccess::for_operator(name, self.access_history.as_ref(), &self.former_operators, context.now_ms())
+            })
             .collect();
 
         for (index, secret) in self.secrets.values().filter(|secret| !is_config_or_source(secret)).enumerate() {
@@ -234,9 +237,9 @@ impl<'a> Digests<'a> {
         if past_accesses.is_empty() {
             return;
         }
-        let wire_secret = wire::secret_without_ends(secret);
+        let wire_secret = wire::secret_basics_to_proto(secret);
         for (access, count) in past_accesses.iter().zip(&mut self.readable_counts) {
-            if access.of_current(&wire_secret).is_some() {
+            if access.knowledge_of_current(&wire_secret).is_some() {
                 *count += 1;
             }
         }
@@ -262,7 +265,7 @@ impl<'a> Digests<'a> {
 }
 
 fn is_config_or_source(secret: &Secret) -> bool {
-    secret.name.starts_with(CONFIG) || secret.name.starts_with(SOURCE)
+    secret.name.starts_with(CONFIG_PREFIX) || secret.name.starts_with(SOURCE_PREFIX)
 }
 
 fn is_environment_variable(secret: &Secret) -> bool {
@@ -272,7 +275,7 @@ fn is_environment_variable(secret: &Secret) -> bool {
 /// Decrypts the secret's current value. Returns `None` if it has none, or if decryption fails.
 fn current_value(context: &Context, secret: &Secret) -> Option<SecretBytes> {
     let version = secret.versions.get(&secret.current?)?;
-    secret_values::open(context, &secret.id, &version.id, version.encrypted.as_ref()?).ok()
+    secret_values::decrypt(context, &secret.id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
 /// Extracts the passwords and keys from a value. The placeholders of a template are skipped, because they are not
@@ -281,7 +284,7 @@ fn sensitive_pieces(secret: &Secret, value: &SecretBytes) -> Vec<Piece> {
     if !is_sensitive(&secret.labels) {
         return Vec::new();
     }
-    let mut pieces = pieces(value.expose());
+    let mut pieces = extract_pieces(value.expose());
     if secret.template != Template::None {
         pieces.retain(|piece| !piece.text.windows(2).any(|pair| pair == b"{{" || pair == b"}}"));
     }
@@ -290,7 +293,7 @@ fn sensitive_pieces(secret: &Secret, value: &SecretBytes) -> Vec<Piece> {
 
 /// The names of the secrets, as a list for use in a sentence.
 fn list_names(secrets: &[&Secret]) -> String {
-    copies::list(&secrets.iter().map(|secret| secret.name.to_string()).collect::<Vec<_>>())
+    copies::abbreviated_list(&secrets.iter().map(|secret| secret.name.to_string()).collect::<Vec<_>>())
 }
 
 /// Records in the finding which secrets it is about.
@@ -305,7 +308,7 @@ fn exposed_value_finding(object: &str, location: &str, secrets: &[&Secret]) -> O
     let what = format!("{location} contains the value of {}", list_names(secrets));
     let why = "every viewer can read it there; grant the secret instead, and rotate it".to_owned();
     let command = format!("wardroom secret rotate {}", first_secret.name);
-    let finding = new_finding(Severity::Warning, Check::ExposedValue.about(object), what, why, command);
+    let finding = new_finding(Severity::Warning, Check::ExposedValue.finding_name(object), what, why, command);
     Some(with_secrets(finding, secrets))
 }
 
@@ -322,7 +325,7 @@ fn same_value_finding(mut secrets: Vec<&Secret>) -> Option<Finding> {
     let what = format!("{} have the same value", list_names(&secrets));
     let why = "a leak in one environment is a leak in the others".to_owned();
     let command = format!("wardroom secret rotate {first_name}");
-    let finding = new_finding(Severity::Advice, Check::SameValue.about(first_name), what, why, command);
+    let finding = new_finding(Severity::Advice, Check::SameValue.finding_name(first_name), what, why, command);
     Some(with_secrets(finding, &secrets))
 }
 
@@ -330,5 +333,5 @@ fn same_value_finding(mut secrets: Vec<&Secret>) -> Option<Finding> {
 fn former_operator_finding(operator: &str, readable_values: usize) -> Finding {
     let what = FormerAccess { operator, readable_values }.to_string();
     let command = format!("wardroom operator exposure --rotate {operator}");
-    new_finding(Severity::Advice, Check::FormerOperator.about(operator), what, String::new(), command)
+    new_finding(Severity::Advice, Check::FormerOperator.finding_name(operator), what, String::new(), command)
 }

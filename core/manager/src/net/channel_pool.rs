@@ -73,8 +73,7 @@ impl ChannelPool {
     }
 
     /// Returns a channel on which only `peer` can answer, and a guard that counts missed deadlines on it.
-    // RENAME: start_attempt
-    pub(crate) fn attempt(&self, peer: &Peer, lane: Lane) -> (Channel, CallAttempt) {
+    pub(crate) fn start_attempt(&self, peer: &Peer, lane: Lane) -> (Channel, CallAttempt) {
         let link = self.link(peer, lane);
         let channel = link.channel.clone();
         let attempt = CallAttempt {
@@ -106,7 +105,7 @@ impl ChannelPool {
         request: Request<M>,
         time_limit: Duration,
     ) -> Result<M::Answer, Status> {
-        let (connection, attempt) = self.attempt(peer, lane);
+        let (connection, attempt) = self.start_attempt(peer, lane);
         attempt.wait_for_answer(time_limit, channel::call(connection, request)).await.map(Response::into_inner)
     }
 
@@ -118,7 +117,7 @@ impl ChannelPool {
         message: v1::AppendRequest,
         time_limit: Duration,
     ) -> Result<v1::AppendResponse, Status> {
-        let (connection, attempt) = self.attempt(peer, lane);
+        let (connection, attempt) = self.start_attempt(peer, lane);
         let append_calls = Arc::clone(&attempt.link.append_calls);
         attempt.wait_for_answer(time_limit, append_calls.send(connection, message)).await
     }
@@ -148,8 +147,7 @@ impl ChannelPool {
 }
 
 /// Whether a call failed because its deadline passed. If tonic's own timer fires first, the code is `Cancelled`.
-// RENAME: is_timeout
-pub(crate) fn is_late(status: &Status) -> bool {
+pub(crate) fn is_timeout(status: &Status) -> bool {
     matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
 }
 
@@ -172,16 +170,15 @@ impl CallAttempt {
         let Ok(result) = tokio::time::timeout(time_limit, call).await else {
             return Err(Status::deadline_exceeded("the manager did not respond in time"));
         };
-        if !result.as_ref().is_err_and(is_late) {
-            self.answered();
+        if !result.as_ref().is_err_and(is_timeout) {
+            self.mark_answered();
         }
         result
     }
 
     /// Records that an answer arrived. An error counts too, because it shows that the connection either works or is
     /// known to be closed.
-    // RENAME: mark_answered
-    pub(crate) fn answered(mut self) {
+    pub(crate) fn mark_answered(mut self) {
         self.link.missed_deadlines.store(0, Ordering::Relaxed);
         self.is_answered = true;
     }
@@ -247,7 +244,7 @@ pub(crate) mod tests {
         let bulk = count_of(&channels, Lane::Bulk);
         for missed in 0..MISSED_DEADLINES_MAX {
             assert!(Arc::ptr_eq(&urgent, &count_of(&channels, Lane::Urgent)), "kept after {missed}");
-            drop(channels.attempt(&peer(), Lane::Urgent));
+            drop(channels.start_attempt(&peer(), Lane::Urgent));
         }
         assert!(!Arc::ptr_eq(&urgent, &count_of(&channels, Lane::Urgent)));
         assert!(Arc::ptr_eq(&bulk, &count_of(&channels, Lane::Bulk)), "the other lane is unchanged");
@@ -257,7 +254,7 @@ pub(crate) mod tests {
     async fn one_long_call_without_an_answer_is_enough_to_replace_a_lane() {
         let channels = channels();
         let bulk = count_of(&channels, Lane::Bulk);
-        let (_, snapshot) = channels.attempt(&peer(), Lane::Bulk);
+        let (_, snapshot) = channels.start_attempt(&peer(), Lane::Bulk);
         tokio::time::advance(UNANSWERED_TIME_MAX).await;
         drop(snapshot);
         assert!(!Arc::ptr_eq(&bulk, &count_of(&channels, Lane::Bulk)));
@@ -268,8 +265,8 @@ pub(crate) mod tests {
         let channels = channels();
         let urgent = count_of(&channels, Lane::Urgent);
         for _ in 0..MISSED_DEADLINES_MAX {
-            drop(channels.attempt(&peer(), Lane::Urgent));
-            channels.attempt(&peer(), Lane::Urgent).1.answered();
+            drop(channels.start_attempt(&peer(), Lane::Urgent));
+            channels.start_attempt(&peer(), Lane::Urgent).1.mark_answered();
         }
         assert!(Arc::ptr_eq(&urgent, &count_of(&channels, Lane::Urgent)));
     }
@@ -277,9 +274,9 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn a_missed_deadline_on_an_old_connection_does_not_affect_the_new_one() {
         let channels = channels();
-        let old_attempt = channels.attempt(&peer(), Lane::Urgent).1;
+        let old_attempt = channels.start_attempt(&peer(), Lane::Urgent).1;
         for _ in 0..MISSED_DEADLINES_MAX {
-            drop(channels.attempt(&peer(), Lane::Urgent));
+            drop(channels.start_attempt(&peer(), Lane::Urgent));
         }
         let replacement = count_of(&channels, Lane::Urgent);
         drop(old_attempt);

@@ -19,7 +19,7 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(1);
 /// still empty.
 pub(crate) fn counts_as_manager(state: &State, id: &str) -> bool {
     let node = state.nodes().get(&NodeId::new(id));
-    !state.subject_removed(id) && node.is_none_or(Node::is_in_raft)
+    !state.is_subject_removed(id) && node.is_none_or(Node::is_in_raft)
 }
 
 /// Whether a manager's certificate is newer than `state`, which may therefore not include the node's promotion yet.
@@ -28,7 +28,7 @@ pub(crate) fn counts_as_manager(state: &State, id: &str) -> bool {
 /// the newer entries. This never admits a node whose demotion the state has, because all manager certificates of that
 /// node were issued before the demotion.
 fn is_certificate_newer_than_state(state: &State, id: &str, issued_at_index: u64) -> bool {
-    !state.subject_removed(id) && state.index() < issued_at_index
+    !state.is_subject_removed(id) && state.index() < issued_at_index
 }
 
 /// Returns the caller that a certificate identifies. `issued_at_index` is the Raft index at which the certificate was
@@ -65,7 +65,7 @@ pub(crate) async fn identify_caller(
 
 /// Waits until the state has an operator with this id, and returns its name. Call it with a deadline.
 async fn wait_for_operator_name(replica: &Replica, id: &str) -> String {
-    let mut applied_index = replica.indices();
+    let mut applied_index = replica.subscribe_index();
     loop {
         applied_index.mark_unchanged();
         if let Some(name) = replica.read(|state| operator_name(state, id)) {

@@ -7,7 +7,7 @@ use std::io;
 use tokio::net::UnixStream;
 use tokio::net::unix::UCred;
 use wardroom_api::BoxStream;
-use wardroom_state::model::team::{GROUP_ADMIN, NAMELESS};
+use wardroom_state::model::team::{GROUP_ADMIN_PREFIX, NAMELESS_USER_PREFIX};
 
 use crate::auth::caller::{Caller, Identity};
 
@@ -20,8 +20,7 @@ pub struct LocalUser {
     pub login: Option<String>,
     /// Whether the user has access only as a member of the socket's group. The cluster may then give the user a role
     /// other than admin.
-    // RENAME: is_admitted_by_group
-    pub is_by_group: bool,
+    pub is_admitted_by_group: bool,
 }
 
 impl LocalUser {
@@ -29,12 +28,11 @@ impl LocalUser {
     ///
     /// The name service is asked each time, so that a user who is removed from the group loses access at once. This can
     /// block.
-    // RENAME: authorize
-    pub fn of(peer: UCred, allowed_group: Option<&SocketGroup>) -> io::Result<Self> {
+    pub fn authorize(peer: UCred, allowed_group: Option<&SocketGroup>) -> io::Result<Self> {
         let is_root_or_owner = peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw();
         let name = user_name(peer.uid());
         if is_root_or_owner || allowed_group.is_some_and(|group| group_ids(peer).contains(&group.gid)) {
-            return Ok(Self { name, login: login_behind_root(peer), is_by_group: !is_root_or_owner });
+            return Ok(Self { name, login: login_behind_root(peer), is_admitted_by_group: !is_root_or_owner });
         }
 
         let others = match allowed_group {
@@ -46,14 +44,13 @@ impl LocalUser {
     }
 
     /// Returns the id of the user with that name on this machine. This can block.
-    // RENAME: find_uid
-    pub fn id_of(name: &str) -> Option<u32> {
+    pub fn find_uid(name: &str) -> Option<u32> {
         uzers::get_user_by_name(name).map(|user| user.uid())
     }
 
     pub(crate) fn into_caller(self) -> Caller {
         // A member of the socket's group gets a subject, under which the cluster may give it another role.
-        let subject = if self.is_by_group { Some(format!("{GROUP_ADMIN}{}", self.name)) } else { None };
+        let subject = if self.is_admitted_by_group { Some(format!("{GROUP_ADMIN_PREFIX}{}", self.name)) } else { None };
         let name = match self.login {
             Some(login) => format!("{} ({login})", self.name),
             None => self.name,
@@ -71,12 +68,12 @@ pub struct LocalConnection {
 impl LocalConnection {
     /// Wraps a stream that this process has created itself. Its user is an admin, without any check.
     pub fn trusted(stream: BoxStream, user: impl Into<String>) -> Self {
-        Self { stream, user: LocalUser { name: user.into(), login: None, is_by_group: false } }
+        Self { stream, user: LocalUser { name: user.into(), login: None, is_admitted_by_group: false } }
     }
 
     /// Wraps a connection of the Unix socket, if its user may use this manager.
     pub fn unix(stream: UnixStream, allowed_group: Option<&SocketGroup>) -> io::Result<Self> {
-        let user = LocalUser::of(stream.peer_cred()?, allowed_group)?;
+        let user = LocalUser::authorize(stream.peer_cred()?, allowed_group)?;
         Ok(Self { stream: Box::new(stream), user })
     }
 }
@@ -90,8 +87,7 @@ pub struct SocketGroup {
 
 impl SocketGroup {
     /// Finds the group by name, or returns `None` if this machine has no such group.
-    // RENAME: find
-    pub fn of(name: &str) -> Option<Self> {
+    pub fn find(name: &str) -> Option<Self> {
         let group = uzers::get_group_by_name(name)?;
         Some(Self { name: name.to_owned(), gid: group.gid() })
     }
@@ -101,7 +97,7 @@ impl SocketGroup {
 fn user_name(uid: u32) -> String {
     match uzers::get_user_by_uid(uid) {
         Some(user) => user.name().to_string_lossy().into_owned(),
-        None => format!("{NAMELESS}{uid}"),
+        None => format!("{NAMELESS_USER_PREFIX}{uid}"),
     }
 }
 
@@ -162,8 +158,8 @@ mod tests {
     #[test]
     fn users_and_groups_have_the_names_of_the_machine() {
         assert_eq!([user_name(0), user_name(4_711_001)], ["root", "uid 4711001"]);
-        assert_eq!(SocketGroup::of("root").map(|group| group.gid), Some(0));
-        assert_eq!(SocketGroup::of("no such group"), None);
+        assert_eq!(SocketGroup::find("root").map(|group| group.gid), Some(0));
+        assert_eq!(SocketGroup::find("no such group"), None);
     }
 
     #[test]

@@ -109,8 +109,7 @@ pub(crate) struct WrongTokens(Arc<PerMachine<()>>);
 
 impl WrongTokens {
     /// Whether a machine may try a token now.
-    // RENAME: allows_attempt
-    pub(crate) fn admits(&self, host: &str) -> bool {
+    pub(crate) fn allows_attempt(&self, host: &str) -> bool {
         // Each delayed answer holds one reference, and this check holds one for the new attempt.
         let counter = self.0.get_or_create(host, || ());
         Arc::strong_count(&counter) <= WRONG_TOKENS_PER_MACHINE
@@ -156,13 +155,13 @@ mod tests {
         let wrong = join_all((0..WRONG_TOKENS_PER_MACHINE).map(|_| attempts.delay("10.0.0.7")));
         let watched = async {
             tokio::task::yield_now().await;
-            assert!(!attempts.admits("10.0.0.7"));
-            assert!(attempts.admits("10.0.0.8"));
+            assert!(!attempts.allows_attempt("10.0.0.7"));
+            assert!(attempts.allows_attempt("10.0.0.8"));
         };
         let before = tokio::time::Instant::now();
         tokio::join!(biased; wrong, watched);
         assert_eq!(before.elapsed(), WRONG_TOKEN_DELAY);
-        assert!(attempts.admits("10.0.0.7"), "the delay is over");
+        assert!(attempts.allows_attempt("10.0.0.7"), "the delay is over");
     }
 
     #[tokio::test(start_paused = true)]
@@ -172,8 +171,8 @@ mod tests {
         for one in &mut tries {
             assert!(futures_util::poll!(one).is_pending());
         }
-        assert!(!attempts.admits("10.0.0.7"));
+        assert!(!attempts.allows_attempt("10.0.0.7"));
         drop(tries);
-        assert!(attempts.admits("10.0.0.7"));
+        assert!(attempts.allows_attempt("10.0.0.7"));
     }
 }

@@ -103,8 +103,7 @@ impl AsyncWrite for Connection {
 
 /// Returns the actor that the audit log records for a request, or `None` if the request has no identified caller.
 /// Requests that came through [`serve_local`] always have one.
-// RENAME: request_actor
-pub fn actor_of<T>(request: &Request<T>) -> Option<Actor> {
+pub fn request_actor<T>(request: &Request<T>) -> Option<Actor> {
     request.extensions().get::<Caller>().map(Caller::actor)
 }
 
@@ -119,8 +118,7 @@ pub fn actor_without_role<T>(request: &Request<T>) -> Option<Actor> {
 }
 
 /// Whether a request came through [`serve_local`] from a user who has access only as a member of the socket's group.
-// RENAME: is_from_group_user
-pub fn is_by_group<B>(request: &http::Request<B>) -> bool {
+pub fn is_from_group_user<B>(request: &http::Request<B>) -> bool {
     request.extensions().get::<Caller>().is_some_and(|caller| caller.group_user().is_some())
 }
 

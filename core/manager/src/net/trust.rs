@@ -67,9 +67,8 @@ pub(crate) struct TrustKeeper {
 
 /// Applies the current state at once, so that it is in force before the first caller is accepted. The returned future
 /// applies later changes until the manager stops.
-// RENAME: keep_in_sync
-pub(crate) fn keep(keeper: TrustKeeper) -> impl Future<Output = ()> + Send {
-    let (initial, changes) = keeper.replica.follow(TrustState::from_state);
+pub(crate) fn keep_in_sync(keeper: TrustKeeper) -> impl Future<Output = ()> + Send {
+    let (initial, changes) = keeper.replica.read_and_subscribe(TrustState::from_state);
     apply_change(&keeper, &TrustState::default(), &initial);
     apply_later_changes(keeper, initial, changes)
 }
@@ -97,7 +96,7 @@ fn apply_change(keeper: &TrustKeeper, previous: &TrustState, current: &TrustStat
         tls.refused().replace(current.removed.iter().cloned());
     }
     if current.roots_pem != previous.roots_pem
-        && let Err(error) = tls.trust(&roots_to_trust(current, tls))
+        && let Err(error) = tls.set_trusted_roots(&roots_to_trust(current, tls))
     {
         tracing::error!(%error, "could not load the cluster's new roots; the previous roots stay trusted");
     }
@@ -164,6 +163,6 @@ mod tests {
         assert_eq!(contains_roots(&roots_to_trust(&trust_state(&[&old]), &tls)), [true, true]);
         assert_eq!(contains_roots(&roots_to_trust(&trust_state(&[&new, &old]), &tls)), [true, true]);
         assert_eq!(contains_roots(&roots_to_trust(&trust_state(&[&new]), &tls)), [false, true]);
-        tls.trust(&roots_to_trust(&trust_state(&[&old]), &tls)).unwrap();
+        tls.set_trusted_roots(&roots_to_trust(&trust_state(&[&old]), &tls)).unwrap();
     }
 }

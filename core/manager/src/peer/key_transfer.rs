@@ -81,13 +81,13 @@ pub(crate) async fn send_keys(
     };
 
     // A quorum has to confirm the leader, so that the state includes the latest promotion and removal.
-    context.proposer.confirm().await.map_err(|error| Status::from(Failure::from(error)))?;
+    context.proposer.confirm_leadership().await.map_err(|error| Status::from(Failure::from(error)))?;
     let permission = context
         .replica
         .read(|state| check_may_have_keys(state, &caller.identity, |raft_id| context.consensus.is_voter(raft_id)));
     if let Err(denial) = permission {
         let reason = format!("Permission denied: {denial}");
-        context.tables.refusals.note(caller, KEYS_METHOD, &reason, 1);
+        context.tables.denied_calls.record(caller, KEYS_METHOD, &reason, 1);
         return Err(Status::permission_denied(reason));
     }
 
@@ -115,7 +115,7 @@ fn check_may_have_keys(state: &State, caller: &Identity, is_voter: impl Fn(u64) 
     let Identity::Manager(id) = caller else {
         return Err(KeysDenial::NoManagerCertificate);
     };
-    if state.subject_removed(id) {
+    if state.is_subject_removed(id) {
         return Err(KeysDenial::Removed { id: id.clone() });
     }
     let Some(node) = state.nodes().get(&NodeId::new(id.as_str())) else {

@@ -40,12 +40,11 @@ impl LockEvent {
 
 /// Sends an event to the leader, and returns once the audit log has it. An event may be recorded twice if the leader's
 /// confirmation was lost, which is better than a missing record.
-// RENAME: ensure_recorded
-pub(crate) async fn write(context: &Context, event: &LockEvent) {
+pub(crate) async fn ensure_recorded(context: &Context, event: &LockEvent) {
     let mut leadership = context.leadership.clone();
     loop {
         let current = leadership.borrow_and_update().clone();
-        let result = if current.mine {
+        let result = if current.leads_here {
             record_on_leader(context, event.clone().into()).await
         } else if let Some(leader) = &current.leader
             && leader.node_id != context.config.node_id

@@ -21,7 +21,7 @@ use crate::auth::caller::Caller;
 use crate::context::Context;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane};
-use crate::status_table::{FIRST_WITH_TIME, ManagerStatuses, StatusEntry};
+use crate::status_table::{FIRST_FORMAT_WITH_CLOCK, ManagerStatuses, StatusEntry};
 
 /// Interval after which an unchanged status is sent again, to show that the manager is running.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
@@ -169,7 +169,7 @@ pub(crate) async fn follow_all(
         // not been contacted by a leader.
         if !peers.is_empty() {
             let node_ids = peers.iter().map(|peer| peer.node_id.as_str()).chain([own_node_id.as_str()]).collect();
-            managers.keep(&node_ids);
+            managers.retain_members(&node_ids);
         }
 
         // Record this manager's own statuses until the members change.
@@ -178,7 +178,7 @@ pub(crate) async fn follow_all(
                 biased;
                 changed = members.changed() => if changed.is_ok() { break } else { return },
                 Some(status) = own_statuses.next() => {
-                    managers.note(&own_node_id, StatusEntry::Status(Arc::new(status)));
+                    managers.record_status(&own_node_id, StatusEntry::Status(Arc::new(status)));
                 }
             }
         }
@@ -189,7 +189,7 @@ pub(crate) async fn follow_all(
 async fn follow_manager(managers: ManagerStatuses, peer: Peer, channels: ChannelPool) {
     loop {
         let reason = follow_until_error(&managers, &peer, &channels).await;
-        managers.note(&peer.node_id, StatusEntry::Lost(reason.to_string()));
+        managers.record_status(&peer.node_id, StatusEntry::Unreachable(reason.to_string()));
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -217,10 +217,10 @@ async fn follow_until_error(managers: &ManagerStatuses, peer: &Peer, channels: &
             return FollowError::OtherManager { address: peer.address.clone() };
         }
         // Managers of older versions do not update the time in a repeated status, so their clocks are ignored.
-        if status.format >= FIRST_WITH_TIME {
-            managers.note_clock(&peer.node_id, status.at_ms);
+        if status.format >= FIRST_FORMAT_WITH_CLOCK {
+            managers.record_clock(&peer.node_id, status.at_ms);
         }
-        managers.note(&peer.node_id, StatusEntry::Status(Arc::new(status)));
+        managers.record_status(&peer.node_id, StatusEntry::Status(Arc::new(status)));
     }
 }
 
@@ -229,12 +229,12 @@ async fn open_status_stream(
     channels: &ChannelPool,
     lane: Lane,
 ) -> Result<Streaming<v1::ManagerStatus>, FollowError> {
-    let (connection, attempt) = channels.attempt(peer, lane);
+    let (connection, attempt) = channels.start_attempt(peer, lane);
     let mut client = channel::peer(connection);
     let Ok(response) = tokio::time::timeout(STATUS_TIMEOUT, client.follow(v1::FollowRequest {})).await else {
         return Err(FollowError::NoAnswer { address: peer.address.clone() });
     };
-    attempt.answered();
+    attempt.mark_answered();
     Ok(response.map_err(Box::new)?.into_inner())
 }
 

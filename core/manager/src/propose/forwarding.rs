@@ -33,8 +33,7 @@ use crate::single_flight::SingleFlight;
 use crate::wire::error::Failure;
 
 /// Pause before a change or a call that a leader did not accept is sent again.
-// RENAME: RETRY_PAUSE
-pub(crate) const PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// For how long after catching up with the leader this manager may propose without catching up again.
 const CATCH_UP_LIFETIME: Duration = Duration::from_secs(1);
 
@@ -83,24 +82,21 @@ impl Proposer {
     }
 
     /// Returns a proposer that sends its changes to whichever manager leads.
-    // RENAME: with_forwarding
-    pub(crate) fn routed(&self) -> Self {
+    pub(crate) fn with_forwarding(&self) -> Self {
         Self { route: Route::AnyLeader, ..self.clone() }
     }
 
     /// Returns a proposer that sends its changes to the leader of `term`, for a manager whose state may be outdated. A
     /// change fails with [`ProposeError::NotLeader`] if that leader does not accept it, for example because it knows
     /// that the caller was removed.
-    // RENAME: without_catch_up
-    pub(crate) fn unread(&self, term: u64, caller: &Caller) -> Self {
+    pub(crate) fn without_catch_up(&self, term: u64, caller: &Caller) -> Self {
         let caller_id = caller.subject.as_deref().unwrap_or_default().to_owned();
         Self { route: Route::WithoutCatchUp { term, caller_id }, ..self.clone() }
     }
 
     /// Whether this manager has caught up with the leader of `term` so recently that it may propose without doing so
     /// again.
-    // RENAME: has_recently_caught_up
-    pub(crate) fn is_in_contact(&self, term: u64) -> bool {
+    pub(crate) fn has_recently_caught_up(&self, term: u64) -> bool {
         match &*self.last_catch_up.lock() {
             Some(catch_up) => catch_up.term == term && catch_up.finished_at.elapsed() < CATCH_UP_LIFETIME,
             None => false,
@@ -108,8 +104,7 @@ impl Proposer {
     }
 
     /// Whether this proposer forwards its changes to the leader, so that this manager does not have to lead.
-    // RENAME: is_forwarding
-    pub(crate) fn is_routed(&self) -> bool {
+    pub(crate) fn is_forwarding(&self) -> bool {
         self.route != Route::Local
     }
 
@@ -117,7 +112,7 @@ impl Proposer {
     pub(crate) fn other_leader(&self) -> Option<Peer> {
         let leadership = self.leadership.borrow();
         let leader = leadership.leader.as_ref()?;
-        if leadership.mine || self.is_this_manager(leader) {
+        if leadership.leads_here || self.is_this_manager(leader) {
             return None;
         }
         Some(leader.clone())
@@ -141,7 +136,11 @@ impl Proposer {
             }
 
             let proposal = Proposal { at_ms: self.local.now_ms(), actor, command };
-            if self.is_routed() { self.propose_to_leader(proposal).await } else { self.local.propose(proposal).await }
+            if self.is_forwarding() {
+                self.propose_to_leader(proposal).await
+            } else {
+                self.local.propose(proposal).await
+            }
         })
     }
 
@@ -152,8 +151,7 @@ impl Proposer {
 
     /// Returns once a quorum has confirmed that this manager leads, and everything committed before is applied here.
     /// The replica is then at least as new as this call.
-    // RENAME: confirm_leadership
-    pub fn confirm(&self) -> BoxFuture<'_, Result<u64, ProposeError>> {
+    pub fn confirm_leadership(&self) -> BoxFuture<'_, Result<u64, ProposeError>> {
         Box::pin(self.local.confirm_leadership())
     }
 
@@ -203,10 +201,12 @@ impl Proposer {
                     result => (result.ok(), None),
                 },
                 reply = &mut reply_from_leader => match reply {
-                    LeaderReply::NotAccepted if self.route == Route::AnyLeader && Instant::now() + PAUSE < deadline => {
+                    LeaderReply::NotAccepted
+                        if self.route == Route::AnyLeader && Instant::now() + RETRY_PAUSE < deadline =>
+                    {
                         // Stop waiting now, because the next entry with these bytes belongs to another call.
                         drop(result_from_log);
-                        sleep(PAUSE).await;
+                        sleep(RETRY_PAUSE).await;
                         continue;
                     }
                     LeaderReply::TooFarAhead { leader_time_ms } if Instant::now() < deadline => {
@@ -227,7 +227,7 @@ impl Proposer {
                 (Some(CommitResult::Applied(index, outcome)), _) => return Committed::from_outcome(index, outcome),
                 (Some(CommitResult::Lost), _) => {
                     tracing::info!(term, "a change was lost with its leader; sending it to the next leader");
-                    let _ = timeout(PAUSE, leadership.changed()).await;
+                    let _ = timeout(RETRY_PAUSE, leadership.changed()).await;
                 }
                 (Some(CommitResult::Unknown), reply) => {
                     if let Some(committed) = self.result_after_snapshot(reply, deadline).await? {
@@ -316,10 +316,10 @@ impl Proposer {
                 return self.catch_up_to(&response, term, leader, deadline).await;
             }
 
-            if Instant::now() + PAUSE >= deadline {
+            if Instant::now() + RETRY_PAUSE >= deadline {
                 return Err(ProposeError::NotLeader { leader: None });
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -333,7 +333,7 @@ impl Proposer {
     ) -> Result<(), ProposeError> {
         let is_follower = !self.is_this_manager(&leader);
         if is_follower && response.at_ms > 0 {
-            self.local.time.follow(response.at_ms);
+            self.local.time.adopt_leader_time(response.at_ms);
         }
 
         let has_caught_up = timeout_at(deadline, self.local.replica.wait_index(response.index)).await.is_ok();
@@ -382,7 +382,7 @@ impl Proposer {
     /// On the leader: confirms the leadership with a quorum, and returns the cluster's time and the *read index*, which
     /// is the index of the last committed entry. `taken` is `false` if no quorum confirmed the leadership.
     async fn own_read_index(&self) -> v1::ProposeResponse {
-        let read_index = self.confirm().await.ok();
+        let read_index = self.confirm_leadership().await.ok();
         v1::ProposeResponse {
             taken: read_index.is_some(),
             index: read_index.unwrap_or(0),
@@ -413,7 +413,7 @@ impl Proposer {
         // If the sender has not caught up, its callers are checked here, against all changes committed so far.
         let has_unchecked_caller = proposals.iter().any(|(_, request)| request.unchecked_caller.is_some());
         if has_unchecked_caller {
-            let wait_result = timeout(DEADLINE, self.local.consensus.apply_committed()).await;
+            let wait_result = timeout(DEADLINE, self.local.consensus.wait_for_committed_entries()).await;
             if !matches!(wait_result, Ok(Ok(()))) {
                 return Ok(encode_reply(LeaderReply::NotAccepted));
             }
@@ -446,7 +446,7 @@ impl Proposer {
     /// Whether a manager that did not catch up has missed something that matters for its proposal: the removal of the
     /// caller, or the cluster's current time.
     fn is_based_on_outdated_state(&self, proposal: &Proposal, caller_id: &str) -> bool {
-        self.local.replica.read(|state| state.subject_removed(caller_id))
+        self.local.replica.read(|state| state.is_subject_removed(caller_id))
             || proposal.at_ms < self.local.now_ms().saturating_sub(TOLERANCE_MS)
     }
 

@@ -17,8 +17,10 @@ use wardroom_state::event::Event;
 
 use crate::cluster_time::{ClusterTime, TOLERANCE_MS};
 use crate::config::ManagerConfig;
-use crate::entry_limits::{ENTRY_OVERHEAD, KEPT_FOR_SMALL_ENTRIES, PROPOSAL_BYTES_MAX, fits_on_full_disk, is_small};
-use crate::raft::{Consensus, DEADLINE, Members, Outcome, ProposeError, Room, StopReason};
+use crate::entry_limits::{
+    ENTRY_OVERHEAD, PROPOSAL_BYTES_MAX, RESERVED_FOR_SMALL_ENTRIES, fits_on_full_disk, is_small,
+};
+use crate::raft::{Consensus, DEADLINE, DiskSpace, Members, Outcome, ProposeError, StopReason};
 use crate::replica::Replica;
 use crate::status_table::ManagerStatuses;
 
@@ -71,11 +73,11 @@ pub(crate) fn check_size(bytes: Vec<u8>) -> Result<Vec<u8>, ProposeError> {
 }
 
 /// Whether a command of this size is allowed although disks are full, and fits into the leader's remaining `space`.
-fn may_use_last_space(space: Room, command: &Command, bytes: usize) -> bool {
+fn may_use_last_space(space: DiskSpace, command: &Command, bytes: usize) -> bool {
     if frees_space(command) {
-        space.fits(bytes + KEPT_FOR_SMALL_ENTRIES)
+        space.fits(bytes + RESERVED_FOR_SMALL_ENTRIES)
     } else if must_be_recorded(command) {
-        space.fits(bytes + RESERVED_FOR_REMOVALS + KEPT_FOR_SMALL_ENTRIES)
+        space.fits(bytes + RESERVED_FOR_REMOVALS + RESERVED_FOR_SMALL_ENTRIES)
     } else {
         false
     }
@@ -165,8 +167,8 @@ impl LocalProposer {
         let Ok(permit) = tokio::time::timeout_at(deadline, self.reserve_in_flight(bytes.len())).await else {
             return Err(ProposeError::NotLeader { leader: None });
         };
-        if self.consensus.leads() {
-            let own_space = self.consensus.log.room(IN_FLIGHT_MAX).await;
+        if self.consensus.is_leader() {
+            let own_space = self.consensus.log.check_space(IN_FLIGHT_MAX).await;
             self.check_disk_space(own_space, &proposal.command, bytes.len())?;
         }
 
@@ -224,13 +226,13 @@ impl LocalProposer {
 
     /// Refuses a change for which this leader or a quorum has no disk space. An entry that the other managers cannot
     /// write would block every entry behind it.
-    fn check_disk_space(&self, own_space: Room, command: &Command, bytes: usize) -> Result<(), ProposeError> {
+    fn check_disk_space(&self, own_space: DiskSpace, command: &Command, bytes: usize) -> Result<(), ProposeError> {
         // The other proposals in flight have passed this check, and will soon take up their space.
         let all_in_flight = IN_FLIGHT_MAX - self.in_flight.available_permits();
         let others_in_flight = all_in_flight.saturating_sub(bytes + ENTRY_OVERHEAD) as u64;
         let own_space = match own_space {
-            Room::Last(remaining) => Room::Last(remaining.saturating_sub(others_in_flight)),
-            Room::Enough => Room::Enough,
+            DiskSpace::Remaining(remaining) => DiskSpace::Remaining(remaining.saturating_sub(others_in_flight)),
+            DiskSpace::Enough => DiskSpace::Enough,
         };
 
         let full_disks = self.full_disks(own_space);
@@ -243,7 +245,7 @@ impl LocalProposer {
         let members = self.consensus.members();
         let voters_with_space = members.voters.values().filter(|peer| !full_disks.contains_key(&peer.node_id)).count();
         let quorum_has_space = voters_with_space >= members.quorum_size();
-        if own_space == Room::Enough && quorum_has_space {
+        if own_space == DiskSpace::Enough && quorum_has_space {
             *full_since = None;
             return Ok(());
         }
@@ -263,10 +265,10 @@ impl LocalProposer {
     }
 
     /// Returns the managers with a full disk. For this manager it uses `own_space`, because its status may be outdated.
-    fn full_disks(&self, own_space: Room) -> FullDisks {
-        let mut full_disks = self.managers.full();
+    fn full_disks(&self, own_space: DiskSpace) -> FullDisks {
+        let mut full_disks = self.managers.with_full_disk();
         full_disks.remove(&self.config.node_id);
-        if let Room::Last(remaining) = own_space {
+        if let DiskSpace::Remaining(remaining) = own_space {
             full_disks.insert(self.config.node_id.clone(), (self.config.hostname.clone(), remaining));
         }
         full_disks
@@ -320,7 +322,7 @@ impl LocalProposer {
 
     /// Returns the cluster's time for a change that is proposed now, in Unix milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
-        self.replica.read(|state| self.time.change_ms(state))
+        self.replica.read(|state| self.time.change_timestamp_ms(state))
     }
 
     /// Writes a proposal, whose encoding is `bytes`, if this manager leads in `term`. The proposing manager usually
@@ -333,7 +335,7 @@ impl LocalProposer {
         let Ok(permit) = tokio::time::timeout_at(deadline, self.reserve_in_flight(bytes.len())).await else {
             return LeaderReply::NotAccepted;
         };
-        let own_space = self.consensus.log.room(IN_FLIGHT_MAX).await;
+        let own_space = self.consensus.log.check_space(IN_FLIGHT_MAX).await;
 
         // There must be no `await` between this check and the write.
         if !self.consensus.is_leader_in_term(term) {
@@ -410,12 +412,12 @@ mod tests {
         let read = Command::NoteAccess { action: "backup.read".into(), object: String::new(), detail: String::new() };
         let destroy = Command::DestroyVersions { secret: secret.clone(), versions: vec![1], why: String::new() };
         let remove = Command::RemoveSecret { secret };
-        let left = Room::Last(KEPT_FOR_SMALL_ENTRIES as u64 + 100);
+        let left = DiskSpace::Remaining(RESERVED_FOR_SMALL_ENTRIES as u64 + 100);
         for command in [&revoke, &shred, &remove, &Command::All(vec![destroy.clone(), remove.clone()])] {
             assert!(may_use_last_space(left, command, 100));
             assert!(!may_use_last_space(left, command, 101), "the rest is for elections");
         }
-        let left = Room::Last((KEPT_FOR_SMALL_ENTRIES + RESERVED_FOR_REMOVALS) as u64 + 100);
+        let left = DiskSpace::Remaining((RESERVED_FOR_SMALL_ENTRIES + RESERVED_FOR_REMOVALS) as u64 + 100);
         for command in [&report, &read] {
             assert!(may_use_last_space(left, command, 100));
             assert!(!may_use_last_space(left, command, 101), "the rest is for removals");
@@ -427,7 +429,7 @@ mod tests {
 
     #[test]
     fn a_full_follower_must_have_space_for_a_large_proposal_and_for_one_under_way() {
-        let needed = (PROPOSAL_BYTES_MAX + KEPT_FOR_SMALL_ENTRIES + 100_000) as u64;
+        let needed = (PROPOSAL_BYTES_MAX + RESERVED_FOR_SMALL_ENTRIES + 100_000) as u64;
         assert!(fits_on_full_disk(needed, Some(1), 90_000));
         assert!(!fits_on_full_disk(needed, Some(2), 90_000), "more entries are on their way");
         assert!(!fits_on_full_disk(needed, Some(0), 110_000));

@@ -21,8 +21,7 @@ pub(crate) struct Members {
     /// Members without a vote.
     pub(crate) learners: BTreeMap<u64, Peer>,
     /// Whether a change of the voters is unfinished, so that both the old and the new configuration are in force.
-    // RENAME: is_joint
-    pub(crate) joint: bool,
+    pub(crate) is_joint: bool,
     /// On the leader: the last index that each other member has acknowledged. A member that has acknowledged nothing is
     /// left out, because index 0 would look almost up to date in a new cluster.
     pub(crate) matched: BTreeMap<u64, u64>,
@@ -97,9 +96,9 @@ impl Consensus {
         Members {
             voters: peers_with_ids(membership, &voter_ids),
             learners: peers_with_ids(membership, &learner_ids),
-            joint: configs.len() > 1,
+            is_joint: configs.len() > 1,
             matched,
-            last_index: self.log.pointers().last,
+            last_index: self.log.indexes().last,
         }
     }
 

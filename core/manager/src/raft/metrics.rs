@@ -23,8 +23,7 @@ pub struct Leadership {
     pub leader: Option<Peer>,
     /// Whether this manager leads, a quorum has confirmed that recently, and everything committed before its term is
     /// applied here. Only then may it make decisions from the state.
-    // RENAME: leads_here
-    pub mine: bool,
+    pub leads_here: bool,
     /// The leader's term and Raft id, if `leader` is known.
     pub(crate) leader_id: LeaderId,
 }
@@ -32,7 +31,7 @@ pub struct Leadership {
 impl Leadership {
     /// Whether the cluster has a usable leader: either this manager, confirmed by a quorum, or another manager.
     pub(crate) fn is_decided(&self, own_node_id: &str) -> bool {
-        self.mine || self.leader.as_ref().is_some_and(|leader| leader.node_id != own_node_id)
+        self.leads_here || self.leader.as_ref().is_some_and(|leader| leader.node_id != own_node_id)
     }
 }
 
@@ -48,10 +47,8 @@ pub(crate) struct RaftStatus {
     own_raft_id: u64,
     last_applied: Option<LogId>,
     /// The last index that the newest snapshot covers, or 0 if there is no snapshot.
-    // RENAME: snapshot_index
-    pub(crate) snapshot: u64,
-    // RENAME: log_indexes
-    pub(crate) pointers: LogIndexes,
+    pub(crate) snapshot_index: u64,
+    pub(crate) log_indexes: LogIndexes,
     pub(crate) is_disk_full: bool,
     /// On the leader: milliseconds since a quorum last answered.
     pub(crate) quorum_acked_ms_ago: Option<u64>,
@@ -93,8 +90,8 @@ impl RaftStatus {
             leader_raft_id,
             own_raft_id: server.id,
             last_applied: data.last_applied,
-            snapshot: index_or_zero(data.snapshot),
-            pointers: log.pointers(),
+            snapshot_index: index_or_zero(data.snapshot),
+            log_indexes: log.indexes(),
             is_disk_full: log.is_full(),
             quorum_acked_ms_ago: data.millis_since_quorum_ack,
             membership: Arc::clone(&server.membership_config),
@@ -119,8 +116,7 @@ impl RaftStatus {
 
     /// Returns how much longer this leader counts as confirmed by a quorum. A quorum's answer is valid for two election
     /// timeouts. Returns `None` if no quorum has answered in that time.
-    // RENAME: confirmation_time_left
-    pub(crate) fn confirmation_left(&self, timing: Timing) -> Option<Duration> {
+    pub(crate) fn confirmation_time_left(&self, timing: Timing) -> Option<Duration> {
         let age_ms = self.quorum_acked_ms_ago?;
         let lifetime_ms = 2 * timing.election_max_ms;
         if age_ms >= lifetime_ms {
@@ -143,7 +139,7 @@ impl RaftStatus {
         Leadership {
             term: self.term,
             leader: self.leader_peer(),
-            mine: self.role == "leader" && has_applied_own_entry && is_confirmed,
+            leads_here: self.role == "leader" && has_applied_own_entry && is_confirmed,
             leader_id,
         }
     }
@@ -183,13 +179,12 @@ impl Changes {
     /// Waits for the next change. The error is the reason why Raft has stopped.
     pub(crate) async fn next(&mut self) -> Result<(), StopReason> {
         let with_data = true;
-        self.next_of(with_data).await
+        self.next_filtered(with_data).await
     }
 
     /// Like [`Self::next`], but ignores the progress of the log unless `with_data` is set. Every entry and every
     /// heartbeat changes that progress, so it would wake the caller very often.
-    // RENAME: next_filtered
-    pub(crate) async fn next_of(&mut self, with_data: bool) -> Result<(), StopReason> {
+    pub(crate) async fn next_filtered(&mut self, with_data: bool) -> Result<(), StopReason> {
         let changed = tokio::select! {
             biased;
             changed = self.server.changed() => changed,
@@ -224,9 +219,9 @@ mod tests {
             is_disk_full: full.subscribe(),
         };
         data.send_modify(|data| data.last_log = Some(crate::raft::storage::encode::position(1, 1, 1)));
-        assert!(changes.next_of(false).now_or_never().is_none());
-        assert!(matches!(changes.next_of(true).now_or_never(), Some(Ok(()))));
+        assert!(changes.next_filtered(false).now_or_never().is_none());
+        assert!(matches!(changes.next_filtered(true).now_or_never(), Some(Ok(()))));
         full.send_replace(true);
-        assert!(matches!(changes.next_of(false).now_or_never(), Some(Ok(()))));
+        assert!(matches!(changes.next_filtered(false).now_or_never(), Some(Ok(()))));
     }
 }

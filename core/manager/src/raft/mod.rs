@@ -53,8 +53,8 @@ pub use self::members::InitializeError;
 pub(crate) use self::members::{ChangeMembersError, Members};
 pub use self::metrics::Leadership;
 pub(crate) use self::metrics::{Changes, RaftStatus};
-pub use self::open::{CipherError, SnapshotGone};
-pub(crate) use self::open::{Opening, open};
+pub(crate) use self::open::{ConsensusParts, open};
+pub use self::open::{OpenError, SnapshotGone};
 pub(crate) use self::pending::CommitResult;
 pub(crate) use self::propose_error::DEADLINE;
 pub use self::propose_error::{NO_LEADER, ProposeError};
@@ -65,7 +65,7 @@ pub use self::recovery::lost_entries::LostEntries;
 pub(crate) use self::recovery::new_cluster_marker::NewClusterMarker;
 pub use self::stop_reason::StopReason;
 pub(crate) use self::storage::compaction::{CompactionError, run as run_snapshots};
-pub(crate) use self::storage::disk_reserve::Room;
+pub(crate) use self::storage::disk_reserve::DiskSpace;
 pub(crate) use self::types::{MemberChange, Outcome};
 
 /// Pause before this leader asks a quorum again to confirm its leadership.
@@ -146,8 +146,7 @@ impl Consensus {
     ///
     /// No quorum is asked, so another manager may already have taken over. That is safe before a proposal, because the
     /// proposal can be committed in this term only if none has.
-    // RENAME: wait_for_committed_entries
-    pub(crate) async fn apply_committed(&self) -> Result<(), ProposeError> {
+    pub(crate) async fn wait_for_committed_entries(&self) -> Result<(), ProposeError> {
         let committed = self.raft.with_raft_state(|state| state.committed).await;
         let committed = committed.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
         self.wait_for_read_index(committed).await?;
@@ -156,12 +155,11 @@ impl Consensus {
 
     /// Waits until all proposals that were passed to Raft so far are applied here, including those whose callers have
     /// stopped waiting. There is no deadline, so drop the future when this manager no longer leads.
-    // RENAME: wait_for_proposed_entries
-    pub(crate) async fn apply_proposed(&self) -> Result<(), ProposeError> {
+    pub(crate) async fn wait_for_proposed_entries(&self) -> Result<(), ProposeError> {
         // Raft handles requests in order, so the earlier proposals are in the log once it has answered this empty one.
         self.raft.with_raft_state(|_| ()).await.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
 
-        let last_index = self.log.pointers().last;
+        let last_index = self.log.indexes().last;
         let result = self.raft.wait(None).applied_index_at_least(Some(last_index), "earlier proposals").await;
         result.map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))?;
         Ok(())
@@ -170,7 +168,7 @@ impl Consensus {
     /// Does the work of [`Self::confirm_leadership`]. It retries for two election timeouts, because busy managers may
     /// miss the deadline of a single heartbeat.
     async fn ask_quorum_to_confirm(&self) -> Result<u64, ProposeError> {
-        let deadline = Instant::now() + 2 * Duration::from_millis(self.timing.now().election_max_ms);
+        let deadline = Instant::now() + 2 * Duration::from_millis(self.timing.current().election_max_ms);
         loop {
             match self.raft.ensure_linearizable().await {
                 Ok(committed) => return self.wait_for_read_index(committed).await,
@@ -215,14 +213,12 @@ impl Consensus {
     }
 
     /// Whether this manager has the role of leader in Raft, even if no quorum has confirmed that recently.
-    // RENAME: is_leader
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.raft.server_metrics().borrow().state.is_leader()
     }
 
     /// Returns Raft's current status.
-    // RENAME: status
-    pub(crate) fn view(&self) -> RaftStatus {
+    pub(crate) fn status(&self) -> RaftStatus {
         let is_running = self.raft.metrics().borrow().running_state.is_ok();
         let data = self.raft.data_metrics().borrow().clone();
         let server = self.raft.server_metrics().borrow().clone();
@@ -232,7 +228,7 @@ impl Consensus {
 
     /// Returns the node id of the leader, or an empty string if no leader is known.
     fn leader_node_id(&self) -> String {
-        self.view().leader_peer().map(|peer| peer.node_id).unwrap_or_default()
+        self.status().leader_peer().map(|peer| peer.node_id).unwrap_or_default()
     }
 
     /// Subscribes to the changes of Raft's status.

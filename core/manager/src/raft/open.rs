@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
 use wardroom_keys::SharedKeyring;
-use wardroom_log::{Cut, Identity, Log, LogOptions, RecoverError, SnapshotError, Snapshots};
+use wardroom_log::{ErasedBatch, Identity, Log, LogOptions, RecoverError, SnapshotError, Snapshots};
 
 use crate::config::{Dependencies, ManagerConfig};
 use crate::failure::ManagerFailure;
@@ -33,8 +33,7 @@ const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(60);
 const ENTRIES_PER_MESSAGE_MAX: u64 = 300;
 
 /// The parts that Raft is started with.
-// RENAME: ConsensusParts
-pub(crate) struct Opening {
+pub(crate) struct ConsensusParts {
     pub(crate) config: Arc<ManagerConfig>,
     pub(crate) keyring: Arc<SharedKeyring>,
     pub(crate) channels: ChannelPool,
@@ -46,8 +45,7 @@ pub(crate) struct Opening {
 
 /// Why Raft could not start.
 #[derive(Debug, thiserror::Error)]
-// RENAME: OpenError
-pub enum CipherError {
+pub enum OpenError {
     #[error(transparent)]
     Log(#[from] RecoverError),
     #[error(transparent)]
@@ -92,7 +90,7 @@ pub(crate) fn check_snapshot_covers_purged(
 }
 
 /// Opens the stores and starts Raft on them.
-pub(crate) async fn open(parts: Opening) -> Result<Consensus, CipherError> {
+pub(crate) async fn open(parts: ConsensusParts) -> Result<Consensus, OpenError> {
     let config = openraft_config(&parts.config)?;
     lost_entries::check_none_lost(&*parts.dependencies.disk)?;
 
@@ -118,7 +116,7 @@ pub(crate) async fn open(parts: Opening) -> Result<Consensus, CipherError> {
     };
     let last_entry_at_start = log.head().last;
     let raft = Raft::new(own_raft_id, Arc::new(config), network, log.clone(), machine).await;
-    let raft = raft.map_err(|fatal| CipherError::Storage(fatal.into()))?;
+    let raft = raft.map_err(|fatal| OpenError::Storage(fatal.into()))?;
 
     let consensus = Consensus {
         raft: Opaque::new(raft),
@@ -137,7 +135,7 @@ pub(crate) async fn open(parts: Opening) -> Result<Consensus, CipherError> {
     };
     // Once Raft has answered a request, it has published its membership, against which the senders of incoming messages
     // are checked.
-    consensus.last_contact().await.map_err(CipherError::Storage)?;
+    consensus.last_contact().await.map_err(OpenError::Storage)?;
     Ok(consensus)
 }
 
@@ -146,14 +144,14 @@ pub(super) fn open_disk(
     config: &ManagerConfig,
     keyring: &Arc<SharedKeyring>,
     dependencies: &Dependencies,
-) -> Result<(Log, Snapshots), CipherError> {
+) -> Result<(Log, Snapshots), OpenError> {
     let identity = Identity { cluster: config.cluster_id.clone(), node: config.node_id.clone() };
     let Dependencies { disk, random, .. } = dependencies;
 
     lost_entries::check_log_exists(&**disk)?;
     let (log, cut) =
         Log::open(Arc::clone(disk), identity.clone(), Arc::clone(keyring), Arc::clone(random), LogOptions::default())?;
-    if let Some(Cut { segment, offset, bytes }) = cut {
+    if let Some(ErasedBatch { segment, offset, bytes }) = cut {
         tracing::warn!(segment, offset, bytes, "removed an unfinished write from the end of the log");
     }
     lost_entries::mark_log_created(&**disk)?;
@@ -162,8 +160,8 @@ pub(super) fn open_disk(
     Ok((log, snapshots))
 }
 
-fn open_stores(parts: &Opening, timing: AdaptiveTiming) -> Result<(LogStore, Arc<SnapshotStore>), CipherError> {
-    let Opening { config, keyring, dependencies, .. } = parts;
+fn open_stores(parts: &ConsensusParts, timing: AdaptiveTiming) -> Result<(LogStore, Arc<SnapshotStore>), OpenError> {
+    let ConsensusParts { config, keyring, dependencies, .. } = parts;
     let spawn = dependencies.spawn;
     let (log, snapshot_files) = open_disk(config, keyring, dependencies)?;
     let reserves = DiskReserves {
@@ -178,11 +176,11 @@ fn open_stores(parts: &Opening, timing: AdaptiveTiming) -> Result<(LogStore, Arc
     Ok((log, snapshots))
 }
 
-fn storage_error(error: StorageError) -> CipherError {
-    CipherError::Storage(openraft::error::Fatal::StorageError(error).into())
+fn storage_error(error: StorageError) -> OpenError {
+    OpenError::Storage(openraft::error::Fatal::StorageError(error).into())
 }
 
-fn openraft_config(config: &ManagerConfig) -> Result<Config, CipherError> {
+fn openraft_config(config: &ManagerConfig) -> Result<Config, OpenError> {
     let settings = Config {
         cluster_name: config.cluster_id.clone(),
         heartbeat_interval: config.timing.heartbeat_ms,
@@ -191,9 +189,9 @@ fn openraft_config(config: &ManagerConfig) -> Result<Config, CipherError> {
         install_snapshot_timeout: u64::try_from(SNAPSHOT_DEADLINE.as_millis()).unwrap_or(u64::MAX),
         max_payload_entries: ENTRIES_PER_MESSAGE_MAX,
         snapshot_policy: SnapshotPolicy::Never, // `storage::compaction` requests snapshots
-        max_in_snapshot_log_to_keep: config.kept_entries,
+        max_in_snapshot_log_to_keep: config.retained_log_entries,
         enable_elect: false, // `election::timer` starts elections
         ..Config::default()
     };
-    settings.validate().map_err(CipherError::Timing)
+    settings.validate().map_err(OpenError::Timing)
 }

@@ -83,8 +83,7 @@ impl PendingProposals {
 
     /// Reports that a snapshot replaced the state up to an entry of `leader`. A snapshot does not show which entries it
     /// was built from, so the result of every waiting proposal is unknown.
-    // RENAME: report_snapshot
-    pub(crate) fn skipped(&self, leader: LeaderId) {
+    pub(crate) fn report_snapshot(&self, leader: LeaderId) {
         let mut table = self.0.lock();
         table.latest_leader = leader;
         table.send_results(|_| Some(CommitResult::Unknown));
@@ -180,7 +179,7 @@ mod tests {
     fn a_proposal_covered_by_a_snapshot_has_an_unknown_result() {
         let pending = PendingProposals::default();
         let mut result = pending.register(&proposal("a"), leader(3));
-        pending.skipped(leader(3));
+        pending.report_snapshot(leader(3));
         assert!(matches!(result.try_recv(), Ok(CommitResult::Unknown)));
     }
 }

@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn a_client_knows_after_which_errors_the_change_may_be_made() {
         let is_unknown = |failure: Failure| {
-            let error = wardroom_api::CallError::from(tonic::Status::from(failure)).of_change();
+            let error = wardroom_api::CallError::from(tonic::Status::from(failure)).for_change();
             matches!(error, wardroom_api::CallError::OutcomeUnknown(_))
         };
         for error in [ProposeError::NoQuorum, ProposeError::Unseen, ProposeError::Stopped(StopReason::Ended)] {

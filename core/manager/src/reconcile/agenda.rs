@@ -25,8 +25,8 @@ impl Agenda {
     /// Adds to the next round the objects that `changes` may affect, and the services whose wait has ended.
     pub(crate) fn add(&mut self, state: &State, changes: &Changes, now_ms: i64) {
         self.scope.add(state, changes);
-        self.usage.follow(state, changes);
-        if changes.may_make_room() {
+        self.usage.apply_changes(state, changes);
+        if changes.may_free_capacity() {
             self.scope.services.extend(self.usage.services_to_move().cloned());
         }
 
@@ -72,7 +72,7 @@ impl Agenda {
 
 /// Runs the loops once for all objects in the state.
 pub(crate) fn decide_all(state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
-    run_loops(state, &Scope::everything(state), &Usage::of(state), now_ms, new_id)
+    run_loops(state, &Scope::everything(state), &Usage::from_state(state), now_ms, new_id)
 }
 
 /// Returns the commands that a round over all objects would propose, so that debug builds can check the scope. Large

@@ -178,7 +178,7 @@ impl TestCluster {
 
     pub(crate) fn apply(&mut self, command: Command) {
         self.apply_unchecked(command);
-        assert_eq!(self.state.check(), Vec::<String>::new());
+        assert_eq!(self.state.invariant_violations(), Vec::<String>::new());
     }
 
     /// Applies the command without checking the consistency of the state, which is slow with many objects.
@@ -321,7 +321,7 @@ impl TestCluster {
     /// Runs the task loop once.
     pub(crate) fn schedule(&mut self) -> Vec<Command> {
         let scope = Scope::everything(&self.state);
-        let usage = Usage::of(&self.state);
+        let usage = Usage::from_state(&self.state);
         let mut ids = self.ids;
         let decision = super::tasks::decide(&self.state, &scope, &usage, self.now_ms, &mut || task_id(&mut ids));
         self.ids = ids;
@@ -331,7 +331,7 @@ impl TestCluster {
     /// Runs the rollout loop once, without applying its commands. Panics if the loop creates a task.
     pub(crate) fn roll_out(&self) -> Decision {
         let scope = Scope::everything(&self.state);
-        let usage = Usage::of(&self.state);
+        let usage = Usage::from_state(&self.state);
         let mut new_id = || unreachable!("no task gets a successor");
         super::rollout::decide(&self.state, &scope, &usage, self.now_ms, &mut new_id)
     }

@@ -30,11 +30,11 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
 impl Liveness {
     /// When the worker counts as down, unless it sends a heartbeat before then.
     fn down_at(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
-        let Some(&last_heartbeat) = self.heard.get(node) else {
+        let Some(&last_heartbeat) = self.last_heartbeats.get(node) else {
             return self.waiting_since(node, first_seen) + self.period * FIRST_HEARTBEATS_MISSED_MAX;
         };
         // After the period has changed, the worker may still use the previous one for a while.
-        let period = match self.previous {
+        let period = match self.previous_period {
             Some((previous_period, used_until)) if last_heartbeat < used_until => self.period.max(previous_period),
             _ => self.period,
         };
@@ -56,7 +56,7 @@ impl Liveness {
 
     /// The status message for a worker that is marked as down.
     fn down_message(&self, node: &NodeId, first_seen: &FirstSeen) -> String {
-        if self.heard.contains_key(node) {
+        if self.last_heartbeats.contains_key(node) {
             format!("heartbeat failure: {HEARTBEATS_MISSED_MAX} missed")
         } else if self.waiting_since(node, first_seen) > self.leading_since {
             "heartbeat failure: none received since the node joined".to_owned()
@@ -99,7 +99,7 @@ fn workers_not_down(state: &State) -> impl Iterator<Item = &Node> {
 
 /// The workers that the state lists as ready, although they have not registered with this leader.
 fn unregistered_workers<'a>(state: &'a State, liveness: &Liveness) -> impl Iterator<Item = &'a Node> {
-    workers(state).filter(|node| node.state == NodeState::Ready && !liveness.heard.contains_key(&node.id))
+    workers(state).filter(|node| node.state == NodeState::Ready && !liveness.last_heartbeats.contains_key(&node.id))
 }
 
 /// Returns the commands that mark workers as down, as unknown, or as ready again.
@@ -118,7 +118,7 @@ pub(crate) fn decide(state: &State, liveness: &Liveness, first_seen: &FirstSeen,
     }
 
     for node in workers(state).filter(|node| node.state == NodeState::Down || is_marked_unregistered(node)) {
-        if liveness.heard.contains_key(&node.id) && now < liveness.down_at(&node.id, first_seen) {
+        if liveness.last_heartbeats.contains_key(&node.id) && now < liveness.down_at(&node.id, first_seen) {
             commands.push(set_node_state(node, NodeState::Ready, String::new()));
         }
     }
@@ -161,7 +161,7 @@ mod tests {
 
     fn liveness(since: Instant, heard: &[(&str, Instant)]) -> Liveness {
         let heard = heard.iter().map(|(name, at)| (node_id(name), *at)).collect();
-        Liveness { leading_since: since, period: PERIOD, previous: None, heard }
+        Liveness { leading_since: since, period: PERIOD, previous_period: None, last_heartbeats: heard }
     }
 
     /// The nodes that the commands mark with `as_state`.
@@ -184,7 +184,7 @@ mod tests {
     async fn a_shorter_heartbeat_period_makes_no_worker_late_that_does_not_know_it() {
         let sessions = Sessions::default();
         let node = node_id("w1");
-        let _term = sessions.lead(Instant::now());
+        let _term = sessions.begin_term(Instant::now());
         sessions.register(&node, "a", Instant::now()).expect("this manager leads");
         let long = Duration::from_secs(5);
         let short = Duration::from_secs(1);
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!(late_after(short), Duration::from_secs(11));
         for (waited, period) in [(Duration::ZERO, long), (long, short)] {
             tokio::time::advance(waited).await;
-            sessions.hear(&node, "a", Instant::now()).expect("the session exists");
+            sessions.record_heartbeat(&node, "a", Instant::now()).expect("the session exists");
             assert_eq!(late_after(short), period * 3);
         }
     }

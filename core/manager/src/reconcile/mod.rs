@@ -85,8 +85,8 @@ const SLOW_MOTION_GRACE: Duration = Duration::from_secs(8);
 /// Runs the loops for one term. Returns only if the replica is gone; the caller drops the future when the term ends.
 pub(crate) async fn lead(context: Context) {
     let context = &context;
-    context.replica.read(|state| context.time.begin(state));
-    let _term = context.tables.sessions.lead(Instant::now());
+    context.replica.read(|state| context.time.begin_term(state));
+    let _term = context.tables.sessions.begin_term(Instant::now());
     let mut applied = context.replica.subscribe();
     let mut corrections = context.time.corrections();
     let mut leader = Leader::default();
@@ -100,7 +100,7 @@ pub(crate) async fn lead(context: Context) {
     loop {
         // A proposal that was not confirmed can still be applied. A round that ran before that could fill a slot twice.
         if may_have_pending_proposal {
-            if context.consensus.apply_proposed().await.is_err() {
+            if context.consensus.wait_for_proposed_entries().await.is_err() {
                 return;
             }
             may_have_pending_proposal = false;
@@ -130,7 +130,7 @@ pub(crate) async fn lead(context: Context) {
 
         tokio::select! {
             biased;
-            is_open = changes.next(&mut applied) => if !is_open { return },
+            is_open = changes.wait_for_any(&mut applied) => if !is_open { return },
             Ok(()) = corrections.changed() => {}
             () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
         }
@@ -249,7 +249,7 @@ async fn propose_all(context: &Context, commands: Vec<Command>) -> Result<(), Pr
     for command in commands {
         if let Command::SetNodeState { node, state: NodeState::Down, .. } = &command {
             // Ending the session forces a worker that was only slow to register again, which marks it as ready.
-            context.tables.sessions.drop_node(node);
+            context.tables.sessions.end_session(node);
         }
         context.proposer.propose_as_system(command).await?;
     }

@@ -63,7 +63,7 @@ fn erasing_rotations<'a>(state: &'a State, secret: &'a Secret) -> impl Iterator<
 fn destroy_expired_versions(state: &State, now_ms: i64, decision: &mut Decision) {
     let mut expired_versions: BTreeMap<&SecretId, BTreeSet<u32>> = BTreeMap::new();
     // The versions are sorted by the end of their retention time.
-    for &ExpiringVersion { end_ms, ref secret, version } in state.expiring_versions() {
+    for &ExpiringVersion { expires_at_ms: end_ms, ref secret, version } in state.expiring_versions() {
         if end_ms > now_ms {
             decision.wake_at(end_ms);
             break;

@@ -26,7 +26,7 @@ pub(crate) fn decide(
 ) -> Decision {
     let mut changes = TaskChanges::new(state, usage, now_ms, new_id);
     for service in scope.services.iter().filter_map(|id| state.services().get(id)) {
-        changes.roll_out(&RolloutQueue::of(state, service, now_ms));
+        changes.roll_out(&RolloutQueue::new(state, service, now_ms));
         changes.decision.assign_wakeup_to(&service.id);
     }
     changes.into_decision()
@@ -124,7 +124,7 @@ impl<'a> TaskChanges<'a, '_> {
             return false;
         }
 
-        let node = if is_global { task.node.clone() } else { self.placement.pick(queue.service) };
+        let node = if is_global { task.node.clone() } else { self.placement.place_task(queue.service) };
         if node.is_none() && publishes_ports {
             return false;
         }

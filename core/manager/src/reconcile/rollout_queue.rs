@@ -36,8 +36,7 @@ pub(crate) struct RolloutQueue<'a> {
 
 impl<'a> RolloutQueue<'a> {
     /// Determines which of the service's running rotations may proceed, and holds back the others.
-    // RENAME: new
-    pub(crate) fn of(state: &'a State, service: &'a Service, now_ms: i64) -> Self {
+    pub(crate) fn new(state: &'a State, service: &'a Service, now_ms: i64) -> Self {
         let mut queue = Self {
             state,
             service,
@@ -177,7 +176,7 @@ impl<'a> RolloutQueue<'a> {
         {
             return Some(previous);
         }
-        self.state.version_wanted(grant)
+        self.state.granted_version(grant)
     }
 
     /// The previous version, if the grant follows a rotation that is held back. A pinned grant follows no rotation.
@@ -200,7 +199,7 @@ impl<'a> RolloutQueue<'a> {
     /// version while the rotation is held back, and after the current version was revoked during its rotation.
     fn version_to_keep(&self, task: &Task, grant: &Grant) -> Option<&'a Version> {
         let file = task.files.iter().find(|file| file.target == grant.target && file.secret == grant.secret)?;
-        let has_no_current_version = grant.pinned.is_none() && self.state.version_wanted(grant).is_none();
+        let has_no_current_version = grant.pinned.is_none() && self.state.granted_version(grant).is_none();
         if !has_no_current_version && self.held_version(grant).is_none() {
             return None;
         }
@@ -257,8 +256,7 @@ impl<'a> RolloutQueue<'a> {
     }
 
     /// Whether the task has to be replaced to get its desired files.
-    // RENAME: files_require_restart
-    pub(crate) fn restarts_for_files(&self, task: &Task) -> bool {
+    pub(crate) fn files_require_restart(&self, task: &Task) -> bool {
         let desired_files = self.desired_files(task);
         for desired in &desired_files {
             if restarts_on_change(desired) && !task.files.contains(desired) {
@@ -278,7 +276,7 @@ impl<'a> RolloutQueue<'a> {
         let new_files: Vec<SecretFile> =
             self.desired_files(task).into_iter().filter_map(|file| self.file_until_restart(task, file)).collect();
         let needs_replacement =
-            self.has_older_generation(task) || (task.node.is_some() && self.restarts_for_files(task));
+            self.has_older_generation(task) || (task.node.is_some() && self.files_require_restart(task));
         if needs_replacement { self.files_until_replaced(task, &new_files) } else { new_files }
     }
 
@@ -375,7 +373,8 @@ fn on_change_actions(state: &State, service: &Service, rotation: &Rotation) -> V
     let mut actions = Vec::new();
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == rotation.secret && grant.pinned.is_none()) {
         actions.push(grant.on_change.clone());
-        actions.extend(state.templates_with(service, grant).into_iter().map(|template| template.on_change.clone()));
+        actions
+            .extend(state.templates_inserting(service, grant).into_iter().map(|template| template.on_change.clone()));
     }
     actions
 }

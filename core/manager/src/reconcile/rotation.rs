@@ -24,7 +24,7 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for rotation in state.running_rotations() {
         let queues: Vec<_> =
-            state.followers(rotation).map(|service| RolloutQueue::of(state, service, now_ms)).collect();
+            state.services_in_rotation(rotation).map(|service| RolloutQueue::new(state, service, now_ms)).collect();
         advance(state, rotation, &queues, &mut decision);
     }
     decision
@@ -176,7 +176,7 @@ fn explain_wait_for_restart(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Op
 /// Whether all files of the task that follow the rotation get the new version without a restart.
 fn gets_new_version_in_place(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
     let files = queue.files_without_restart(task);
-    let mut targets = queue.service.followed_by(task, rotation);
+    let mut targets = queue.service.rotated_targets_of_task(task, rotation);
     targets.all(|target| files.iter().any(|file| file.target == target && file.version == rotation.to))
 }
 
@@ -272,7 +272,7 @@ fn delivery_failure(state: &State, task: &Task, rotation: &Rotation) -> Option<S
 /// Whether every task was assigned `version` of the rotated secret, and no program may still use another version.
 fn all_tasks_switched_to(queue: &RolloutQueue<'_>, rotation: &Rotation, version: u32) -> bool {
     queue.unfinished_tasks().all(|task| {
-        let is_assigned = queue.service.followed_by(task, rotation).all(|target| {
+        let is_assigned = queue.service.rotated_targets_of_task(task, rotation).all(|target| {
             let mut files = task.files.iter();
             files.any(|file| file.target == target && file.secret == rotation.secret && file.version == version)
         });

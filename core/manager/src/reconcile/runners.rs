@@ -38,7 +38,7 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
 /// Takes the next step to remove a runner whose access has expired, or that is lost. Its service is removed first,
 /// which makes it erase its files. Its node is removed when that is confirmed, or when the leader stops waiting.
 fn remove_if_expired_or_lost(state: &State, node: &Node, now_ms: i64, decision: &mut Decision) {
-    let expires_at_ms = state.runner_ends_at_ms(node);
+    let expires_at_ms = state.runner_expires_at_ms(node);
     let erasure_deadline_ms = expires_at_ms.saturating_add_unsigned(heartbeats_ms(state, HEARTBEATS_ERASING_MAX));
     let give_up_at_ms = match lost_at_ms(state, node) {
         Some(lost_at_ms) => lost_at_ms.min(erasure_deadline_ms),
@@ -123,7 +123,8 @@ mod tests {
             created_by: String::new(),
             version_index: 0,
         };
-        let runner = Runner { secrets: vec!["db".into()], ends_at_ms: 900_000, token_digest: [9; 32], identity: None };
+        let runner =
+            Runner { secrets: vec!["db".into()], expires_at_ms: 900_000, token_digest: [9; 32], identity: None };
         cluster.apply(Command::AddRunner { operator, runner });
         let certificate = Certificate { key_fingerprint: "r1".into(), not_after_ms: 950_000, ..Certificate::default() };
         let node = Node { id: node_id("r1"), certificate, ..cluster.state.nodes()[&node_id("w1")].clone() };

@@ -37,7 +37,7 @@ fn only_syncs_rotations(state: &State, task: &Task) -> bool {
 fn is_refused_by_swarm(state: &State, task: &Task, file: &SecretFile) -> bool {
     let mut file_records = state.file_records_of_task(&task.id);
     state.syncs_swarm(task)
-        && file_records.any(|(key, record)| key.is_of(file) && record.state == FileRecordState::Failed)
+        && file_records.any(|(key, record)| key.matches_file(file) && record.state == FileRecordState::Failed)
 }
 
 /// Whether the task is running, and has finished passing changes of `secret` on to its programs or its Docker Swarm. If
@@ -139,7 +139,7 @@ impl RolloutQueue<'_> {
 
         // Even a plain swap is monitored: if the program reads the file and crashes, the rotation must be rolled back.
         let file_records = state.file_records_of_task(&task.id);
-        let rotated_records = file_records.filter(|(key, _)| copies.iter().any(|copy| key.is_of(copy)));
+        let rotated_records = file_records.filter(|(key, _)| copies.iter().any(|copy| key.matches_file(copy)));
         match rotated_records.map(|(key, record)| self.last_file_event_ms(key, record)).max() {
             Some(last_event_ms) => Some(settled_at_ms.max(last_event_ms.saturating_add_unsigned(monitor_ms))),
             None => Some(settled_at_ms),

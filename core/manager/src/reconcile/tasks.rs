@@ -40,7 +40,7 @@ pub(crate) fn decide(
             continue;
         };
 
-        let queue = RolloutQueue::of(state, service, now_ms);
+        let queue = RolloutQueue::new(state, service, now_ms);
         match service.spec.mode {
             Mode::Replicated(replicas) => changes.reconcile_replicated(&queue, replicas),
             Mode::Global => changes.reconcile_global(&queue),
@@ -175,7 +175,7 @@ impl<'a> TaskChanges<'a, '_> {
 
     /// Chooses a node for a task. Returns `None` if no node is suitable, or if one of the task's secrets has no value.
     pub(super) fn choose_node(&mut self, queue: &RolloutQueue<'a>) -> Option<NodeId> {
-        if queue.has_all_values() { self.placement.pick(queue.service) } else { None }
+        if queue.has_all_values() { self.placement.place_task(queue.service) } else { None }
     }
 
     /// Assigns a task without a node to a node, or records why that is not possible.
@@ -198,7 +198,7 @@ impl<'a> TaskChanges<'a, '_> {
             Some(secret) => format!(
                 "secret {secret} has no version to deliver; rotate it, or remove it from the service with --secret-rm"
             ),
-            None => self.placement.reason(queue.service),
+            None => self.placement.explain_no_node(queue.service),
         };
         if task.status.message != message {
             self.changes.push(TaskChange::Wait { task: task.id.clone(), message });

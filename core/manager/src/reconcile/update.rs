@@ -19,7 +19,7 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for service in scope.services.iter().filter_map(|id| state.services().get(id)) {
         let Some(status) = running_update(service) else { continue };
-        let queue = RolloutQueue::of(state, service, now_ms);
+        let queue = RolloutQueue::new(state, service, now_ms);
         if let Some((state, message)) = next_update_state(&queue, status, &mut decision) {
             decision.commands.push(Command::AdvanceUpdate { service: service.id.clone(), state, message });
         }
@@ -118,7 +118,7 @@ fn monitored_until_ms(queue: &RolloutQueue<'_>, status: &UpdateStatus, settings:
 fn obstacle_to_rollback(state: &State, service: &Service) -> Option<String> {
     match state.rollback_spec(service) {
         Ok(previous) => {
-            let secret = state.shares_only_in(previous, &service.spec).next()?;
+            let secret = state.shared_secrets_only_in(previous, &service.spec).next()?;
             Some(format!("a rollback would share {secret} with the team again, which only an admin may do"))
         }
         Err(refusal) => Some(refusal.to_string()),
@@ -182,7 +182,7 @@ fn is_update_failure(queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: 
 fn has_failed_delivery(queue: &RolloutQueue<'_>, status: &UpdateStatus, task: &Task) -> bool {
     queue.state.file_records_of_task(&task.id).any(|(key, record)| {
         let has_failed = record.state == FileRecordState::Failed && record.since_ms >= status.started_at_ms;
-        has_failed && task.files.iter().any(|file| key.is_of(file) && !is_expected_failure(queue, task, file))
+        has_failed && task.files.iter().any(|file| key.matches_file(file) && !is_expected_failure(queue, task, file))
     })
 }
 

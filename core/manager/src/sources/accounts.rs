@@ -11,23 +11,24 @@ use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
 use crate::hooks::{SourceOperation, SourceReply};
-use crate::sources::requests::{SourcePath, check_may_change, current, database_of, issues_certificates, logins};
+use crate::sources::requests::{
+    SourcePath, check_may_change_credentials, current_value, database_path, issues_certificates, issuing_path,
+};
 use crate::sources::{identities, uses, withdrawals};
 use crate::wire;
 use crate::wire::error::Failure;
 
 /// Reads the value at `from`, or lets the source issue a new one if it is a source that issues values. `secret` is
 /// `None` for the first value of a new secret.
-// RENAME: next_value
-pub(crate) async fn next(
+pub(crate) async fn next_value(
     context: &Context,
     from: &str,
     secret: Option<&SecretId>,
     max_age_ms: u64,
 ) -> Result<SourceReply, Failure> {
-    let source = SourcePath::of(context, from)?;
-    if !context.hooks.makes(&source.definition) {
-        return source.check(context, SourceOperation::Read).await;
+    let source = SourcePath::resolve(context, from)?;
+    if !context.hooks.generates_values(&source.definition) {
+        return source.request_and_record_status(context, SourceOperation::Read).await;
     }
 
     check_may_issue(context, &source, from, secret, max_age_ms)?;
@@ -35,37 +36,35 @@ pub(crate) async fn next(
         && let Some(problem) = context.replica.read(|state| why_previous_account_is_enabled(state, id))
     {
         // If the database is unreachable, report that instead. It is the real cause, and has its own exit code.
-        source.check(context, SourceOperation::Read).await?;
+        source.request_and_record_status(context, SourceOperation::Read).await?;
         return Err(Failure::precondition(problem));
     }
 
     let current = match secret {
-        Some(id) => current(context, id)?,
+        Some(id) => current_value(context, id)?,
         None => None,
     };
     let seed = match (secret, &current) {
         (Some(id), Some(current_value)) => derived_seed(context, id, current_value),
         _ => random_seed(context),
     };
-    source.check(context, SourceOperation::Make { current, fresh: &seed, max_age_ms }).await
+    source.request_and_record_status(context, SourceOperation::Generate { current, entropy: &seed, max_age_ms }).await
 }
 
 /// Checks that a new secret could get its first value from `from`, without changing anything at the source.
-// RENAME: check_first_value
-pub(crate) async fn check_first(context: &Context, from: &str, max_age_ms: u64) -> Result<(), Failure> {
-    let source = SourcePath::of(context, from)?;
-    if context.hooks.makes(&source.definition) {
+pub(crate) async fn check_first_value(context: &Context, from: &str, max_age_ms: u64) -> Result<(), Failure> {
+    let source = SourcePath::resolve(context, from)?;
+    if context.hooks.generates_values(&source.definition) {
         check_may_issue(context, &source, from, None, max_age_ms)?;
     }
     // The result does not go into the source's status, because the operator may still be typing the path.
-    source.ask(context, SourceOperation::Read).await?;
+    source.request(context, SourceOperation::Read).await?;
     Ok(())
 }
 
 /// Checks that a secret could get its next value from the source that it follows, without changing anything there.
 /// Returns the warnings for the operator, which only a source that issues values can have.
-// RENAME: check_next_value
-pub(crate) async fn check_next(context: &Context, id: &SecretId) -> Result<Vec<String>, Failure> {
+pub(crate) async fn check_next_value(context: &Context, id: &SecretId) -> Result<Vec<String>, Failure> {
     let schedule = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
         let Schedule::Follow { from, .. } = secret.schedule.as_deref()? else { return None };
@@ -73,13 +72,13 @@ pub(crate) async fn check_next(context: &Context, id: &SecretId) -> Result<Vec<S
     });
     let Some((from, max_age_ms)) = schedule else { return Ok(Vec::new()) };
 
-    let source = SourcePath::of(context, &from)?;
-    if !context.hooks.makes(&source.definition) {
-        source.check(context, SourceOperation::Read).await?;
+    let source = SourcePath::resolve(context, &from)?;
+    if !context.hooks.generates_values(&source.definition) {
+        source.request_and_record_status(context, SourceOperation::Read).await?;
         return Ok(Vec::new());
     }
     check_may_issue(context, &source, &from, Some(id), max_age_ms)?;
-    let reply = source.check(context, SourceOperation::Read).await?;
+    let reply = source.request_and_record_status(context, SourceOperation::Read).await?;
 
     let mut warnings: Vec<String> = reply.remark.lines().map(str::to_owned).collect();
     context.replica.read(|state| {
@@ -96,8 +95,7 @@ pub(crate) async fn check_next(context: &Context, id: &SecretId) -> Result<Vec<S
 ///
 /// The account is disabled shortly after its rotation has ended, so a script that rotates twice in a row would
 /// otherwise be refused. If `retry_failed` is set and an earlier attempt has failed, the leader first tries again.
-// RENAME: wait_for_previous_account
-pub(crate) async fn free_previous(context: &Context, reference: &str, retry_failed: bool) {
+pub(crate) async fn wait_for_previous_account(context: &Context, reference: &str, retry_failed: bool) {
     let Ok(id) = &context.replica.read(|state| state.find_secret(reference).map(|secret| secret.id.clone())) else {
         return;
     };
@@ -110,7 +108,7 @@ pub(crate) async fn free_previous(context: &Context, reference: &str, retry_fail
 /// Whether the secret has a previous account that the leader will disable within seconds, without anybody's help.
 fn is_about_to_be_disabled(state: &State, id: &SecretId) -> bool {
     let Some(account) = previous_account(state, id) else { return false };
-    state.running_rotation(id).is_none() && account.failure.is_none() && account.uses.iter().all(Use::is_passing)
+    state.running_rotation(id).is_none() && account.failure.is_none() && account.uses.iter().all(Use::is_transient)
 }
 
 /// Whether the last attempt to disable the secret's previous account has failed.
@@ -146,7 +144,7 @@ fn check_may_issue(
     if max_age_ms == 0 {
         return Err(Refusal::ScheduleWithoutAge.into());
     }
-    check_may_change(context, source.source)?;
+    check_may_change_credentials(context, source.source)?;
 
     context.replica.read(|state| {
         if issues_certificates(state, source.source) {
@@ -166,7 +164,7 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
         let may_have_users = match state.credential_of(&secret.id, version.number, Kind::Account) {
             Some(credential) => uses::must_wait_for_users(credential),
             // Without a record, a version counts if it still has its value, or if the cluster cannot store records yet.
-            None => version.encrypted.is_some() || !identities::has_records(state),
+            None => version.encrypted.is_some() || !identities::supports_credential_records(state),
         };
         if !may_have_users {
             continue;
@@ -174,9 +172,9 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
 
         // Prefer to report a use that does not end by itself.
         let uses = uses::uses_of_version(state, secret, version.number, Kind::Account, now_ms);
-        let Some(reason) = uses.iter().min_by_key(|reason| reason.is_passing()) else { continue };
-        let description = wire::credentials::described(reason, &secret.name, version.number, Kind::Account);
-        let advice = if reason.is_passing() { "try again in a few seconds, or see" } else { "next step:" };
+        let Some(reason) = uses.iter().min_by_key(|reason| reason.is_transient()) else { continue };
+        let description = wire::credentials::describe_use(reason, &secret.name, version.number, Kind::Account);
+        let advice = if reason.is_transient() { "try again in a few seconds, or see" } else { "next step:" };
         return Err(Failure::precondition(format!(
             "the previous credentials (v{}) are still in use: {}; {advice} `{}`",
             version.number, description.text, description.command
@@ -190,7 +188,7 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
 fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> Result<(), Failure> {
     let role = from.split('#').next().unwrap_or_default();
     for secret in state.scheduled_secrets().filter(|secret| Some(&secret.id) != except) {
-        if logins(secret).is_some_and(|path| is_same_role(path, from)) {
+        if issuing_path(secret).is_some_and(|path| is_same_role(path, from)) {
             return Err(Failure::precondition(format!(
                 "secret {} already holds the credentials from {role}; grant that secret instead",
                 secret.name
@@ -215,7 +213,7 @@ pub(crate) fn check_may_follow(context: &Context, id: &SecretId, from: &str) -> 
     let Some([first, second]) = identities::account_names(context, from) else { return Ok(()) };
     context.replica.read(|state| check_role_is_free(state, from, Some(id)))?;
 
-    if let Some(value) = current(context, id)?
+    if let Some(value) = current_value(context, id)?
         && identities::identify_account(context, from, &value).is_none()
     {
         return Err(Failure::precondition(format!(
@@ -231,17 +229,20 @@ pub(crate) fn check_may_follow(context: &Context, id: &SecretId, from: &str) -> 
 ///
 /// This runs while an admin confirms that the old cluster is gone, so it does not wait for that confirmation.
 pub(crate) async fn replace_if_refused(context: &Context, secret: &Secret) -> Result<Option<SourceReply>, Failure> {
-    let (Some(from), Some(value)) = (logins(secret), current(context, &secret.id)?) else { return Ok(None) };
-    let is_refused = SourcePath::of(context, from)?.ask(context, SourceOperation::TestLogin(value)).await?.is_refused;
+    let (Some(from), Some(value)) = (issuing_path(secret), current_value(context, &secret.id)?) else {
+        return Ok(None);
+    };
+    let is_refused =
+        SourcePath::resolve(context, from)?.request(context, SourceOperation::TestLogin(value)).await?.is_login_refused;
     if !is_refused {
         return Ok(None);
     }
 
-    let current = current(context, &secret.id)?;
+    let current = current_value(context, &secret.id)?;
     // A derived seed would give a password that the old cluster has already issued.
     let seed = random_seed(context);
-    let operation = SourceOperation::Make { current, fresh: &seed, max_age_ms: secret.max_age_ms };
-    SourcePath::of(context, from)?.request_unchecked(context, operation).await.map(Some)
+    let operation = SourceOperation::Generate { current, entropy: &seed, max_age_ms: secret.max_age_ms };
+    SourcePath::resolve(context, from)?.request_unchecked(context, operation).await.map(Some)
 }
 
 /// Withdraws both accounts of a revoked or removed secret directly, in a cluster that cannot store credential records
@@ -262,14 +263,12 @@ pub(crate) async fn close_without_record(context: &Context, from: &str, done: &s
 
 /// Returns the secret's `SOURCE:ROLE` if it follows a database, and the cluster cannot store credential records yet.
 /// The caller then has to withdraw the accounts with [`close_without_record`].
-// RENAME: database_without_records
-pub(crate) fn without_record(state: &State, secret: &Secret) -> Option<String> {
-    if identities::has_records(state) { None } else { database_of(state, secret).map(str::to_owned) }
+pub(crate) fn database_without_records(state: &State, secret: &Secret) -> Option<String> {
+    if identities::supports_credential_records(state) { None } else { database_path(state, secret).map(str::to_owned) }
 }
 
 /// The command that makes the leader retry the secret's failed withdrawals immediately.
-// RENAME: retry_command
-pub(crate) fn retry(id: &SecretId) -> Command {
+pub(crate) fn retry_command(id: &SecretId) -> Command {
     Command::Credential(CredentialChange::Retry { secret: id.clone() })
 }
 

@@ -19,7 +19,7 @@ pub(crate) type LastRequests = BTreeMap<SecretId, i64>;
 /// secret is never due, because an operator has to rotate it.
 pub(crate) fn due_at(state: &State, secret: &Secret, last_requests: &LastRequests, now_ms: i64) -> Option<i64> {
     let schedule = secret.schedule.as_deref()?;
-    let waits_for_old_cluster = state.held_since_ms(schedule).is_some();
+    let waits_for_old_cluster = state.schedule_suspended_since_ms(schedule).is_some();
     if waits_for_old_cluster || state.running_rotation(&secret.id).is_some() {
         return None;
     }
@@ -46,7 +46,7 @@ mod tests {
     use wardroom_state::command::Command;
     use wardroom_state::model::ids::NodeId;
     use wardroom_state::model::rotation::{RotationCause, RotationPhase};
-    use wardroom_state::model::secret::{Schedule, ValueEnd};
+    use wardroom_state::model::secret::{Schedule, ValueExpiry};
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
@@ -180,7 +180,11 @@ mod tests {
     fn expire_after(cluster: &mut TestCluster, lifetime_ms: i64) -> i64 {
         let version = cluster.state.secrets()[&id()].versions[&1].id.clone();
         let at_ms = created(cluster) + lifetime_ms;
-        cluster.apply(Command::SetValueEnd { secret: id(), version, end: Some(ValueEnd { at_ms, names: Vec::new() }) });
+        cluster.apply(Command::SetValueExpiry {
+            secret: id(),
+            version,
+            expiry: Some(ValueExpiry { at_ms, names: Vec::new() }),
+        });
         at_ms
     }
 

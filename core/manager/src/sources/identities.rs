@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_keys::{SecretBytes, saved_text};
+use wardroom_keys::{SecretBytes, normalize_to_utf8};
 use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::credential::{Identity, Kind};
@@ -14,11 +14,10 @@ use wardroom_state::model::secret::{Secret, Version};
 
 use crate::context::Context;
 use crate::secret_values;
-use crate::sources::requests::{SourcePath, database_of, logins};
+use crate::sources::requests::{SourcePath, database_path, issuing_path};
 
 /// Whether the state's format can store credential records.
-// RENAME: supports_credential_records
-pub(crate) fn has_records(state: &State) -> bool {
+pub(crate) fn supports_credential_records(state: &State) -> bool {
     u32::from(state.format()) >= wardroom_api::CREDENTIALS_FORMAT
 }
 
@@ -31,14 +30,18 @@ pub(crate) struct NewValue<'a> {
 
 /// Returns the commands that track a new value: as a key if the secret has a retire hook, and as an account if `from`
 /// is a database role. They must follow the command that stores the value.
-// RENAME: track_new_value
-pub(crate) fn track_first(context: &Context, new: &NewValue<'_>, from: Option<&str>, has_hook: bool) -> Vec<Command> {
+pub(crate) fn track_new_value(
+    context: &Context,
+    new: &NewValue<'_>,
+    from: Option<&str>,
+    has_hook: bool,
+) -> Vec<Command> {
     let mut commands = Vec::new();
-    if !context.replica.read(has_records) {
+    if !context.replica.read(supports_credential_records) {
         return commands;
     }
     if has_hook {
-        let key = Identity::Key(key_of(context, new.secret, new.bytes));
+        let key = Identity::Key(key_fingerprint(context, new.secret, new.bytes));
         commands.push(track_command(new.secret, new.version, key));
     }
     if let Some(from) = from
@@ -51,31 +54,29 @@ pub(crate) fn track_first(context: &Context, new: &NewValue<'_>, from: Option<&s
 
 /// Surrounds a `rotation` command with the commands that keep the credential records correct. They track the stored
 /// versions, refuse the new value if it is a key that was already retired, and then track the new value.
-// RENAME: rotation_with_tracking
-pub(crate) fn with_rotation(context: &Context, new: &NewValue<'_>, rotation: Command) -> Vec<Command> {
+pub(crate) fn rotation_with_tracking(context: &Context, new: &NewValue<'_>, rotation: Command) -> Vec<Command> {
     let (from, has_hook, has_keys) = context.replica.read(|state| {
-        let from = state.secrets().get(new.secret).and_then(logins).map(str::to_owned);
+        let from = state.secrets().get(new.secret).and_then(issuing_path).map(str::to_owned);
         let has_hook = state.retire_hooks().contains_key(new.secret);
         (from, has_hook, has_credentials(state, new.secret, Kind::Key))
     });
 
-    let mut commands = track_stored(context, new.secret);
+    let mut commands = track_stored_versions(context, new.secret);
     if has_keys {
-        let key = key_of(context, new.secret, new.bytes);
+        let key = key_fingerprint(context, new.secret, new.bytes);
         commands.push(Command::Credential(CredentialChange::CheckNotRetired { secret: new.secret.clone(), key }));
     }
     commands.push(rotation);
     if let Some(command) = link_to_same_value(context, new) {
         commands.push(command);
     }
-    commands.extend(track_first(context, new, from.as_deref(), has_hook));
+    commands.extend(track_new_value(context, new, from.as_deref(), has_hook));
     commands
 }
 
 /// Returns the fingerprints of the exact value, and of the trimmed value with no line ending, with `\n` and with
 /// `\r\n`. These can be compared even with a destroyed version, of which only the fingerprint remains.
-// RENAME: fingerprint_variants
-pub(crate) fn variants_of(context: &Context, id: &SecretId, value: &SecretBytes) -> [[u8; 32]; 4] {
+pub(crate) fn fingerprint_variants(context: &Context, id: &SecretId, value: &SecretBytes) -> [[u8; 32]; 4] {
     let master_key = context.keyring.master_key();
     let cluster = &context.config.cluster_id;
     let line = trim_value(value);
@@ -91,9 +92,9 @@ pub(crate) fn variants_of(context: &Context, id: &SecretId, value: &SecretBytes)
 /// If an earlier version differs from the new value only in its line ending, returns the command that records both as
 /// the same value.
 fn link_to_same_value(context: &Context, new: &NewValue<'_>) -> Option<Command> {
-    let variants = variants_of(context, new.secret, new.bytes);
+    let variants = fingerprint_variants(context, new.secret, new.bytes);
     let earlier_fingerprint = context.replica.read(|state| {
-        if !has_records(state) {
+        if !supports_credential_records(state) {
             return None;
         }
         let secret = state.secrets().get(new.secret)?;
@@ -114,7 +115,8 @@ fn link_to_same_value(context: &Context, new: &NewValue<'_>) -> Option<Command> 
 
 /// Whether the secret has a version that may be a credential, but has no credential record.
 pub(super) fn has_untracked_versions(state: &State, secret: &Secret) -> bool {
-    has_records(state) && (untracked_keys(state, secret).next().is_some() || untracked_account(state, secret).is_some())
+    supports_credential_records(state)
+        && (untracked_keys(state, secret).next().is_some() || untracked_account(state, secret).is_some())
 }
 
 /// The versions that the secret's retire hook has to retire at some point, and that have no credential record yet.
@@ -130,7 +132,7 @@ pub(super) fn untracked_keys<'a>(state: &'a State, secret: &'a Secret) -> impl I
 
 /// The current version, if the secret follows a database and that version has no credential record yet.
 fn untracked_account<'a>(state: &State, secret: &'a Secret) -> Option<&'a Version> {
-    database_of(state, secret)?;
+    database_path(state, secret)?;
     let current_version = secret.versions.get(&secret.current?)?;
     let is_tracked = state.credential_of(&secret.id, current_version.number, Kind::Account).is_some();
     if is_tracked { None } else { Some(current_version) }
@@ -152,7 +154,7 @@ struct UntrackedAccounts {
 impl UntrackedAccounts {
     fn find(state: &State, secret: &Secret) -> Option<Self> {
         let current = untracked_account(state, secret)?.clone();
-        let from = logins(secret)?.to_owned();
+        let from = issuing_path(secret)?.to_owned();
         let previous = if has_credentials(state, &secret.id, Kind::Account) {
             None
         } else {
@@ -189,8 +191,7 @@ impl UntrackedAccounts {
 
 /// Returns the commands that track the versions that have no credential record, because an earlier release stored them,
 /// or because the secret got its retire hook or its source later.
-// RENAME: track_stored_versions
-pub(crate) fn track_stored(context: &Context, id: &SecretId) -> Vec<Command> {
+pub(crate) fn track_stored_versions(context: &Context, id: &SecretId) -> Vec<Command> {
     let (keys, accounts) = context.replica.read(|state| match state.secrets().get(id) {
         Some(secret) if has_untracked_versions(state, secret) => {
             (untracked_keys(state, secret).cloned().collect(), UntrackedAccounts::find(state, secret))
@@ -201,7 +202,7 @@ pub(crate) fn track_stored(context: &Context, id: &SecretId) -> Vec<Command> {
     let mut commands = Vec::new();
     for version in &keys {
         if let Some(value) = decrypt_version(context, id, version) {
-            commands.push(track_command(id, &version.id, Identity::Key(key_of(context, id, &value))));
+            commands.push(track_command(id, &version.id, Identity::Key(key_fingerprint(context, id, &value))));
         }
     }
     if let Some(accounts) = accounts {
@@ -217,15 +218,16 @@ pub(crate) fn track_stored(context: &Context, id: &SecretId) -> Vec<Command> {
 pub(crate) fn track_before_revoke(context: &Context, id: &SecretId) -> Vec<Command> {
     let revoked_untracked = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
-        if !has_records(state) || secret.current.is_some() || has_credentials(state, id, Kind::Account) {
+        if !supports_credential_records(state) || secret.current.is_some() || has_credentials(state, id, Kind::Account)
+        {
             return None;
         }
-        let from = database_of(state, secret)?;
+        let from = database_path(state, secret)?;
         let (_, last_version) = secret.versions.last_key_value()?;
         Some((from.to_owned(), last_version.id.clone()))
     });
 
-    let mut commands = track_stored(context, id);
+    let mut commands = track_stored_versions(context, id);
     if let Some((from, last_version)) = revoked_untracked
         && let Some(names) = account_names(context, &from)
     {
@@ -241,18 +243,17 @@ fn track_command(secret: &SecretId, version: &VersionId, identity: Identity) -> 
 
 /// Returns `None` if the version was destroyed or cannot be decrypted.
 fn decrypt_version(context: &Context, id: &SecretId, version: &Version) -> Option<SecretBytes> {
-    secret_values::open(context, id, &version.id, version.encrypted.as_ref()?).ok()
+    secret_values::decrypt(context, id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
 /// The fingerprint by which a key is identified. It is the same for values that differ only in what `--trim` removes.
-// RENAME: key_fingerprint
-pub(crate) fn key_of(context: &Context, id: &SecretId, value: &SecretBytes) -> [u8; 32] {
+pub(crate) fn key_fingerprint(context: &Context, id: &SecretId, value: &SecretBytes) -> [u8; 32] {
     context.keyring.master_key().fingerprint(&context.config.cluster_id, id.as_str(), &trim_value(value))
 }
 
 /// Returns the value without anything that `--trim` would remove.
 fn trim_value(value: &SecretBytes) -> SecretBytes {
-    let text = saved_text(value.expose());
+    let text = normalize_to_utf8(value.expose());
     let mut bytes = text.as_ref().unwrap_or(value).expose();
     // Remove all trailing line endings, as a hook does if it reads the value with `$(cat)`.
     while let [start @ .., b'\n' | b'\r'] = bytes {
@@ -263,13 +264,13 @@ fn trim_value(value: &SecretBytes) -> SecretBytes {
 
 /// The names of the two accounts of the database role `from`, or `None` if `from` is not a database role.
 pub(super) fn account_names(context: &Context, from: &str) -> Option<[String; 2]> {
-    let source = SourcePath::of(context, from).ok()?;
+    let source = SourcePath::resolve(context, from).ok()?;
     context.hooks.accounts(&source.definition, source.path)
 }
 
 /// Finds out which account of the database role `from` the value logs in with. Returns `None` if it is neither.
 pub(super) fn identify_account(context: &Context, from: &str, value: &SecretBytes) -> Option<Identity> {
-    let source = SourcePath::of(context, from).ok()?;
+    let source = SourcePath::resolve(context, from).ok()?;
     let name = context.hooks.account_in(&source.definition, source.path, value)?;
     let role_accounts = context.hooks.accounts(&source.definition, source.path)?;
     let (names, others) = role_accounts.into_iter().partition(|account| *account == name);

@@ -40,4 +40,6 @@ pub(crate) mod withdrawals;
 #[cfg(test)]
 mod withdrawals_tests;
 
-pub(crate) use self::requests::{SourcePath, check_may_change, current, database_of, logins, set_polling_interval};
+pub(crate) use self::requests::{
+    SourcePath, check_may_change_credentials, current_value, database_path, issuing_path, set_polling_interval,
+};

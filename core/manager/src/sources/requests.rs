@@ -13,7 +13,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Schedule, Secret};
-use wardroom_state::validate::SOURCE;
+use wardroom_state::validate::SOURCE_PREFIX;
 use wardroom_view::sources::KIND_LABEL;
 
 use crate::context::Context;
@@ -36,14 +36,13 @@ pub(crate) struct SourcePath<'a> {
 
 impl<'a> SourcePath<'a> {
     /// Parses `SOURCE:PATH#FIELD`, and decrypts the definition of that source.
-    // RENAME: resolve
-    pub(crate) fn of(context: &Context, from: &'a str) -> Result<Self, Failure> {
+    pub(crate) fn resolve(context: &Context, from: &'a str) -> Result<Self, Failure> {
         let (source, path) = from.split_once(':').unwrap_or((from, ""));
-        let secret_id = context.replica.read(|state| match state.find_secret(&format!("{SOURCE}{source}")) {
-            Ok(secret) if secret.name.starts_with(SOURCE) => Ok(secret.id.clone()),
+        let secret_id = context.replica.read(|state| match state.find_secret(&format!("{SOURCE_PREFIX}{source}")) {
+            Ok(secret) if secret.name.starts_with(SOURCE_PREFIX) => Ok(secret.id.clone()),
             _ => Err(Failure::not_found(format!("source {source} not found; `wardroom source ls` lists them"))),
         })?;
-        let Some(definition) = current(context, &secret_id)? else {
+        let Some(definition) = current_value(context, &secret_id)? else {
             return Err(Failure::precondition(format!(
                 "source {source} has no stored credentials; add the source again"
             )));
@@ -53,25 +52,31 @@ impl<'a> SourcePath<'a> {
 
     /// Sends a request, and records in this manager's status whether the source is working. A source that reports a
     /// missing value counts as working.
-    // RENAME: request_and_record_status
-    pub(crate) async fn check(self, context: &Context, operation: SourceOperation<'_>) -> Result<SourceReply, Failure> {
+    pub(crate) async fn request_and_record_status(
+        self,
+        context: &Context,
+        operation: SourceOperation<'_>,
+    ) -> Result<SourceReply, Failure> {
         let source = self.source;
-        let result = self.ask(context, operation).await;
+        let result = self.request(context, operation).await;
         let error = match &result {
             Ok(_) | Err(Failure::Source { kind: ErrorKind::NotFound, .. }) => String::new(),
             Err(Failure::Source { text, .. }) => text.clone(),
             // The request was refused before it was sent, which says nothing about the source.
             Err(_) => return result,
         };
-        context.tables.sources.note_check(source, SourceCheck { at_ms: context.clock.now_ms(), error });
+        context.tables.source_statuses.record_check(source, SourceCheck { at_ms: context.clock.now_ms(), error });
         result
     }
 
     /// Sends a request to the source. Refuses to create or withdraw credentials while an old cluster may use them.
-    // RENAME: request
-    pub(crate) async fn ask(self, context: &Context, operation: SourceOperation<'_>) -> Result<SourceReply, Failure> {
-        if matches!(operation, SourceOperation::Make { .. } | SourceOperation::Withdraw(..)) {
-            check_may_change(context, self.source)?;
+    pub(crate) async fn request(
+        self,
+        context: &Context,
+        operation: SourceOperation<'_>,
+    ) -> Result<SourceReply, Failure> {
+        if matches!(operation, SourceOperation::Generate { .. } | SourceOperation::Withdraw(..)) {
+            check_may_change_credentials(context, self.source)?;
         }
         self.request_unchecked(context, operation).await
     }
@@ -82,7 +87,7 @@ impl<'a> SourcePath<'a> {
         context: &Context,
         operation: SourceOperation<'_>,
     ) -> Result<SourceReply, Failure> {
-        let result = context.hooks.ask(self.definition, self.path, operation).await;
+        let result = context.hooks.query_source(self.definition, self.path, operation).await;
         result.map_err(|error| Failure::Source { kind: error.kind(), text: source_error(self.source, &error) })
     }
 }
@@ -100,11 +105,11 @@ pub(crate) fn is_taking_over(context: &Context) -> bool {
 }
 
 /// Refuses to create or withdraw credentials at a source while an old cluster may still use them.
-// RENAME: check_may_change_credentials
-pub(crate) fn check_may_change(context: &Context, from: &str) -> Result<(), Failure> {
+pub(crate) fn check_may_change_credentials(context: &Context, from: &str) -> Result<(), Failure> {
     // The state decides by schedule, so use the schedule of a secret that gets its credentials from this source.
     let schedule = Schedule::Follow { from: from.to_owned(), every_ms: 0 };
-    let must_wait = is_taking_over(context) || context.replica.read(|state| state.held_since_ms(&schedule)).is_some();
+    let must_wait =
+        is_taking_over(context) || context.replica.read(|state| state.schedule_suspended_since_ms(&schedule)).is_some();
     if !must_wait {
         return Ok(());
     }
@@ -117,19 +122,18 @@ pub(crate) fn check_may_change(context: &Context, from: &str) -> Result<(), Fail
 }
 
 /// Decrypts the current value of a secret. Returns `None` if the secret does not exist or has no current value.
-// RENAME: current_value
-pub(crate) fn current(context: &Context, id: &SecretId) -> Result<Option<SecretBytes>, Failure> {
+pub(crate) fn current_value(context: &Context, id: &SecretId) -> Result<Option<SecretBytes>, Failure> {
     let stored = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
         let version = secret.versions.get(&secret.current?)?;
         Some((version.id.clone(), version.encrypted.clone()?))
     });
     let Some((version_id, encrypted)) = stored else { return Ok(None) };
-    secret_values::open(context, id, &version_id, &encrypted).map(Some)
+    secret_values::decrypt(context, id, &version_id, &encrypted).map(Some)
 }
 
 pub(super) fn issues_certificates(state: &State, source: &str) -> bool {
-    let Ok(definition) = state.find_secret(&format!("{SOURCE}{source}")) else { return false };
+    let Ok(definition) = state.find_secret(&format!("{SOURCE_PREFIX}{source}")) else { return false };
     definition.labels.get(KIND_LABEL).is_some_and(|kind| kind == "certificate")
 }
 
@@ -137,10 +141,11 @@ pub(super) fn issues_certificates(state: &State, source: &str) -> bool {
 /// until the first of them has to be renewed again.
 pub(crate) async fn renew_all_credentials(context: &Context) -> Option<Duration> {
     let sources: Vec<String> = context.replica.read(|state| {
-        let names = state.secrets_by_name(SOURCE, "").filter_map(|secret| secret.name.strip_prefix(SOURCE));
+        let names =
+            state.secrets_by_name(SOURCE_PREFIX, "").filter_map(|secret| secret.name.strip_prefix(SOURCE_PREFIX));
         names.map(str::to_owned).collect()
     });
-    context.tables.sources.keep(&sources);
+    context.tables.source_statuses.retain_sources(&sources);
 
     let renewal_waits = join_all(sources.iter().map(|source| renew_credentials(context, source))).await;
     renewal_waits.into_iter().flatten().min()
@@ -149,17 +154,17 @@ pub(crate) async fn renew_all_credentials(context: &Context) -> Option<Duration>
 /// Renews the credentials of one source, and records the result in this manager's status. Returns how long to wait
 /// until the next renewal, or `None` if the credentials need none.
 async fn renew_credentials(context: &Context, source: &str) -> Option<Duration> {
-    let result = match SourcePath::of(context, source) {
-        Ok(source_path) => source_path.ask(context, SourceOperation::Renew).await,
+    let result = match SourcePath::resolve(context, source) {
+        Ok(source_path) => source_path.request(context, SourceOperation::Renew).await,
         Err(failure) => Err(failure),
     };
     match result {
         Ok(reply) => {
-            context.tables.sources.note_login(source, reply.credentials_expire_at_ms, String::new());
+            context.tables.source_statuses.record_renewal(source, reply.credentials_expire_at_ms, String::new());
             reply.renew_after
         }
         Err(error) => {
-            context.tables.sources.note_login(source, 0, error.to_string());
+            context.tables.source_statuses.record_renewal(source, 0, error.to_string());
             Some(RENEWAL_RETRY)
         }
     }
@@ -167,8 +172,7 @@ async fn renew_credentials(context: &Context, source: &str) -> Option<Duration> 
 
 /// The secret's `SOURCE:PATH`, if that source issues a new value for each rotation: a database account or a
 /// certificate. Such a source is not polled, so the interval of the schedule is 0.
-// RENAME: issuing_path
-pub(crate) fn logins(secret: &Secret) -> Option<&str> {
+pub(crate) fn issuing_path(secret: &Secret) -> Option<&str> {
     match secret.schedule.as_deref() {
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from),
         _ => None,
@@ -176,9 +180,8 @@ pub(crate) fn logins(secret: &Secret) -> Option<&str> {
 }
 
 /// The secret's `SOURCE:ROLE`, if its values are accounts that a database issues.
-// RENAME: database_path
-pub(crate) fn database_of<'a>(state: &State, secret: &'a Secret) -> Option<&'a str> {
-    let from = logins(secret)?;
+pub(crate) fn database_path<'a>(state: &State, secret: &'a Secret) -> Option<&'a str> {
+    let from = issuing_path(secret)?;
     if issues_certificates(state, source_name(from)) { None } else { Some(from) }
 }
 
@@ -186,7 +189,7 @@ pub(crate) fn database_of<'a>(state: &State, secret: &'a Secret) -> Option<&'a s
 /// sets the interval to 0, because the secret's age decides when the next value is requested.
 pub(crate) fn set_polling_interval(context: &Context, schedule: &mut Schedule) -> Result<(), Failure> {
     let Schedule::Follow { from, every_ms } = schedule else { return Ok(()) };
-    let issues_values = context.hooks.makes(&SourcePath::of(context, from)?.definition);
+    let issues_values = context.hooks.generates_values(&SourcePath::resolve(context, from)?.definition);
     if issues_values {
         *every_ms = 0;
     } else if *every_ms == 0 {

@@ -68,7 +68,7 @@ fn is_source(context: &Context, key: &ObjectKey) -> bool {
     let ObjectKey::Secret(id) = key else { return false };
     context
         .replica
-        .read(|state| state.secrets().get(id).is_some_and(|secret| secret.name.starts_with(validate::SOURCE)))
+        .read(|state| state.secrets().get(id).is_some_and(|secret| secret.name.starts_with(validate::SOURCE_PREFIX)))
 }
 
 /// One piece of work for a secret. Each secret has only one job at a time, so that an account is never disabled while
@@ -97,7 +97,7 @@ impl Job {
         match self {
             Self::Rotate(secret) => rotate(context, secret).await,
             Self::Track(secret) => {
-                let commands = identities::track_stored(context, secret);
+                let commands = identities::track_stored_versions(context, secret);
                 if commands.is_empty() {
                     return true;
                 }
@@ -230,7 +230,7 @@ async fn run_jobs(context: &Context) {
     loop {
         if requests::is_taking_over(context) {
             // Start nothing until the state records the takeover, and then examine everything.
-            if !Changes::default().next(&mut applied).await {
+            if !Changes::default().wait_for_any(&mut applied).await {
                 return;
             }
             changes = Changes::everything();
@@ -270,7 +270,7 @@ async fn run_jobs(context: &Context) {
                     resume_at = Instant::now() + RETRY_PAUSE;
                 }
             }
-            is_open = changes.next(&mut applied) => if !is_open { return },
+            is_open = changes.wait_for_any(&mut applied) => if !is_open { return },
             Ok(()) = corrections.changed() => {}
             () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
         }
@@ -285,7 +285,7 @@ async fn rotate(context: &Context, id: &SecretId) -> bool {
     let failure = match new_value(context, &secret).await {
         Ok(Some(reply)) => {
             let cause = if copies_source(&secret) { RotationCause::Source } else { RotationCause::Age };
-            let command = combine_commands(rotation(context, &secret, &reply, cause));
+            let command = combine_commands(rotation_commands(context, &secret, &reply, cause));
             return propose(context, &secret, command).await;
         }
         // The source works and has no new value. An empty reason clears an earlier failure.
@@ -360,7 +360,7 @@ async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceRe
 
     validate::secret_size(reply.value.len()).map_err(NewValueError::Size)?;
     secret_values::check_template(secret.template, &reply.value).map_err(NewValueError::Template)?;
-    if let Ok(Some(current_value)) = super::current(context, &secret.id)
+    if let Ok(Some(current_value)) = super::current_value(context, &secret.id)
         && let Some(refusal) = secret_values::placeholder_refusal(secret, &current_value, &reply.value)
     {
         return Err(NewValueError::Placeholder { refusal });
@@ -385,11 +385,11 @@ async fn fetch_value(context: &Context, secret: &Secret) -> Result<SourceReply, 
             wardroom_keys::password(&*context.random, usize::try_from(*length).unwrap_or(usize::MAX))
         }
         Some(Schedule::Hook(name)) => {
-            let output = context.hooks.run(name, &secret.name).await;
+            let output = context.hooks.generate_with_hook(name, &secret.name).await;
             output.map_err(|source| NewValueError::Hook { name: name.clone(), source })?
         }
         Some(Schedule::Follow { from, .. }) => {
-            let reply = accounts::next(context, from, Some(&secret.id), secret.max_age_ms).await;
+            let reply = accounts::next_value(context, from, Some(&secret.id), secret.max_age_ms).await;
             return reply.map_err(NewValueError::Source);
         }
         None => return Err(NewValueError::NoSchedule),
@@ -461,13 +461,18 @@ async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
 
 /// Encrypts a value from the secret's schedule. Returns the commands that rotate the secret to it, track it as a
 /// credential, and record its expiry date.
-// RENAME: rotation_commands
-pub(crate) fn rotation(context: &Context, secret: &Secret, reply: &SourceReply, cause: RotationCause) -> Vec<Command> {
+pub(crate) fn rotation_commands(
+    context: &Context,
+    secret: &Secret,
+    reply: &SourceReply,
+    cause: RotationCause,
+) -> Vec<Command> {
     let is_generated = matches!(secret.schedule.as_deref(), Some(Schedule::Generate(_)));
-    let origin = if is_generated { ValueOrigin::Generated } else { ValueOrigin::Given };
+    let origin = if is_generated { ValueOrigin::Generated } else { ValueOrigin::Manual };
     let version = secret_values::encrypt(context, &secret.id, &reply.value, origin);
     let set_expiry =
-        secret_values::end_of(context, &secret.id, &version, &reply.value, reply.value_ends_at_ms).unwrap_or_default();
+        secret_values::set_expiry_command(context, &secret.id, &version, &reply.value, reply.value_expires_at_ms)
+            .unwrap_or_default();
 
     let version_id = version.id.clone();
     let rotate_secret = Command::RotateSecret(RotateSecret {
@@ -480,7 +485,7 @@ pub(crate) fn rotation(context: &Context, secret: &Secret, reply: &SourceReply, 
     });
 
     let new_value = NewValue { secret: &secret.id, version: &version_id, bytes: &reply.value };
-    let mut commands = identities::with_rotation(context, &new_value, rotate_secret);
+    let mut commands = identities::rotation_with_tracking(context, &new_value, rotate_secret);
     if let Some(command) = set_expiry {
         commands.push(command);
     }

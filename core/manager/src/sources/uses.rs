@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::worklist::earliest;
-use wardroom_api::host_files::RESTART;
+use wardroom_api::host_files::RESTART_UNIT_COMMAND;
 use wardroom_api::{LostSwarmNode, RESTARTS_LABEL};
 use wardroom_state::State;
 use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Program, Stage, Use};
@@ -67,7 +67,7 @@ fn most_important_uses(uses: BTreeSet<Use>) -> Vec<Use> {
         return vec![current.clone()];
     }
     let mut uses = Vec::from_iter(uses);
-    uses.sort_by_key(Use::is_passing);
+    uses.sort_by_key(Use::is_transient);
     uses.truncate(RECORDED_USES_MAX);
     uses
 }
@@ -96,7 +96,7 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
         return BTreeSet::from([Use::Rotation]);
     }
 
-    let mut uses = apart_from_rotations(state, &secret.id, version, kind, now_ms);
+    let mut uses = holders_of_version(state, &secret.id, version, kind, now_ms);
     if grace_ends_ms(state, &secret.id) > now_ms {
         uses.insert(Use::Rotation);
     }
@@ -132,14 +132,7 @@ fn grace_ends_ms(state: &State, id: &SecretId) -> i64 {
 }
 
 /// Lists the services, tasks, programs and copies that may have the version. Rotations are not considered.
-// RENAME: holders_of_version
-pub(crate) fn apart_from_rotations(
-    state: &State,
-    id: &SecretId,
-    version: u32,
-    kind: Kind,
-    now_ms: i64,
-) -> BTreeSet<Use> {
+pub(crate) fn holders_of_version(state: &State, id: &SecretId, version: u32, kind: Kind, now_ms: i64) -> BTreeSet<Use> {
     let mut uses = BTreeSet::new();
     for service in state.services_with(id) {
         if pins_version(&service.spec, id, version) {
@@ -176,7 +169,7 @@ fn pins_version(spec: &ServiceSpec, secret: &SecretId, version: u32) -> bool {
 fn uses_of_unconfirmed_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
     match &copy.holder {
         // `Others` stands for the copies that are too many to list, which may include rendered files.
-        Holder::RenderedFiles { .. } | Holder::Others { .. } => vec![Use::RenderedFile { place: copy.place() }],
+        Holder::RenderedFiles { .. } | Holder::Others { .. } => vec![Use::RenderedFile { location: copy.location() }],
         // A Swarm service counts even if it has no containers, because it starts its next ones with the same value.
         Holder::Swarm(swarm) => {
             let services = swarm.services.iter().map(|service| Use::SwarmService { name: service.name.clone() });
@@ -294,7 +287,7 @@ fn may_be_running(state: &State, task: &Task) -> bool {
 /// keeps nothing that it has read before.
 fn restarts_systemd_unit(spec: &ServiceSpec) -> bool {
     let Some(Reload::Command(args)) = &spec.run.reload else { return false };
-    args.split_last().is_some_and(|(_unit, command)| command == RESTART)
+    args.split_last().is_some_and(|(_unit, command)| command == RESTART_UNIT_COMMAND)
 }
 
 /// A program's read of a file. Reads are ordered by time, and then a file that still exists counts as read later.

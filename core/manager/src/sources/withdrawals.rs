@@ -126,7 +126,7 @@ async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Cr
     let hook_and_value = context.replica.read(|state| {
         let hook = state.retire_hooks().get(&key.secret)?.name.clone();
         // The value of a revoked version exists only in its credential record.
-        if let Some(revoked_value) = &credential.kept {
+        if let Some(revoked_value) = &credential.retained_value {
             return Some((hook, revoked_value.version.clone(), revoked_value.encrypted.clone()));
         }
         let version = state.version(&key.secret, key.version)?;
@@ -137,7 +137,7 @@ async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Cr
     };
 
     let bytes =
-        secret_values::open(context, &key.secret, &version_id, &encrypted).map_err(|error| error.to_string())?;
+        secret_values::decrypt(context, &key.secret, &version_id, &encrypted).map_err(|error| error.to_string())?;
     let old_value = OldValue { secret: &credential.secret_name, version: key.version, bytes: &bytes };
     context.hooks.retire(&hook, old_value).await.map_err(|error| error.to_string())
 }
@@ -168,7 +168,7 @@ async fn end_sessions(context: &Context, from: &str, accounts: &[&str]) -> StepR
 /// first error.
 async fn run_account_step(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Result<u32, Failure> {
     let requests = accounts.iter().map(|account| async move {
-        SourcePath::of(context, from)?.ask(context, SourceOperation::Withdraw(step, account)).await
+        SourcePath::resolve(context, from)?.request(context, SourceOperation::Withdraw(step, account)).await
     });
     let mut sessions_ended = 0;
     for reply in futures_util::future::join_all(requests).await {
@@ -179,7 +179,7 @@ async fn run_account_step(context: &Context, from: &str, accounts: &[&str], step
 
 /// For each account, the SQL statement with which an admin can do the step by hand.
 fn manual_statements(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Statements {
-    let Ok(source) = SourcePath::of(context, from) else { return Statements::new() };
+    let Ok(source) = SourcePath::resolve(context, from) else { return Statements::new() };
     accounts
         .iter()
         .map(|account| ((*account).to_owned(), context.hooks.sql_for(&source.definition, step, account)))
@@ -218,7 +218,7 @@ pub(crate) async fn await_closed(
     let Some(credential) = context.replica.read(|state| newest_open_credential(state, id, version)) else {
         return Ok(());
     };
-    let problem = wardroom_view::credentials::problem(&credential);
+    let problem = wardroom_view::credentials::describe_problem(&credential);
     let next_steps = wardroom_view::credentials::next_steps(&credential);
     Err(Failure::precondition(format!("{done}, but {problem}; {next_steps}")))
 }
@@ -227,7 +227,7 @@ pub(crate) async fn await_closed(
 fn newest_open_credential(state: &State, id: &SecretId, version: Option<u32>) -> Option<v1::Credential> {
     let (key, credential) =
         state.old_credentials(id).rfind(|(key, _)| version.is_none_or(|number| number == key.version))?;
-    Some(wire::credentials::credential(state, key, credential))
+    Some(wire::credentials::credential_to_proto(state, key, credential))
 }
 
 /// Whether an old credential of the secret is about to be withdrawn. The next value should wait for that, because a

@@ -209,7 +209,9 @@ fn a_rendered_file_keeps_its_version_in_use() {
     site.cluster.rounds();
     site.cluster.apply(Command::RemoveService { id });
     site.rotate(2);
-    assert!(matches!(&site.uses(1)[0], Use::RenderedFile { place } if place.starts_with("/dev/shm/app.conf")));
+    assert!(
+        matches!(&site.uses(1)[0], Use::RenderedFile { location: place } if place.starts_with("/dev/shm/app.conf"))
+    );
 }
 
 #[test]

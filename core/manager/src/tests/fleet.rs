@@ -118,7 +118,7 @@ impl Fleet {
     pub(super) async fn propose(&self, command: Command) -> u64 {
         let propose = async {
             loop {
-                for manager in self.running_managers().filter(|manager| manager.leadership().borrow().mine) {
+                for manager in self.running_managers().filter(|manager| manager.leadership().borrow().leads_here) {
                     if let Ok(committed) = manager.proposer().propose(actor(), command.clone()).await {
                         return committed.index;
                     }
@@ -135,7 +135,7 @@ impl Fleet {
         let expected_voters: Vec<u64> = positions.iter().map(|position| self.fixtures[*position].raft_id).collect();
         let has_expected_voters = |manager: &Manager| {
             let members = manager.context().consensus.members();
-            !members.joint && members.learners.is_empty() && members.voters.keys().eq(&expected_voters)
+            !members.is_joint && members.learners.is_empty() && members.voters.keys().eq(&expected_voters)
         };
         let running = || positions.iter().filter_map(|position| self.running[*position].as_ref());
         let settled = async {
@@ -200,7 +200,7 @@ impl Fleet {
     pub(super) async fn create(&self, number: u64) -> u64 {
         let create = async {
             loop {
-                for manager in self.running_managers().filter(|manager| manager.leadership().borrow().mine) {
+                for manager in self.running_managers().filter(|manager| manager.leadership().borrow().leads_here) {
                     match manager.proposer().propose(actor(), secret(number)).await {
                         Ok(committed) => return committed.index,
                         // An earlier attempt without an answer has created the secret.
@@ -234,7 +234,7 @@ impl Fleet {
         for manager in self.running_managers() {
             manager.replica().read(|state| {
                 assert_eq!(state.secrets().len(), count, "no acknowledged secret is missing");
-                assert_eq!(state.check(), Vec::<String>::new());
+                assert_eq!(state.invariant_violations(), Vec::<String>::new());
             });
         }
     }
@@ -257,9 +257,9 @@ impl Fleet {
     }
 
     fn leader(&self) -> Option<usize> {
-        self.running
-            .iter()
-            .position(|running| running.as_ref().is_some_and(|running| running.manager.leadership().borrow().mine))
+        self.running.iter().position(|running| {
+            running.as_ref().is_some_and(|running| running.manager.leadership().borrow().leads_here)
+        })
     }
 
     pub(super) async fn wait_leader(&self) -> usize {

@@ -58,11 +58,11 @@ async fn one_survivor_of_three_continues_with_all_data_and_without_the_others() 
     let mut table = back.managers().subscribe();
     let reported = table.wait_for(|table| {
         table.since(0).any(|(node, entry)| {
-            node == id && matches!(entry, StatusEntry::Lost(reason) if reason.contains("was removed"))
+            node == id && matches!(entry, StatusEntry::Unreachable(reason) if reason.contains("was removed"))
         })
     });
     timeout(TEST_TIMEOUT, reported).await.expect("the old manager learns that it was removed").unwrap();
-    assert!(fleet.manager(survivor).leadership().borrow().mine);
+    assert!(fleet.manager(survivor).leadership().borrow().leads_here);
     assert_eq!(fleet.manager(survivor).replica().read(|state| state.nodes().len()), 1);
 }
 
@@ -112,12 +112,12 @@ async fn a_running_majority_of_the_old_cluster_does_not_take_the_survivor_back()
     force_new_cluster_term(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
     fleet.start(survivor).await;
     let mut leadership = fleet.manager(survivor).leadership();
-    timeout(TEST_TIMEOUT, leadership.wait_for(|leadership| leadership.mine))
+    timeout(TEST_TIMEOUT, leadership.wait_for(|leadership| leadership.leads_here))
         .await
         .expect("the survivor leads alone")
         .unwrap();
     // The old leader sends it a heartbeat every 40 ms.
-    let lost = timeout(Duration::from_secs(2), leadership.wait_for(|leadership| !leadership.mine));
+    let lost = timeout(Duration::from_secs(2), leadership.wait_for(|leadership| !leadership.leads_here));
     assert!(lost.await.is_err(), "the survivor follows the old cluster");
     let alone = fleet.manager(survivor).proposer();
     alone.propose(actor(), force(&fleet.fixtures[survivor])).await.unwrap();

@@ -13,7 +13,7 @@ use wardroom_state::model::ids::SecretId;
 
 use super::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
 use super::unreachable_leader;
-use crate::control::forward::check_current;
+use crate::control::forward::catch_up_for_read;
 use crate::raft::ProposeError;
 use crate::{Committed, Manager};
 
@@ -164,7 +164,7 @@ async fn a_follower_needs_no_space_for_entries_that_it_has_already() {
     let full = (leader + 1) % 3;
     fill(&disks[full]).await;
     let mut secrets = 0;
-    while fleet.manager(full).context().consensus.log.room(2 * VALUE).await.fits(2 * VALUE) {
+    while fleet.manager(full).context().consensus.log.check_space(2 * VALUE).await.fits(2 * VALUE) {
         let index = create_anywhere(&fleet, secrets as u64).await;
         secrets += 1;
         fleet.assert_agreement(index, secrets).await;
@@ -184,7 +184,7 @@ async fn a_change_keeps_its_space_until_it_is_written_even_if_nobody_waits_for_i
     let fleet = Fleet::started(1, 5_000).await;
     let manager = fleet.manager(fleet.wait_leader().await);
     let free = || manager.proposer().local.in_flight.available_permits();
-    let last = || manager.context().consensus.log.pointers().last;
+    let last = || manager.context().consensus.log.indexes().last;
     let free_before = free();
     let last_before = last();
     fleet.fixtures[0].sync_ms.store(1_000, Ordering::Relaxed);
@@ -272,7 +272,7 @@ async fn a_follower_with_a_full_disk_falls_behind_and_catches_up_later() {
     // Reads succeed until this manager knows how far the others are.
     let refused = async {
         loop {
-            match check_current(follower.context()).await {
+            match catch_up_for_read(follower.context()).await {
                 Ok(()) => tokio::time::sleep(Duration::from_millis(20)).await,
                 Err(failure) => return failure.to_string(),
             }
@@ -287,5 +287,5 @@ async fn a_follower_with_a_full_disk_falls_behind_and_catches_up_later() {
     fleet.assert_agreement(index, 31).await;
     let healed = timeout(TEST_TIMEOUT, status.wait_for(|status| !names_itself(status))).await;
     healed.expect("the problem disappears from its status once there is space").unwrap();
-    check_current(follower.context()).await.unwrap();
+    catch_up_for_read(follower.context()).await.unwrap();
 }

@@ -5,7 +5,7 @@ use tokio::time::timeout;
 use super::fleet::{Fleet, TEST_TIMEOUT};
 use super::manager_fixture::ManagerFixture;
 use crate::config::Timing;
-use crate::{CipherError, LostEntries, Manager, NewClusterSource, StartError, force_new_cluster};
+use crate::{LostEntries, Manager, NewClusterSource, OpenError, StartError, force_new_cluster};
 
 async fn failure_of(manager: &Manager) -> String {
     let mut failure = manager.failure();
@@ -60,7 +60,7 @@ async fn a_manager_without_its_log_does_not_start() {
         }
         for _attempt in 0..2 {
             let error = refused_start(member).await;
-            assert!(matches!(error, StartError::Open(CipherError::LostEntries(LostEntries::NoLog))), "{error}");
+            assert!(matches!(error, StartError::Open(OpenError::LostEntries(LostEntries::NoLog))), "{error}");
         }
     }
 }
@@ -88,7 +88,7 @@ async fn a_follower_whose_disk_is_put_back_stops_and_is_named() {
     fleet.kill(follower).await;
     let member = &fleet.fixtures[follower];
     let error = refused_start(member).await;
-    assert!(matches!(error, StartError::Open(CipherError::LostEntries(LostEntries::EarlierCopy))), "{error}");
+    assert!(matches!(error, StartError::Open(OpenError::LostEntries(LostEntries::EarlierCopy))), "{error}");
 
     // It may be the last copy.
     force_new_cluster(&member.config(), member.keyring(), &member.dependencies(), NewClusterSource::Survivor)

@@ -33,11 +33,11 @@ async fn lock(fleet: &Fleet, epoch: u32) {
     fleet.fixtures[0].unlock_keys.lock().unwrap().insert(epoch, key);
     let lock = Command::SetLock { autolock: true, unlock_key: Some(new_key), expected: None };
     fleet.propose(lock).await;
-    fleet.propose(Command::KeepUnlockKey { epoch }).await;
+    fleet.propose(Command::ConfirmUnlockKey { epoch }).await;
 }
 
 fn has_settled(state: &State) -> bool {
-    state.keys().unfinished_orders().next().is_none() && state.on_earlier_unlock_key().is_empty()
+    state.keys().unfinished_orders().next().is_none() && state.managers_on_earlier_unlock_key().is_empty()
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ async fn every_manager_gets_a_new_unlock_key_and_a_new_dek() {
     );
     let open = Command::SetLock { autolock: false, unlock_key: None, expected: None };
     fleet.propose(open).await;
-    let none_locks = |state: &State| state.keys().managers.values().all(|keys| !keys.locks);
+    let none_locks = |state: &State| state.keys().managers.values().all(|keys| !keys.needs_unlock_key);
     fleet.wait_state("autolock is off on every disk", none_locks).await;
     assert!(
         fleet
@@ -102,11 +102,12 @@ async fn a_manager_that_was_down_starts_with_its_old_key_and_gets_the_newest() {
     for epoch in [3, 4] {
         lock(&fleet, epoch).await;
     }
-    let only_one_is_pending =
-        |state: &State| state.owing(3) == [id.clone()] && state.on_earlier_unlock_key() == [id.clone()];
+    let only_one_is_pending = |state: &State| {
+        state.pending_managers(3) == [id.clone()] && state.managers_on_earlier_unlock_key() == [id.clone()]
+    };
     fleet.wait_state("the others have the new keys", only_one_is_pending).await;
     let leader = fleet.wait_leader().await;
-    let stored_epochs = |state: &State| state.keys().earlier.keys().copied().collect::<Vec<u32>>();
+    let stored_epochs = |state: &State| state.keys().earlier_unlock_keys.keys().copied().collect::<Vec<u32>>();
     assert_eq!(
         fleet.manager(leader).replica().read(stored_epochs),
         [2, 3],

@@ -24,7 +24,7 @@ async fn an_earlier_refusal_is_not_the_answer_to_a_proposal_that_was_sent_again(
     let follower = fleet.manager(follower_position);
     // With connections of its own, the proposer works while the follower applies nothing.
     let channels = ChannelPool::new(Arc::new(TcpNet), fleet.fixtures[follower_position].tls());
-    let proposer = Proposer::new(follower.proposer().local.clone(), channels, follower.leadership()).routed();
+    let proposer = Proposer::new(follower.proposer().local.clone(), channels, follower.leadership()).with_forwarding();
     let leader_id = follower.leadership().borrow().leader_id;
     let before = leader.replica().index();
 
@@ -34,7 +34,7 @@ async fn an_earlier_refusal_is_not_the_answer_to_a_proposal_that_was_sent_again(
         leader.replica().wait_index(before + 1).await;
         // The proposal was refused, because the name was taken. From now on it would succeed.
         fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret0") }).await;
-        follower.context().consensus.pending.skipped(leader_id);
+        follower.context().consensus.pending.report_snapshot(leader_id);
         // During this change, the proposer reacts to the snapshot.
         fleet.create(1).await;
     };

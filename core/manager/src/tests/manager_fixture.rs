@@ -204,7 +204,7 @@ impl ManagerFixture {
             listen: self.address.clone(),
             advertise: String::new(),
             timing: self.timing,
-            kept_entries: self.snapshot_every,
+            retained_log_entries: self.snapshot_every,
             is_embedded: false,
         }
     }

@@ -32,7 +32,7 @@ use self::manager_fixture::{CLUSTER, ManagerFixture, dependencies};
 use crate::auth::caller::{Caller, Identity};
 use crate::raft::{ProposeError, run_snapshots};
 use crate::status_table::StatusEntry;
-use crate::{CipherError, InitializeError, Manager, StartError};
+use crate::{InitializeError, Manager, OpenError, StartError};
 
 #[tokio::test]
 async fn three_managers_elect_a_leader_and_agree() {
@@ -49,7 +49,7 @@ async fn three_managers_elect_a_leader_and_agree() {
     assert_eq!(named.node_id, fleet.fixtures[leader].node_id);
     let twice = fleet.manager(leader).proposer().propose(actor(), secret(3)).await;
     assert!(matches!(twice, Err(ProposeError::Refused(_))), "a refusal is an answer: {twice:?}");
-    assert!(fleet.manager(leader).proposer().confirm().await.unwrap() >= index);
+    assert!(fleet.manager(leader).proposer().confirm_leadership().await.unwrap() >= index);
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn a_follower_s_denied_calls_are_recorded_before_all_managers_are_upgraded
     fleet.propose(fleet.bootstrap()).await;
     let follower = fleet.manager(1 - fleet.wait_leader().await);
     let caller = Caller::new(Identity::Worker("w1".into()), "10.0.0.7:1");
-    follower.context().tables.refusals.note(&caller, "/wardroom.v1.Control/List", "not an operator", 3);
+    follower.context().tables.denied_calls.record(&caller, "/wardroom.v1.Control/List", "not an operator", 3);
     fleet
         .wait_state("the calls are in the audit chain", |state| {
             let mut records = state.audit();
@@ -155,7 +155,7 @@ async fn without_a_quorum_nothing_is_confirmed() {
     let proposed = fleet.manager(leader).proposer().propose(actor(), secret(1)).await.unwrap_err();
     assert!(matches!(proposed, ProposeError::NoQuorum | ProposeError::NotLeader { leader: None }), "{proposed}");
     assert!(proposed.to_string().contains("more than half of the managers are online"));
-    assert!(fleet.manager(leader).proposer().confirm().await.is_err());
+    assert!(fleet.manager(leader).proposer().confirm_leadership().await.is_err());
     assert_eq!(fleet.manager(leader).replica().read(|state| state.secrets().len()), 0);
 }
 
@@ -168,7 +168,7 @@ async fn a_leader_without_a_quorum_stops_making_decisions() {
         fleet.kill(*position).await;
     }
     let mut leadership = fleet.manager(leader).leadership();
-    timeout(TEST_TIMEOUT, leadership.wait_for(|leadership| !leadership.mine))
+    timeout(TEST_TIMEOUT, leadership.wait_for(|leadership| !leadership.leads_here))
         .await
         .expect("the leader notices the missing answers")
         .unwrap();
@@ -182,7 +182,7 @@ async fn a_leader_without_a_quorum_stops_making_decisions() {
         .await
         .expect("the restarted manager has the leader role")
         .unwrap();
-    assert!(!fleet.manager(leader).leadership().borrow().mine);
+    assert!(!fleet.manager(leader).leadership().borrow().leads_here);
 
     fleet.start(others[0]).await;
     fleet.wait_leader().await;
@@ -197,7 +197,7 @@ async fn the_only_voter_stays_leader_when_idle_and_after_a_restart() {
     fleet.start(0).await;
     fleet.wait_leader().await;
     let mut leadership = fleet.manager(0).leadership();
-    let lost = timeout(Duration::from_secs(3), leadership.wait_for(|leadership| !leadership.mine));
+    let lost = timeout(Duration::from_secs(3), leadership.wait_for(|leadership| !leadership.leads_here));
     assert!(lost.await.is_err(), "the only voter needs no answers");
 }
 
@@ -239,7 +239,7 @@ async fn every_manager_has_the_status_of_every_other() {
     fleet.kill(lost).await;
     let node_id = fleet.fixtures[lost].node_id.clone();
     let mut table = fleet.manager(leader).managers().subscribe();
-    let gone = table.wait_for(|table| matches!(table.entries.get(&node_id), Some((_, StatusEntry::Lost(_)))));
+    let gone = table.wait_for(|table| matches!(table.entries.get(&node_id), Some((_, StatusEntry::Unreachable(_)))));
     timeout(TEST_TIMEOUT, gone).await.expect("the loss of the manager is noticed").unwrap();
     fleet.start(lost).await;
     all_report(fleet.manager(leader)).await;
@@ -337,7 +337,7 @@ async fn a_manager_without_its_snapshot_does_not_start() {
     std::fs::remove_dir_all(member.dir.path().join("snapshots")).unwrap();
     let started = Manager::start(member.config(), member.keyring(), member.tls(), member.dependencies()).await;
     let error = started.err().expect("the start must fail, or the manager would have an empty state");
-    assert!(matches!(error, StartError::Open(CipherError::SnapshotGone(_))), "{error}");
+    assert!(matches!(error, StartError::Open(OpenError::SnapshotGone(_))), "{error}");
 }
 
 #[tokio::test]

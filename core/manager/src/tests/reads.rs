@@ -16,7 +16,7 @@ use wardroom_state::model::operator::{Operator, OperatorRole};
 
 use super::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
 use crate::auth::caller::{Caller, Identity};
-use crate::control::forward::{check_current, write_unread};
+use crate::control::forward::{catch_up_for_read, write_without_catch_up};
 use crate::control::secrets;
 use crate::raft::ProposeError;
 use crate::wire::error::Failure;
@@ -34,7 +34,7 @@ async fn a_restarted_manager_answers_reads_only_after_it_has_caught_up() {
     fleet.fixtures[away].sync_ms.store(200, Ordering::Relaxed);
     fleet.start(away).await;
     let manager = fleet.manager(away);
-    check_current(manager.context()).await.unwrap();
+    catch_up_for_read(manager.context()).await.unwrap();
     assert_eq!(manager.replica().read(|state| state.secrets().len()), 20);
 }
 
@@ -43,9 +43,9 @@ async fn a_leader_that_is_cut_off_answers_no_reads() {
     let fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let leader = fleet.wait_leader().await;
-    check_current(fleet.manager(leader).context()).await.unwrap();
+    catch_up_for_read(fleet.manager(leader).context()).await.unwrap();
     let _silence = [fleet.pause((leader + 1) % 3), fleet.pause((leader + 2) % 3)];
-    let refused = check_current(fleet.manager(leader).context()).await.unwrap_err();
+    let refused = catch_up_for_read(fleet.manager(leader).context()).await.unwrap_err();
     assert!(refused.to_string().contains("more than half of the managers are online"), "{refused}");
 }
 
@@ -55,13 +55,13 @@ async fn reads_that_wait_share_one_confirmation() {
     let leader = fleet.manager(fleet.wait_leader().await);
     let index = fleet.create(0).await;
     let before = leader.context().consensus.confirmations();
-    let confirmed = join_all((0..100).map(|_| leader.proposer().confirm())).await;
+    let confirmed = join_all((0..100).map(|_| leader.proposer().confirm_leadership())).await;
     let wrong: Vec<_> = confirmed.iter().filter(|confirmed| !matches!(confirmed, Ok(at) if *at >= index)).collect();
     assert!(wrong.is_empty(), "the change has index {index}: {wrong:?}");
     let confirmation_count = leader.context().consensus.confirmations() - before;
     assert!(confirmation_count <= 10, "100 reads have asked a quorum {confirmation_count} times");
     // A later read does not rely on an earlier confirmation.
-    tokio::time::timeout(TEST_TIMEOUT, leader.proposer().confirm()).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, leader.proposer().confirm_leadership()).await.unwrap().unwrap();
     assert!(leader.context().consensus.confirmations() > before + confirmation_count);
 }
 
@@ -70,7 +70,7 @@ async fn a_leader_creates_a_secret_without_asking_the_others_first() {
     let fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let context = fleet.manager(fleet.wait_leader().await).context();
-    let create = |name: &str| write_unread(context, creation(name), secrets::create);
+    let create = |name: &str| write_without_catch_up(context, creation(name), secrets::create);
     let before = context.consensus.confirmations();
     for number in 0..10 {
         create(&format!("secret-{number}")).await.unwrap();
@@ -89,9 +89,10 @@ async fn a_follower_creates_secrets_without_catching_up_each_time() {
     let leader = fleet.wait_leader().await;
     let follower = fleet.manager((leader + 1) % 3).context();
     let leader = fleet.manager(leader).context();
-    let create = |number: usize| write_unread(follower, creation(&format!("secret-{number}")), secrets::create);
+    let create =
+        |number: usize| write_without_catch_up(follower, creation(&format!("secret-{number}")), secrets::create);
     // Before format 4 is applied there, it would forward the whole call.
-    check_current(follower).await.unwrap();
+    catch_up_for_read(follower).await.unwrap();
     let before = leader.consensus.confirmations();
     for number in 0..50 {
         create(number).await.unwrap();
@@ -119,11 +120,11 @@ async fn the_leader_refuses_a_removed_caller_whom_a_follower_still_accepts() {
     let operator = Operator { id: id.clone(), name, role, certificate, created_at_ms: 1, created_by, version_index: 0 };
     fleet.propose(Command::AddOperator { operator }).await;
     fleet.propose(Command::RemoveOperator { id }).await;
-    check_current(follower).await.unwrap();
+    catch_up_for_read(follower).await.unwrap();
     let term = follower.leadership.borrow().term;
     let propose = async |id: &str, number| {
         let caller = Caller::certified(Identity::Operator(role, "ci".into()), id, "10.0.0.7:1");
-        follower.proposer.unread(term, &caller).propose(actor(), secret(number)).await
+        follower.proposer.without_catch_up(term, &caller).propose(actor(), secret(number)).await
     };
     assert!(matches!(propose("removed", 1).await, Err(ProposeError::NotLeader { .. })));
     propose("other", 2).await.unwrap();
@@ -147,7 +148,7 @@ async fn a_call_that_is_handled_again_has_the_same_value() {
         handled.lock().push(request);
         ready(Err(Failure::conflict("the state is outdated")))
     };
-    write_unread(context, Request::new(request.clone()), refuse).await.unwrap_err();
+    write_without_catch_up(context, Request::new(request.clone()), refuse).await.unwrap_err();
     assert_eq!(*handled.lock(), [request.clone(), request]);
 }
 
@@ -158,6 +159,6 @@ async fn a_leader_can_wait_for_a_proposal_whose_caller_has_left() {
     let at_ms = context.replica.read(|state| context.time.now_ms(state));
     let proposal = encode_proposal(&Proposal { at_ms, actor: actor(), command: secret(1) });
     drop(context.consensus.write(proposal).now_or_never());
-    tokio::time::timeout(TEST_TIMEOUT, context.consensus.apply_proposed()).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, context.consensus.wait_for_proposed_entries()).await.unwrap().unwrap();
     assert!(context.replica.read(|state| state.find_secret("s1").is_ok()));
 }

@@ -202,9 +202,9 @@ async fn a_leader_whose_disk_hangs_is_replaced_even_if_it_is_read() {
     let proposer = fleet.manager(leader).proposer().clone();
     let _writing = tokio::spawn(async move { proposer.propose(actor(), secret(0)).await });
     let replaced = async {
-        while (0..3).all(|position| position == leader || !fleet.manager(position).leadership().borrow().mine) {
+        while (0..3).all(|position| position == leader || !fleet.manager(position).leadership().borrow().leads_here) {
             // Each confirmation asks the others, who take that for a heartbeat.
-            let _ = timeout(Duration::from_millis(20), fleet.manager(leader).proposer().confirm()).await;
+            let _ = timeout(Duration::from_millis(20), fleet.manager(leader).proposer().confirm_leadership()).await;
         }
     };
     timeout(Duration::from_secs(15), replaced).await.expect("another manager leads before the disk responds");

@@ -91,7 +91,7 @@ async fn a_leader_that_cannot_step_down_gives_the_reason() {
         .wait_for(|table| {
             table
                 .since(0)
-                .any(|(node, entry)| node == gone && matches!(entry, crate::status_table::StatusEntry::Lost(_)))
+                .any(|(node, entry)| node == gone && matches!(entry, crate::status_table::StatusEntry::Unreachable(_)))
         })
         .await
         .unwrap();

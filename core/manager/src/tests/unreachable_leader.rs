@@ -43,7 +43,7 @@ async fn no_call_is_lost_or_repeated_when_the_leader_stops_answering() {
         });
     }
     let secret_count = |state: &State| state.secrets().len();
-    let mut indices = follower.replica().indices();
+    let mut indices = follower.replica().subscribe_index();
     while follower.replica().read(secret_count) < EACH {
         indices.changed().await.unwrap();
     }

@@ -5,8 +5,7 @@ use wardroom_state::State;
 use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Program, Stage, Use};
 use wardroom_view::time;
 
-// RENAME: credential_to_proto
-pub(crate) fn credential(state: &State, key: &CredentialKey, credential: &Credential) -> v1::Credential {
+pub(crate) fn credential_to_proto(state: &State, key: &CredentialKey, credential: &Credential) -> v1::Credential {
     let hook = if key.kind == Kind::Key { state.retire_hooks().get(&key.secret) } else { None };
     let proto_stage = match credential.stage {
         Stage::InUse => v1::CredentialStage::InUse,
@@ -32,20 +31,19 @@ pub(crate) fn credential(state: &State, key: &CredentialKey, credential: &Creden
         stage: proto_stage.into(),
         since_ms: credential.since_ms,
         revoked: credential.is_revoked,
-        uses: credential.uses.iter().map(|reason| described(reason, name, key.version, key.kind)).collect(),
+        uses: credential.uses.iter().map(|reason| describe_use(reason, name, key.version, key.kind)).collect(),
         failure,
-        value_kept: credential.kept.is_some(),
+        value_kept: credential.retained_value.is_some(),
     }
 }
 
 pub(super) fn credentials_of_removed_secrets(state: &State) -> Vec<v1::Credential> {
-    state.credentials_of_removed_secrets().map(|(key, stored)| credential(state, key, stored)).collect()
+    state.credentials_of_removed_secrets().map(|(key, stored)| credential_to_proto(state, key, stored)).collect()
 }
 
 /// Explains one reason why the credential in a secret's version must keep working: what uses it, how that use will end,
 /// and which command helps.
-// RENAME: describe_use
-pub(crate) fn described(reason: &Use, secret: &str, version: u32, kind: Kind) -> v1::CredentialUse {
+pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind) -> v1::CredentialUse {
     use CredentialUseEnd::{ByPerson, NextRotation, Soon, Timed};
     let list_holders = format!("secret holders {secret}");
     match reason {
@@ -92,7 +90,7 @@ pub(crate) fn described(reason: &Use, secret: &str, version: u32, kind: Kind) ->
             let command = restart_command(program).unwrap_or_else(|| format!("secret revoke {secret}@{version}"));
             credential_use(Timed, text, &command)
         }
-        Use::RenderedFile { place: location } => {
+        Use::RenderedFile { location } => {
             let text = format!("it was rendered into {location}; render that again, or write it off");
             credential_use(ByPerson, text, &list_holders)
         }

@@ -17,10 +17,10 @@ use crate::wire::error::Failure;
 pub(crate) trait SameNames: Sized {
     type Proto;
 
-    fn wire(&self) -> Self::Proto;
+    fn to_proto(&self) -> Self::Proto;
 
     /// Returns `None` for a value that only the protos have, such as `Unspecified`.
-    fn from_wire(proto: Self::Proto) -> Option<Self>;
+    fn from_proto(proto: Self::Proto) -> Option<Self>;
 }
 
 /// Implements [`SameNames`] for each `Enum: Variant Variant ...;` line.
@@ -29,13 +29,13 @@ macro_rules! same_names {
         impl SameNames for $kind {
             type Proto = v1::$kind;
 
-            fn wire(&self) -> v1::$kind {
+            fn to_proto(&self) -> v1::$kind {
                 match self {
                     $(Self::$value => v1::$kind::$value,)+
                 }
             }
 
-            fn from_wire(proto: v1::$kind) -> Option<Self> {
+            fn from_proto(proto: v1::$kind) -> Option<Self> {
                 match proto {
                     $(v1::$kind::$value => Some(Self::$value),)+
                     #[allow(unreachable_patterns)] // for enums without an unspecified value
@@ -66,7 +66,7 @@ same_names!(
 );
 
 pub(crate) fn requested_role(number: i32) -> Result<Role, Failure> {
-    let role = v1::Role::try_from(number).ok().and_then(Role::from_wire);
+    let role = v1::Role::try_from(number).ok().and_then(Role::from_proto);
     role.ok_or_else(|| Failure::invalid(format!("unknown role {number}; use worker or manager")))
 }
 
@@ -76,14 +76,14 @@ pub(crate) fn requested_role_if_any(number: i32) -> Result<Option<Role>, Failure
 }
 
 pub(crate) fn requested_operator_role(number: i32) -> Result<OperatorRole, Failure> {
-    let role = v1::OperatorRole::try_from(number).ok().and_then(OperatorRole::from_wire);
+    let role = v1::OperatorRole::try_from(number).ok().and_then(OperatorRole::from_proto);
     role.ok_or_else(|| Failure::invalid(format!("unknown role {number}; use viewer, operator, admin or runner")))
 }
 
 /// The availability in a request, or `None` if the request has none.
 pub(crate) fn requested_availability(number: i32) -> Result<Option<Availability>, Failure> {
     match v1::Availability::try_from(number) {
-        Ok(availability) => Ok(Availability::from_wire(availability)),
+        Ok(availability) => Ok(Availability::from_proto(availability)),
         Err(_) => Err(Failure::invalid(format!("unknown availability {number}; use active, pause or drain"))),
     }
 }

@@ -22,8 +22,7 @@ const RUN_BYTES_MAX: usize = 192 * 1024;
 const GRANTS_MAX: usize = 1_000;
 const CONSTRAINTS_MAX: usize = 100;
 /// Maximum number of task reports, and also of receipts, in one report. A worker sends more of them in the next report.
-// RENAME: REPORT_ITEMS_MAX
-pub(crate) const REPORTED: usize = 2_000;
+pub(crate) const REPORT_ITEMS_MAX: usize = 2_000;
 /// Maximum number of task reports, and also of receipts, in an inventory. It is higher, because an inventory must be
 /// complete in one message.
 const INVENTORY_ITEMS_MAX: usize = 8_000;
@@ -62,7 +61,8 @@ pub(super) fn check_constraint_count(count: usize) -> Result<(), Failure> {
 }
 
 pub(super) fn check_report(report: &v1::ReportRequest) -> Result<(), Failure> {
-    let (what, limit) = if report.inventory { ("an inventory", INVENTORY_ITEMS_MAX) } else { ("a report", REPORTED) };
+    let (what, limit) =
+        if report.inventory { ("an inventory", INVENTORY_ITEMS_MAX) } else { ("a report", REPORT_ITEMS_MAX) };
     check_at_most(report.tasks.len(), limit, what, "tasks")?;
     check_at_most(report.receipts.len(), limit, what, "receipts")?;
     check_at_most(report.reads.len(), limit, what, "read receipts")
@@ -83,8 +83,8 @@ mod tests {
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
-    use crate::wire::Reported;
-    use crate::wire::service_spec;
+    use crate::wire::WorkerReport;
+    use crate::wire::requested_service_spec;
 
     fn receipt_of(task: &str, target: &str) -> v1::Receipt {
         v1::Receipt {
@@ -110,8 +110,8 @@ mod tests {
         matches!(outcome, Err(Failure::Refused { kind: RefusalKind::Invalid, text }) if text.contains("at most"))
     }
 
-    fn take(report_with: v1::ReportRequest) -> Result<Reported, Failure> {
-        crate::wire::report(report_with, 0)
+    fn take(report_with: v1::ReportRequest) -> Result<WorkerReport, Failure> {
+        crate::wire::report_from_proto(report_with, 0)
     }
 
     #[test]
@@ -153,7 +153,7 @@ mod tests {
                 ..Default::default()
             };
             change(&mut spec);
-            service_spec(&cluster.state, spec, &[])
+            requested_service_spec(&cluster.state, spec, &[])
         };
         let granted = |target: String| v1::Grant { secret_name: "db".into(), target, ..Default::default() };
         assert!(spec(&|_| {}).is_ok());

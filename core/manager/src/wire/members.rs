@@ -38,7 +38,7 @@ pub(super) fn cluster_to_proto(state: &State) -> Option<v1::Object> {
         earlier_changes_base: hex(&state.earlier_changes().base),
         earlier_changes_head: hex(&state.earlier_changes().head),
         held_secrets: secrets_held_after_restore(state),
-        refusals: state.refusals(),
+        refusals: state.refused_call_count(),
         removed_credentials: super::credentials::credentials_of_removed_secrets(state),
         refuses_group_admins: state.teams().refuses_group_admins,
         suspect_machines: state.suspect_machines().iter().map(suspect_machine_to_proto).collect(),
@@ -53,7 +53,7 @@ fn suspect_machine_to_proto((id, machine): (&NodeId, &SuspectMachine)) -> v1::Su
         .map(|values| v1::SecretValues { secret_id: values.secret.to_string(), version: values.version.unwrap_or(0) });
     copied!(machine => v1::SuspectMachine [hostname since_ms] {
         node_id: id.to_string(),
-        place: machine.place(),
+        location: machine.location(),
         written_off: written_off.collect(),
     })
 }
@@ -65,7 +65,9 @@ fn secrets_held_after_restore(state: &State) -> Vec<String> {
     }
     state
         .scheduled_secrets()
-        .filter(|secret| secret.schedule.as_deref().is_some_and(|schedule| state.held_since_ms(schedule).is_some()))
+        .filter(|secret| {
+            secret.schedule.as_deref().is_some_and(|schedule| state.schedule_suspended_since_ms(schedule).is_some())
+        })
         .map(|secret| secret.name.to_string())
         .collect()
 }
@@ -83,7 +85,7 @@ fn retiring_root_to_proto(state: &State, root: &RetiringRoot) -> v1::RetiringRoo
 /// Describes a join token without its secret: its creation time, its expiry and its uses.
 pub(crate) fn join_token_info(role: Role, token: &JoinToken) -> v1::JoinTokenInfo {
     copied!(token => v1::JoinTokenInfo [created_at_ms expires_at_ms max_uses uses] {
-        role: role.wire().into(),
+        role: role.to_proto().into(),
     })
 }
 
@@ -99,15 +101,15 @@ pub(crate) fn node_to_proto(state: &State, node: &Node) -> v1::Object {
         id: node.id.to_string(),
         hostname: hostname,
         runner: state.is_runner(&node.id),
-        role: node.role.wire().into(),
-        availability: node.availability.wire().into(),
-        state: node.state.wire().into(),
+        role: node.role.to_proto().into(),
+        availability: node.availability.to_proto().into(),
+        state: node.state.to_proto().into(),
         certificate_fingerprint: node.certificate.fingerprint.clone(),
         certificate_not_before_ms: node.certificate.not_before_ms,
         certificate_not_after_ms: node.certificate.not_after_ms,
-        desired_role: node.desired_role.wire().into(),
+        desired_role: node.desired_role.to_proto().into(),
         certificate_issuer: issuer_fingerprint(state, &node.certificate),
-        facts: state.node_facts(&node.id).clone(),
+        attributes: state.node_info(&node.id).clone(),
     })
     .into()
 }
@@ -115,12 +117,12 @@ pub(crate) fn node_to_proto(state: &State, node: &Node) -> v1::Object {
 pub(crate) fn operator_to_proto(state: &State, operator: &Operator) -> v1::Object {
     let runner = state.runner(&operator.id);
     let token_expires_at_ms = match runner {
-        Some(runner) if runner.ends_at_ms != i64::MAX => runner.ends_at_ms,
+        Some(runner) if runner.expires_at_ms != i64::MAX => runner.expires_at_ms,
         _ => 0,
     };
     copied!(operator => v1::Operator [name created_at_ms created_by version_index] {
         id: operator.id.to_string(),
-        role: operator.role.wire().into(),
+        role: operator.role.to_proto().into(),
         certificate_fingerprint: operator.certificate.fingerprint.clone(),
         certificate_issuer: issuer_fingerprint(state, &operator.certificate),
         certificate_not_before_ms: operator.certificate.not_before_ms,
@@ -148,13 +150,12 @@ pub(super) fn teams_to_proto(state: &State) -> Option<v1::Object> {
         .patterns
         .iter()
         .map(|(name, patterns)| v1::Team { name: name.clone(), patterns: patterns.clone() });
-    Some(v1::Teams { teams: teams.collect(), history: access_history(state) }.into())
+    Some(v1::Teams { teams: teams.collect(), history: access_history_to_proto(state) }.into())
 }
 
 /// Converts the past and current periods in which operators had access and secrets were shared. Returns `None` while
 /// the state's format has no such history.
-// RENAME: access_history_to_proto
-pub(crate) fn access_history(state: &State) -> Option<v1::AccessHistory> {
+pub(crate) fn access_history_to_proto(state: &State) -> Option<v1::AccessHistory> {
     if state.format() < 7 {
         return None;
     }
@@ -165,7 +166,7 @@ pub(crate) fn access_history(state: &State) -> Option<v1::AccessHistory> {
         let until_ms = period.until_ms.unwrap_or(0);
         match &period.access {
             Access::Operator(rights) => history.operators.push(copied!(rights => v1::AccessPeriod [name secrets] {
-                role: rights.role.wire().into(),
+                role: rights.role.to_proto().into(),
                 team: rights.team.clone().map(|(name, patterns)| v1::Team { name, patterns }),
                 expires_ms: rights.expires_ms.unwrap_or(0),
                 from_ms,
@@ -196,22 +197,24 @@ pub(super) fn cluster_keys_to_proto(state: &State) -> v1::ClusterKeys {
     let keys = state.keys();
     let mut proto = v1::ClusterKeys {
         unlock_key_epoch: keys.unlock_epoch(),
-        earlier_epochs: keys.earlier.keys().copied().collect(),
+        earlier_epochs: keys.earlier_unlock_keys.keys().copied().collect(),
         managers: keys.managers.iter().map(|(node, keys)| manager_keys_to_proto(node, keys)).collect(),
-        orders: keys.orders.iter().map(|dek_order| dek_order_to_proto(state, dek_order)).collect(),
+        orders: keys.dek_orders.iter().map(|dek_order| dek_order_to_proto(state, dek_order)).collect(),
         ..Default::default()
     };
     if let Some(unlock_key) = &keys.unlock_key {
         proto.unlock_key_check = hex(&unlock_key.check);
         proto.unlock_key_since_ms = unlock_key.since_ms;
-        proto.unlock_key_kept_at_ms = unlock_key.kept_at_ms;
+        proto.unlock_key_kept_at_ms = unlock_key.confirmed_at_ms;
         proto.unlock_key_by.clone_from(&unlock_key.by);
     }
     proto
 }
 
 fn manager_keys_to_proto(node: &NodeId, keys: &ManagerKeys) -> v1::ManagerKeys {
-    copied!(keys => v1::ManagerKeys [locks dek_epoch dek_created_at_ms order at_ms] {
+    copied!(keys => v1::ManagerKeys [dek_epoch dek_created_at_ms at_ms] {
+        locks: keys.needs_unlock_key,
+        order: keys.dek_order,
         node_id: node.to_string(),
         unlock_key_epoch: keys.kek_epoch,
         dek_check: hex(&keys.dek_check),
@@ -229,7 +232,7 @@ fn dek_order_to_proto(state: &State, order: &DekOrder) -> v1::DekOrder {
             .iter()
             .map(|(node, at_ms)| v1::DekOrderDone { node_id: node.to_string(), at_ms: *at_ms })
             .collect(),
-        owing: state.owing(order.number).iter().map(ToString::to_string).collect(),
+        owing: state.pending_managers(order.number).iter().map(ToString::to_string).collect(),
         ..Default::default()
     };
     let reason = match &order.reason {
@@ -266,17 +269,17 @@ mod tests {
                 unlock_key: Some(NewUnlockKey { epoch, check: [byte; 4], encrypted: vec![byte; 40].into() }),
                 expected: None,
             });
-            cluster.apply(Command::KeepUnlockKey { epoch });
+            cluster.apply(Command::ConfirmUnlockKey { epoch });
         }
         cluster.secret("db");
         cluster.apply(Command::ShredSecret { secret: SecretId::new("db"), version: Some(1), expected: None });
         let keys_after = |order| ManagerKeys {
             kek_epoch: 2,
-            locks: true,
+            needs_unlock_key: true,
             dek_epoch: 4,
             dek_check: [0xcc; 4],
             dek_created_at_ms: 5,
-            order,
+            dek_order: order,
             at_ms: 0,
         };
         cluster.apply(Command::RecordKeys { node: node_id("m1"), keys: keys_after(2) });

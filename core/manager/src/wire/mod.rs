@@ -30,17 +30,21 @@ pub(crate) mod value_origin;
 pub(crate) use enums::{
     SameNames, requested_availability, requested_operator_role, requested_role, requested_role_if_any,
 };
-pub(crate) use members::{access_history, job_identity_to_proto, join_token_info, node_to_proto, operator_to_proto};
-pub(crate) use monitoring::{former_operator, monitoring};
+pub(crate) use members::{
+    access_history_to_proto, job_identity_to_proto, join_token_info, node_to_proto, operator_to_proto,
+};
+pub(crate) use monitoring::{former_operator_to_proto, monitoring_to_proto};
 pub(crate) use networks::{complete_networks, encode_network_settings};
-pub(crate) use objects::{audit_record_to_proto, changes_to_proto, objects, secret_summary};
+pub(crate) use objects::{audit_record_to_proto, changes_to_proto, objects_of_kind, secret_summary};
 pub(crate) use requests::{
-    Reported, check_on_change, granted_reference, report, requested_grant, requested_schedule, requested_template,
-    service_spec, validate_spec,
+    WorkerReport, check_on_change, granted_reference, report_from_proto, requested_grant, requested_schedule,
+    requested_service_spec, requested_template, validate_spec,
 };
-pub(crate) use run_spec::{controls_machine, own_networks, registry_credentials, run, way_out_of_container};
+pub(crate) use run_spec::{
+    controls_machine, own_networks, registry_credentials, run_spec_to_proto, way_out_of_container,
+};
 pub(crate) use secrets::{
-    file_record_to_proto, rotation_to_proto, secret_to_proto, secret_without_ends, template_driver, version_named,
+    file_record_to_proto, rotation_to_proto, secret_basics_to_proto, secret_to_proto, template_driver, version_named,
 };
-pub(crate) use services::{secret_file, service_to_proto, task_to_proto};
+pub(crate) use services::{secret_file_to_proto, service_to_proto, task_to_proto};
 pub(crate) use swarm_copies::assigned_swarm_values;

@@ -7,8 +7,7 @@ use wardroom_state::model::monitoring::{Backup, BackupSchedule, Finding, FormerO
 use super::enums::SameNames;
 
 /// Returns `None` while the state's format has no monitoring.
-// RENAME: monitoring_to_proto
-pub(crate) fn monitoring(state: &State) -> Option<v1::Monitoring> {
+pub(crate) fn monitoring_to_proto(state: &State) -> Option<v1::Monitoring> {
     if u32::from(state.format()) < MONITORING_FORMAT {
         return None;
     }
@@ -27,13 +26,13 @@ pub(crate) fn monitoring(state: &State) -> Option<v1::Monitoring> {
         forwarders: monitoring.forwarders.iter().map(forwarder_to_proto).collect(),
         backup_schedule: monitoring.backup_schedule.as_ref().map(backup_schedule_to_proto),
         backups: monitoring.backups.iter().map(backup_to_proto).collect(),
-        former_operators: monitoring.former_operators.iter().map(former_operator).collect(),
+        former_operators: monitoring.former_operators.iter().map(former_operator_to_proto).collect(),
     })
 }
 
 fn finding_to_proto(finding: &Finding) -> v1::Finding {
     copied!(finding => v1::Finding [name since_ms what why command] {
-        severity: finding.severity.wire().into(),
+        severity: finding.severity.to_proto().into(),
         secret_ids: finding.secrets.iter().map(ToString::to_string).collect(),
     })
 }
@@ -48,8 +47,8 @@ fn receiver_to_proto(state: &State, name: &str, receiver: &Receiver) -> v1::Rece
     let destination = &receiver.destination;
     copied!(destination => v1::Receiver [target heartbeat_ms] {
         name: name.to_owned(),
-        is_held: state.holds_alerts_of(receiver),
-        kind: destination.kind.wire().into(),
+        is_held: state.is_receiver_suspended(receiver),
+        kind: destination.kind.to_proto().into(),
         waiting: u32::try_from(receiver.waiting.len()).unwrap_or(u32::MAX),
         dropped: receiver.dropped,
         signs: destination.encrypted_key.is_some(),
@@ -66,7 +65,11 @@ fn forwarder_to_proto((name, forwarder): (&String, &Forwarder)) -> v1::Forwarder
 
 fn backup_schedule_to_proto(schedule: &BackupSchedule) -> v1::BackupSchedule {
     let (failed_at_ms, error) = schedule.failure.clone().unwrap_or_default();
-    copied!(schedule => v1::BackupSchedule [every_ms recipients folder keep since_ms] { failed_at_ms, error, })
+    copied!(schedule => v1::BackupSchedule [every_ms recipients keep since_ms] {
+        folder: schedule.directory.clone(),
+        failed_at_ms,
+        error,
+    })
 }
 
 fn backup_to_proto(backup: &Backup) -> v1::BackupRecord {
@@ -78,8 +81,7 @@ fn backup_to_proto(backup: &Backup) -> v1::BackupRecord {
     })
 }
 
-// RENAME: former_operator_to_proto
-pub(crate) fn former_operator(former: &FormerOperator) -> v1::FormerOperator {
+pub(crate) fn former_operator_to_proto(former: &FormerOperator) -> v1::FormerOperator {
     copied!(former => v1::FormerOperator [name actor removed_at_ms patterns] {
         shared_ids: former.shared.iter().map(ToString::to_string).collect(),
     })

@@ -4,7 +4,7 @@ use prost::Message as _;
 use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::model::network::Network;
-use wardroom_state::validate::OF_EVERY_ENGINE;
+use wardroom_state::validate::PREDEFINED_NETWORKS;
 
 use super::run_spec;
 
@@ -26,7 +26,7 @@ pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec) {
         return;
     }
     for name in run.networks.clone() {
-        if OF_EVERY_ENGINE.contains(&name.as_str()) || name.starts_with("container:") {
+        if PREDEFINED_NETWORKS.contains(&name.as_str()) || name.starts_with("container:") {
             continue;
         }
         let entry = match &mut run.options {
@@ -113,7 +113,7 @@ mod tests {
             complete_networks(&cluster.state, &mut run);
             assert_eq!(run.options.as_ref().unwrap().networks[0].own, Some(internal()));
             let spec = v1::ServiceSpec { name: "web".into(), run: Some(run), ..Default::default() };
-            let stored = wire::service_spec(&cluster.state, spec, &[]).unwrap().run;
+            let stored = wire::requested_service_spec(&cluster.state, spec, &[]).unwrap().run;
             assert_eq!(wire::own_networks(&stored), ["edge"]);
             let shown = run_spec::run_spec_for_clients(&stored);
             let sent_options = sent.options.filter(|options| !options.networks.is_empty());
@@ -134,7 +134,7 @@ mod tests {
         let own = v1::NetworkUse { name: "shop_back".into(), own: Some(internal()), ..Default::default() };
         let run = container(&["shop_back"], vec![own]);
         let spec = v1::ServiceSpec { name: "db".into(), run: Some(run), ..Default::default() };
-        let spec = wire::service_spec(&cluster.state, spec, &[]).unwrap();
+        let spec = wire::requested_service_spec(&cluster.state, spec, &[]).unwrap();
         cluster.apply(Command::CreateService { id: ServiceId::new("db"), spec });
         assert_eq!(
             completed(&cluster).options.unwrap().networks[0].own,

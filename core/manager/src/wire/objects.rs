@@ -9,7 +9,7 @@ use wardroom_state::event::{Event, ObjectKey};
 use wardroom_state::model::audit::AuditRecord;
 
 use super::members::{cluster_to_proto, node_to_proto, operator_to_proto, teams_to_proto};
-use super::monitoring::monitoring;
+use super::monitoring::monitoring_to_proto;
 use super::secrets::{file_record_to_proto, rotation_to_proto, secret_to_proto};
 use super::services::{service_to_proto, task_to_proto};
 
@@ -53,7 +53,7 @@ fn removal_change(key: &ObjectKey) -> v1::Change {
 fn find_object(state: &State, key: &ObjectKey) -> Option<v1::Object> {
     match key {
         ObjectKey::Cluster => cluster_to_proto(state),
-        ObjectKey::Monitoring => monitoring(state).map(Into::into),
+        ObjectKey::Monitoring => monitoring_to_proto(state).map(Into::into),
         ObjectKey::Teams => teams_to_proto(state),
         ObjectKey::Node(id) => state.nodes().get(id).map(|node| node_to_proto(state, node)),
         ObjectKey::Operator(id) => state.operators().get(id).map(|operator| operator_to_proto(state, operator)),
@@ -90,12 +90,15 @@ fn object_key_to_proto(key: &ObjectKey) -> v1::ObjectKey {
 
 /// All objects of a kind, ordered by id. Audit records are ordered by sequence, and only those after `after_sequence`
 /// are included.
-// RENAME: objects_of_kind
-pub(crate) fn objects(state: &State, kind: v1::Kind, after_sequence: u64) -> Box<dyn Iterator<Item = v1::Object> + '_> {
+pub(crate) fn objects_of_kind(
+    state: &State,
+    kind: v1::Kind,
+    after_sequence: u64,
+) -> Box<dyn Iterator<Item = v1::Object> + '_> {
     match kind {
         v1::Kind::Unspecified => Box::new(std::iter::empty()),
         v1::Kind::Cluster => Box::new(cluster_to_proto(state).into_iter()),
-        v1::Kind::Monitoring => Box::new(monitoring(state).into_iter().map(Into::into)),
+        v1::Kind::Monitoring => Box::new(monitoring_to_proto(state).into_iter().map(Into::into)),
         v1::Kind::Teams => Box::new(teams_to_proto(state).into_iter()),
         v1::Kind::Node => Box::new(state.nodes().values().map(|node| node_to_proto(state, node))),
         v1::Kind::Operator => Box::new(state.operators().values().map(|operator| operator_to_proto(state, operator))),

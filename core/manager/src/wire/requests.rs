@@ -25,8 +25,11 @@ const DEFAULT_MODE: u32 = 0o444;
 
 /// Converts a whole service spec, and resolves its grants against the state. Everything is checked here, so that no
 /// spec that the state would refuse gets into the Raft log. `before` contains the service's current grants.
-// RENAME: requested_service_spec
-pub(crate) fn service_spec(state: &State, spec: v1::ServiceSpec, before: &[Grant]) -> Result<ServiceSpec, Failure> {
+pub(crate) fn requested_service_spec(
+    state: &State,
+    spec: v1::ServiceSpec,
+    before: &[Grant],
+) -> Result<ServiceSpec, Failure> {
     limits::check_labels(&spec.labels)?;
     let run = spec.run.unwrap_or_default();
     limits::check_run_spec(&run)?;
@@ -37,7 +40,7 @@ pub(crate) fn service_spec(state: &State, spec: v1::ServiceSpec, before: &[Grant
     limits::check_constraint_count(spec.constraints.len())?;
     let mut constraints = spec.constraints.iter().map(|text| Constraint::parse(text)).collect::<Result<Vec<_>, _>>()?;
     if state.format() < 5 {
-        constraints = constraints.iter().map(Constraint::plain).collect();
+        constraints = constraints.iter().map(Constraint::normalized).collect();
     }
 
     let spec = copied!(spec => ServiceSpec [name labels max_per_node one_off] {
@@ -96,7 +99,7 @@ pub(crate) fn requested_grant(state: &State, grant: &v1::Grant, before: &[Grant]
     let reference = granted_reference(grant);
     limits::check_target(&grant.target)?;
     let secret = find_granted_secret(state, reference)?;
-    if secret.name.starts_with(validate::SOURCE) {
+    if secret.name.starts_with(validate::SOURCE_PREFIX) {
         let text = format!("{} holds the credentials of a source and cannot be granted to a service", secret.name);
         return Err(Failure::invalid(text));
     }
@@ -124,7 +127,7 @@ fn default_target(secret: &Secret, named_version: Option<u32>) -> String {
         Some(version) => &version.name,
         None => &secret.name,
     };
-    match name.strip_prefix(validate::CONFIG) {
+    match name.strip_prefix(validate::CONFIG_PREFIX) {
         Some(config) => format!("/{config}"),
         None => name.to_string(),
     }
@@ -184,8 +187,7 @@ fn find_granted_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secr
 }
 
 /// Converts a worker's report. Its size is limited, because it goes into the Raft log.
-// RENAME: report_from_proto
-pub(crate) fn report(mut report: v1::ReportRequest, now_ms: i64) -> Result<Reported, Failure> {
+pub(crate) fn report_from_proto(mut report: v1::ReportRequest, now_ms: i64) -> Result<WorkerReport, Failure> {
     limits::check_report(&report)?;
     let syncing = syncing_secrets(&report.tasks)?;
     let mut swarms = Vec::new();
@@ -197,12 +199,11 @@ pub(crate) fn report(mut report: v1::ReportRequest, now_ms: i64) -> Result<Repor
     let tasks = report.tasks.into_iter().map(task_report_from_proto).collect::<Result<_, _>>()?;
     let receipts = report.receipts.into_iter().map(receipt_from_proto).collect::<Result<_, _>>()?;
     let reads = report.reads.into_iter().map(|read| read_receipt_from_proto(read, now_ms)).collect::<Result<_, _>>()?;
-    Ok(Reported { tasks, receipts, reads, swarms, syncing })
+    Ok(WorkerReport { tasks, receipts, reads, swarms, syncing })
 }
 
 /// A worker's report, checked and converted to the state's types.
-// RENAME: WorkerReport
-pub(crate) struct Reported {
+pub(crate) struct WorkerReport {
     pub(crate) tasks: Vec<TaskReport>,
     pub(crate) receipts: Vec<Receipt>,
     pub(crate) reads: Vec<ReadReceipt>,
@@ -232,7 +233,7 @@ fn read_receipt_from_proto(read: v1::ReadReceipt, now_ms: i64) -> Result<ReadRec
 
 fn task_report_from_proto(report: v1::TaskReport) -> Result<TaskReport, Failure> {
     limits::check_id("task", &report.task_id)?;
-    let state = v1::TaskState::try_from(report.state).ok().and_then(TaskState::from_wire);
+    let state = v1::TaskState::try_from(report.state).ok().and_then(TaskState::from_proto);
     let state = state.ok_or_else(|| Failure::invalid(format!("unknown task state {}", report.state)))?;
     Ok(TaskReport {
         task: TaskId::new(report.task_id),

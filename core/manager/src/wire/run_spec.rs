@@ -243,7 +243,7 @@ fn normalize_signal(signal: &str) -> String {
 }
 
 fn requested_mount(mount: v1::Mount) -> Result<Mount, Failure> {
-    let Some(kind) = MountKind::from_wire(mount.kind()) else {
+    let Some(kind) = MountKind::from_proto(mount.kind()) else {
         let target = mount.target.escape_default();
         return Err(Failure::invalid(format!("mount {target} has no type; use bind, volume or tmpfs")));
     };
@@ -251,7 +251,7 @@ fn requested_mount(mount: v1::Mount) -> Result<Mount, Failure> {
 }
 
 fn requested_port(port: &v1::Port) -> Result<Port, Failure> {
-    let protocol = Protocol::from_wire(port.protocol()).unwrap_or(Protocol::Tcp);
+    let protocol = Protocol::from_proto(port.protocol()).unwrap_or(Protocol::Tcp);
     Ok(Port {
         published: requested_port_number(port.published)?,
         target: requested_port_number(port.target)?,
@@ -280,7 +280,7 @@ pub(crate) fn requested_restart(policy: Option<v1::RestartPolicy>) -> RestartPol
         return RestartPolicy::default();
     };
     copied!(policy => RestartPolicy [delay_ms max_attempts window_ms] {
-        condition: RestartCondition::from_wire(policy.condition()).unwrap_or(RestartCondition::Any),
+        condition: RestartCondition::from_proto(policy.condition()).unwrap_or(RestartCondition::Any),
     })
 }
 
@@ -290,15 +290,15 @@ pub(crate) fn requested_roll(settings: Option<v1::RollSettings>) -> RollSettings
         return RollSettings::default();
     };
     copied!(settings => RollSettings [parallelism delay_ms monitor_ms max_failure_ppm] {
-        on_failure: FailureAction::from_wire(settings.on_failure()).unwrap_or(FailureAction::Pause),
-        order: RollOrder::from_wire(settings.order()).unwrap_or(RollOrder::StopFirst),
+        on_failure: FailureAction::from_proto(settings.on_failure()).unwrap_or(FailureAction::Pause),
+        order: RollOrder::from_proto(settings.order()).unwrap_or(RollOrder::StopFirst),
     })
 }
 
 /// Converts a run spec for clients. It leaves out the registry credentials, even though they are encrypted, and the
 /// network settings that [`complete_networks`](super::complete_networks) has added.
 pub(crate) fn run_spec_for_clients(run: &RunSpec) -> v1::RunSpec {
-    let mut proto = self::run(run);
+    let mut proto = self::run_spec_to_proto(run);
     if let Some(options) = &mut proto.options {
         options.credentials.clear();
         options.networks.retain_mut(|network| {
@@ -316,8 +316,7 @@ pub(crate) fn run_spec_for_clients(run: &RunSpec) -> v1::RunSpec {
 }
 
 /// Converts a complete run spec, as a worker needs it.
-// RENAME: run_spec_to_proto
-pub(crate) fn run(run: &RunSpec) -> v1::RunSpec {
+pub(crate) fn run_spec_to_proto(run: &RunSpec) -> v1::RunSpec {
     // If the encoded options contain the mounts, the ports or the health check, they have more details than the state's
     // own fields.
     let v1::RunSpec { mounts, ports, health, options, .. } = decode_other_options(run);
@@ -348,7 +347,7 @@ fn health_check_to_proto(check: &HealthCheck) -> v1::HealthCheck {
 
 fn mount_to_proto(mount: &Mount) -> v1::Mount {
     v1::Mount {
-        kind: mount.kind.wire().into(),
+        kind: mount.kind.to_proto().into(),
         source: mount.source.clone(),
         target: mount.target.clone(),
         read_only: mount.read_only,
@@ -360,7 +359,7 @@ fn port_to_proto(port: Port) -> v1::Port {
     v1::Port {
         published: port.published.into(),
         target: port.target.into(),
-        protocol: port.protocol.wire().into(),
+        protocol: port.protocol.to_proto().into(),
         ..v1::Port::default()
     }
 }
@@ -378,20 +377,20 @@ fn reload_to_proto(reload: &Reload) -> v1::Reload {
 
 pub(crate) fn restart_policy_to_proto(policy: &RestartPolicy) -> v1::RestartPolicy {
     copied!(policy => v1::RestartPolicy [delay_ms max_attempts window_ms] {
-        condition: policy.condition.wire().into(),
+        condition: policy.condition.to_proto().into(),
     })
 }
 
 pub(crate) fn roll_settings_to_proto(settings: &RollSettings) -> v1::RollSettings {
     copied!(settings => v1::RollSettings [parallelism delay_ms monitor_ms max_failure_ppm] {
-        on_failure: settings.on_failure.wire().into(),
-        order: settings.order.wire().into(),
+        on_failure: settings.on_failure.to_proto().into(),
+        order: settings.order.to_proto().into(),
     })
 }
 
 pub(crate) fn update_status_to_proto(status: &UpdateStatus) -> v1::UpdateStatus {
     copied!(status => v1::UpdateStatus [started_at_ms completed_at_ms message] {
-        state: status.state.wire().into(),
+        state: status.state.to_proto().into(),
     })
 }
 

@@ -17,9 +17,9 @@ use super::{credentials, hours};
 use crate::wire::value_origin::ValueOrigin;
 
 pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
-    let mut proto = secret_without_ends(secret);
+    let mut proto = secret_basics_to_proto(secret);
     for version in &mut proto.versions {
-        if let Some(expiry) = state.value_end(&secret.id, version.number) {
+        if let Some(expiry) = state.value_expiry(&secret.id, version.number) {
             version.ends_at_ms = expiry.at_ms;
             version.certificate_names.clone_from(&expiry.names);
         }
@@ -36,7 +36,8 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
 
     proto.retire_hook = retire_hook_to_proto(state, &secret.id);
     let credentials = state.credentials_of(&secret.id);
-    proto.credentials = credentials.map(|(key, credential)| credentials::credential(state, key, credential)).collect();
+    proto.credentials =
+        credentials.map(|(key, credential)| credentials::credential_to_proto(state, key, credential)).collect();
     state.rotate_hours(&secret.id).unwrap_or_default().clone_into(&mut proto.rotate_hours);
     proto.due_at_ms = hours::rotation_time_ms(state, secret, state.at_ms()).unwrap_or(0);
     proto.into()
@@ -44,7 +45,7 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
 
 fn retire_hook_to_proto(state: &State, id: &SecretId) -> Option<v1::RetireHook> {
     let hook = state.retire_hooks().get(id)?;
-    let pending = state.unretired(id).into_iter().map(|number| {
+    let pending = state.unretired_versions(id).into_iter().map(|number| {
         let error = match state.credential_of(id, number, Kind::Key) {
             Some(credential) => credential.failure.as_ref().map(|failure| &failure.error),
             None => hook.attempts.get(&number).map(|attempt| &attempt.error),
@@ -56,8 +57,7 @@ fn retire_hook_to_proto(state: &State, id: &SecretId) -> Option<v1::RetireHook> 
 
 /// Converts only what the secret itself stores. Expiry dates, credentials, hours and the retire hook stay empty,
 /// because the state keeps them elsewhere.
-// RENAME: secret_basics_to_proto
-pub(crate) fn secret_without_ends(secret: &Secret) -> v1::Secret {
+pub(crate) fn secret_basics_to_proto(secret: &Secret) -> v1::Secret {
     let (schedule_error_at_ms, schedule_error) = secret.schedule_failure.as_deref().cloned().unwrap_or_default();
     copied!(secret => v1::Secret [
         labels max_age_ms keep_versions created_at_ms updated_at_ms version_index lease_ms keep_ms
@@ -121,7 +121,7 @@ fn version_to_proto(version: &Version, same_as: u32) -> v1::Version {
         certificate_names: Vec::new(),
         name: version.name.as_str().to_owned(),
         created_by: version.created_by.as_str().to_owned(),
-        state: version.state.wire().into(),
+        state: version.state.to_proto().into(),
         generated: ValueOrigin::of_version(&version.id) == ValueOrigin::Generated,
         key_check: version.encrypted.as_ref().map(|encrypted| hex(&encrypted.key_check)).unwrap_or_default(),
     })
@@ -146,9 +146,9 @@ pub(crate) fn rotation_to_proto(state: &State, rotation: &Rotation) -> v1::Objec
         secret_id: rotation.secret.to_string(),
         secret_name: secret_name(state, &rotation.secret),
         from: rotation.from.unwrap_or(0),
-        phase: rotation.phase.wire().into(),
+        phase: rotation.phase.to_proto().into(),
         services: services.collect(),
-        cause: rotation.cause.wire().into(),
+        cause: rotation.cause.to_proto().into(),
     })
     .into()
 }
@@ -172,14 +172,14 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
         node_id: key.node.to_string(),
         task_id: key.task.to_string(),
         secret_id: key.secret.to_string(),
-        secret_name: state.name_of_held_secret(key).unwrap_or_default().to_owned(),
+        secret_name: state.secret_name_of_file(key).unwrap_or_default().to_owned(),
         version: key.version,
         target: key.target.clone(),
         state: record_state.into(),
         task_name: task_name(state, key),
         reading: reading.into(),
         read_at_ms,
-        told: false,
+        assumed: false,
         never_confirmed: is_unconfirmed,
         copy,
     })
@@ -200,13 +200,13 @@ fn unconfirmed_copy_to_proto(state: &State, key: &FileRecordKey) -> v1::Unconfir
         Some(copy) => copy.clone(),
         None => copy_on_removed_node(state, key),
     };
-    let location = copy.place();
+    let location = copy.location();
     let swarm = copy.swarm().map(super::swarm_copies::swarm_copy_to_proto);
     let rendered_files = match copy.holder {
         Holder::RenderedFiles { paths } => paths,
         _ => String::new(),
     };
-    v1::UnconfirmedCopy { hostname: copy.hostname, place: location, rendered_files, swarm }
+    v1::UnconfirmedCopy { hostname: copy.hostname, location, rendered_files, swarm }
 }
 
 /// Describes a file on a removed node for which the state has no separate record of an unconfirmed copy. That happens

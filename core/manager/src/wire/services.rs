@@ -49,20 +49,20 @@ fn grant_to_proto(state: &State, grant: &Grant) -> v1::Grant {
 }
 
 pub(crate) fn task_to_proto(state: &State, task: &Task) -> v1::Object {
-    let run = state.services().get(&task.service).and_then(|service| service.run_of(task.generation));
+    let run = state.services().get(&task.service).and_then(|service| service.run_spec_of(task.generation));
     copied!(task => v1::Task [name slot created_at_ms version_index generation] {
         id: task.id.to_string(),
         hidden: false,
         service_id: task.service.to_string(),
         node_id: task.node.as_ref().map(ToString::to_string).unwrap_or_default(),
-        desired: task.desired.wire().into(),
-        state: task.status.state.wire().into(),
+        desired: task.desired.to_proto().into(),
+        state: task.status.state.to_proto().into(),
         message: task.status.message.clone(),
         error: task.status.error.clone(),
         exit_code: task.status.exit_code,
         pid: task.status.pid,
         secrets_dir: task.status.secrets_dir.clone(),
-        files: task.files.iter().map(|file| secret_file(state, file)).collect(),
+        files: task.files.iter().map(|file| secret_file_to_proto(state, file)).collect(),
         state_since_ms: task.status.since_ms,
         health: task.status.health.clone(),
         image: run.map(|run| run.image.clone()).unwrap_or_default(),
@@ -70,8 +70,7 @@ pub(crate) fn task_to_proto(state: &State, task: &Task) -> v1::Object {
     .into()
 }
 
-// RENAME: secret_file_to_proto
-pub(crate) fn secret_file(state: &State, file: &SecretFile) -> v1::SecretFile {
+pub(crate) fn secret_file_to_proto(state: &State, file: &SecretFile) -> v1::SecretFile {
     let (on_change, signal) = on_change_to_proto(&file.on_change);
     copied!(file => v1::SecretFile [version target uid gid mode] {
         secret_id: file.secret.to_string(),

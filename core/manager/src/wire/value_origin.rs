@@ -13,20 +13,19 @@ const GENERATED: &str = "random";
 pub(crate) enum ValueOrigin {
     Generated,
     /// From the caller, a hook or a source.
-    // RENAME: Manual
-    Given,
+    Manual,
 }
 
 impl ValueOrigin {
     pub(crate) fn of_request(value: Option<&v1::Value>) -> Self {
         match value.and_then(|value| value.source.as_ref()) {
             Some(v1::value::Source::Generate(_)) => Self::Generated,
-            _ => Self::Given,
+            _ => Self::Manual,
         }
     }
 
     pub(crate) fn of_version(id: &VersionId) -> Self {
-        if id.as_str().ends_with(GENERATED) { Self::Generated } else { Self::Given }
+        if id.as_str().ends_with(GENERATED) { Self::Generated } else { Self::Manual }
     }
 
     /// Turns a random id into the id of a new version with this origin.
@@ -46,8 +45,8 @@ mod tests {
     fn the_id_of_a_version_tells_where_its_value_came_from() {
         for (value, origin) in [
             (v1::Value::generated(32), ValueOrigin::Generated),
-            (v1::Value::from_bytes(b"hunter2".to_vec()), ValueOrigin::Given),
-            (v1::Value::at_source("vault:db"), ValueOrigin::Given),
+            (v1::Value::from_bytes(b"hunter2".to_vec()), ValueOrigin::Manual),
+            (v1::Value::at_source("vault:db"), ValueOrigin::Manual),
         ] {
             let id = ValueOrigin::of_request(Some(&value)).version_id("0123456789abcdefghijklmno".to_owned());
             assert_eq!((ValueOrigin::of_version(&id), id.as_str().len()), (origin, 25));

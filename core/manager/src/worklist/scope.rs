@@ -7,7 +7,7 @@ use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{SecretId, ServiceId};
 use wardroom_state::model::service::Mode;
 use wardroom_state::model::task::Task;
-use wardroom_state::validate::SOURCE;
+use wardroom_state::validate::SOURCE_PREFIX;
 
 use crate::replica::Changes;
 
@@ -40,7 +40,7 @@ impl Scope {
         for key in &changes.keys {
             self.add_affected_by(state, key);
         }
-        if changes.may_make_room() {
+        if changes.may_free_capacity() {
             self.services.extend(state.tasks_without_node().map(|task| task.service.clone()));
         }
     }
@@ -98,7 +98,7 @@ impl Scope {
 
         // After a restore, the kind of a source decides whether the secrets that follow it have to wait. A source is
         // stored as a secret, and a secret that no longer exists may have been one.
-        let may_be_source = state.secrets().get(id).is_none_or(|secret| secret.name.starts_with(SOURCE));
+        let may_be_source = state.secrets().get(id).is_none_or(|secret| secret.name.starts_with(SOURCE_PREFIX));
         if may_be_source && state.outside_held_since_ms().is_some() {
             self.add_scheduled_secrets(state);
         }

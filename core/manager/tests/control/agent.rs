@@ -148,7 +148,7 @@ fn apply_message(
             Change::Secret(secret) => {
                 let id = secret.version_id;
                 let opened = transit
-                    .open(&id, &secret.encrypted)
+                    .decrypt(&id, &secret.encrypted)
                     .expect("the value belongs to this stream and arrives in order");
                 received.ever.insert(id.clone());
                 received.values.insert(id.clone(), opened.value.expose().to_vec());

@@ -58,7 +58,7 @@ async fn a_backup_through_a_follower_contains_every_acknowledged_write() {
     }
 
     let key = BackupKey::Identity(SecretBytes::new(identity.to_string().expose_secret().as_bytes().to_vec()));
-    let opened = backup::open(&file, &key).unwrap();
+    let opened = backup::read(&file, &key).unwrap();
     assert_eq!((opened.index, opened.state.index(), opened.state.secrets().len()), (index, index, 21));
     let taken = opened.state.audit().next_back().unwrap();
     assert_eq!(
@@ -71,11 +71,11 @@ async fn a_backup_through_a_follower_contains_every_acknowledged_write() {
     let context =
         ValueContext { cluster: &opened.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
     let encrypted = version.encrypted.as_ref().unwrap();
-    let value = root.open(&context, encrypted.wrapped_key(), encrypted.ciphertext()).unwrap().value;
+    let value = root.decrypt(&context, encrypted.wrapped_key(), encrypted.ciphertext()).unwrap().value;
     assert!(value.equals(CANARY), "the file alone is enough to restore the values");
     let other = age::x25519::Identity::generate().to_string();
     let wrong = BackupKey::Identity(SecretBytes::new(other.expose_secret().as_bytes().to_vec()));
-    assert!(matches!(backup::open(&file, &wrong).err(), Some(BackupError::WrongKey)));
+    assert!(matches!(backup::read(&file, &wrong).err(), Some(BackupError::WrongKey)));
     fleet.stop().await;
 }
 
@@ -85,8 +85,8 @@ async fn a_passphrase_opens_its_backup_and_invalid_keys_are_refused() {
     let mut control = fleet.control(fleet.leader());
     let (_, file) = take(&mut control, by_passphrase(PASSPHRASE)).await.unwrap();
     let key = |text: &[u8]| BackupKey::Passphrase(SecretBytes::new(text.to_vec()));
-    backup::open(&file, &key(PASSPHRASE)).unwrap();
-    assert!(matches!(backup::open(&file, &key(b"another passphrase")).err(), Some(BackupError::WrongKey)));
+    backup::read(&file, &key(PASSPHRASE)).unwrap();
+    assert!(matches!(backup::read(&file, &key(b"another passphrase")).err(), Some(BackupError::WrongKey)));
     let both = v1::BackupRequest { recipients: vec!["age1x".into()], ..by_passphrase(PASSPHRASE) };
     let nonsense = v1::BackupRequest { recipients: vec!["ssh-ed25519 AAAA".into()], ..Default::default() };
     for (request, expected) in [
@@ -117,7 +117,7 @@ async fn a_survivor_without_a_quorum_can_be_backed_up() {
     let mut leadership = fleet.managers[survivor].leadership();
     in_time("the loss of the leader", leadership.wait_for(|known| known.leader.is_none())).await.unwrap();
     let (index, file) = take(&mut control, by_passphrase(PASSPHRASE)).await.unwrap();
-    let opened = backup::open(&file, &BackupKey::Passphrase(SecretBytes::new(PASSPHRASE.to_vec()))).unwrap();
+    let opened = backup::read(&file, &BackupKey::Passphrase(SecretBytes::new(PASSPHRASE.to_vec()))).unwrap();
     assert_eq!((opened.index, opened.state.secrets().len()), (index, 1));
     fleet.stop().await;
 }

@@ -124,7 +124,7 @@ impl Fleet {
 
     /// The index of the leader.
     pub(crate) fn leader(&self) -> usize {
-        self.managers.iter().position(|manager| manager.leadership().borrow().mine).expect("one manager leads")
+        self.managers.iter().position(|manager| manager.leadership().borrow().leads_here).expect("one manager leads")
     }
 
     pub(crate) fn follower(&self) -> usize {
@@ -145,7 +145,7 @@ impl Fleet {
     /// A Unix user who connects to a manager's local socket as a member of the socket's group.
     pub(crate) fn unix_user(&self, manager_index: usize, name: &str) -> ControlClient<Channel> {
         let (local, incoming) = local_channel();
-        let user = LocalUser { name: name.to_owned(), login: None, is_by_group: true };
+        let user = LocalUser { name: name.to_owned(), login: None, is_admitted_by_group: true };
         let connect = move |stream| LocalConnection { stream: Box::new(stream), user: user.clone() };
         self.managers[manager_index].serve_local(ReceiverStream::new(incoming).map(connect));
         channel::control(local)
@@ -191,7 +191,7 @@ fn local_channel() -> (Channel, mpsc::Receiver<DuplexStream>) {
 
 /// Waits until the manager's state meets the condition, which is checked after each change.
 pub(crate) async fn until(manager: &Manager, what: &str, condition: impl Fn(&State) -> bool) {
-    let mut indices = manager.replica().indices();
+    let mut indices = manager.replica().subscribe_index();
     in_time(what, async {
         while !manager.replica().read(&condition) {
             indices.changed().await.unwrap();
@@ -216,7 +216,7 @@ fn config(raft_id: u64, node_id: &str) -> ManagerConfig {
         listen: "127.0.0.1:0".into(),
         advertise: String::new(),
         timing: Timing::default(),
-        kept_entries: 1_000,
+        retained_log_entries: 1_000,
         is_embedded: false,
     }
 }
@@ -238,7 +238,7 @@ struct FakeHooks {
 }
 
 impl Hooks for FakeHooks {
-    fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, std::io::Result<SecretBytes>> {
+    fn generate_with_hook<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, std::io::Result<SecretBytes>> {
         let result = match hook {
             "give" => Ok(SecretBytes::new(format!("given to {secret}").into_bytes())),
             _ => Err(std::io::Error::other("it failed with exit status: 1")),
@@ -247,7 +247,7 @@ impl Hooks for FakeHooks {
     }
 
     /// The definition of a source is the value that it returns.
-    fn ask<'a>(
+    fn query_source<'a>(
         &'a self,
         source: SecretBytes,
         path: &'a str,
@@ -263,7 +263,7 @@ impl Hooks for FakeHooks {
         std::future::ready(read).boxed()
     }
 
-    fn makes(&self, _: &SecretBytes) -> bool {
+    fn generates_values(&self, _: &SecretBytes) -> bool {
         false
     }
 }

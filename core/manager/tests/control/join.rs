@@ -67,7 +67,7 @@ async fn a_worker_and_a_manager_join_with_their_tokens() {
         );
         assert_eq!(node.raft_id, admitted.raft_id);
         assert_eq!(node.certificate.key_fingerprint, key.key_fingerprint);
-        assert_eq!(node.certificate.fingerprint, tls.facts().fingerprint);
+        assert_eq!(node.certificate.fingerprint, tls.certificate_info().fingerprint);
     }
     let joins = fleet.read(|state| {
         let joins = state.audit().filter(|record| record.action == "node.join");

@@ -128,7 +128,7 @@ async fn callers(fleet: &Fleet, manager_index: usize) -> Vec<(&'static str, Chan
     control.remove_node(remove).await.unwrap();
     let gone_tls = fleet.worker_tls(&gone_node);
     until(&fleet.managers[manager_index], "both are removed", |state| {
-        state.subject_removed(&gone_node) && state.subject_removed(&gone.id)
+        state.is_subject_removed(&gone_node) && state.is_subject_removed(&gone.id)
     })
     .await;
     vec![

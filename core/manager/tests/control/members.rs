@@ -46,7 +46,7 @@ async fn a_removed_node_is_disconnected_with_the_reason() {
     control.remove_node(remove("host-w1", true)).await.unwrap();
     in_time("the end of the session", async { while let Ok(Some(_)) = session.message().await {} }).await;
     for place in [leader, fleet.follower()] {
-        until(&fleet.managers[place], "the removal", |state| state.subject_removed("w1")).await;
+        until(&fleet.managers[place], "the removal", |state| state.is_subject_removed("w1")).await;
         let new_client = || channel::dispatcher(line(&fleet.addresses()[place], &fleet.worker_tls("w1")));
         let refused = refusal(async || new_client().session(v1::SessionRequest::default()).await).await;
         assert_eq!(refused, "Permission denied: node w1 was removed from swarm");
@@ -150,7 +150,7 @@ async fn impossible_role_changes_are_refused_with_docker_s_text() {
         let silent_id = format!("m{}", silent + 1);
         let is_lost = |table: &wardroom_manager::StatusTable| {
             let entry = table.entries.get(&silent_id);
-            matches!(entry, Some((_, wardroom_manager::StatusEntry::Lost(_))))
+            matches!(entry, Some((_, wardroom_manager::StatusEntry::Unreachable(_))))
         };
         statuses.wait_for(is_lost).await.unwrap();
     })
@@ -203,6 +203,6 @@ async fn a_leader_can_be_asked_to_step_down_through_a_follower() {
     let nobody = control.step_down(v1::StepDownRequest { to: "host-w9".into() }).await.unwrap_err();
     assert_eq!((nobody.code(), nobody.message()), (Code::NotFound, "node host-w9 not found"));
     let mut leadership = fleet.managers[leader].leadership();
-    in_time("the old leader follows", leadership.wait_for(|known| !known.mine)).await.unwrap();
+    in_time("the old leader follows", leadership.wait_for(|known| !known.leads_here)).await.unwrap();
     fleet.stop().await;
 }

@@ -31,7 +31,7 @@ async fn a_kept_value_comes_back_and_a_revoked_one_does_not() {
     let mut leader = fleet.control(fleet.leader());
     assert_eq!(leader.read_config(read).await.unwrap().into_inner().data, b"one");
     let list = v1::ListRequest { kind: v1::Kind::Secret.into(), ..Default::default() };
-    let listed = v1::Secret::of(leader.list(list).await.unwrap().into_inner().objects.remove(0)).unwrap();
+    let listed = v1::Secret::from_object(leader.list(list).await.unwrap().into_inner().objects.remove(0)).unwrap();
     assert_eq!(listed.versions.iter().map(|version| version.same_as).collect::<Vec<_>>(), [0, 0, 1]);
 
     let again = control.rotate_secret(rotate(v1::Value::earlier(1))).await.unwrap_err();

@@ -47,7 +47,7 @@ async fn a_node_renews_its_certificate_and_leaves() {
     assert_eq!((renewed.role(), renewed.raft_id), (v1::Role::Worker, 0));
     assert_eq!((renewed.address.as_str(), renewed.managers.len()), ("127.0.0.1:2377", 3));
     let known = fleet.managers[place].replica().read(|state| state.find_node("w1").unwrap().clone());
-    assert_eq!(known.certificate.fingerprint, new.facts().fingerprint);
+    assert_eq!(known.certificate.fingerprint, new.certificate_info().fingerprint);
     assert_eq!(known.address, "127.0.0.1:2377");
 
     // A promoted node gets a manager's certificate.

@@ -22,7 +22,7 @@ async fn a_join_token_is_shown_unchanged() {
         |state: &State| state.audit().any(|record| record.action == "join-token.read" && record.object == "worker");
     assert!(fleet.read(read), "the access is recorded before the token is shown");
     assert_eq!(shown.address, fleet.addresses()[fleet.follower()]);
-    let facts = shown.facts.unwrap();
+    let facts = shown.info.unwrap();
     assert_eq!((facts.role(), facts.max_uses, facts.uses), (v1::Role::Worker, 3, 0));
     assert_eq!(facts.expires_at_ms - facts.created_at_ms, 3_600_000);
     let unknown = control.get_join_token(v1::GetJoinTokenRequest { role: 7 }).await.unwrap_err();

@@ -49,14 +49,12 @@ pub enum Event<'a> {
     /// A file into which `render` had written the value no longer contains it.
     CopyErased {
         versions: Versions<'a>,
-        // RENAME: location
-        place: &'a str,
+        location: &'a str,
     },
     /// An operator has written off a copy whose erasure nobody will confirm.
     WrittenOff {
         versions: Versions<'a>,
-        // RENAME: location
-        place: &'a str,
+        location: &'a str,
         reason: &'a str,
     },
     /// The retire hook has revoked the key of a version at its provider.
@@ -169,10 +167,10 @@ impl<'a> Event<'a> {
                 ("secret.revoke", secret.to_string(), versions.join(", "))
             }
             Self::Destroyed { versions, note } => ("secret.destroy", versions.to_string(), note.to_string()),
-            Self::CopyErased { versions, place: location } => {
+            Self::CopyErased { versions, location } => {
                 ("secret.erase", versions.to_string(), format!("{location}{COPY_IS_GONE}"))
             }
-            Self::WrittenOff { versions, place: location, reason } => {
+            Self::WrittenOff { versions, location, reason } => {
                 ("secret.write-off", versions.to_string(), format!("{location}: {reason}"))
             }
             Self::Retired { secret, version, hook } => {
@@ -226,11 +224,11 @@ impl<'a> Event<'a> {
             "secret.revoke" => parse_revocation(object, detail),
             "secret.destroy" => Self::Destroyed { versions: Versions::parse(object), note: detail },
             "secret.erase" => {
-                Self::CopyErased { versions: Versions::parse(object), place: detail.strip_suffix(COPY_IS_GONE)? }
+                Self::CopyErased { versions: Versions::parse(object), location: detail.strip_suffix(COPY_IS_GONE)? }
             }
             "secret.write-off" => {
                 let (location, reason) = split_optional(detail, ": ");
-                Self::WrittenOff { versions: Versions::parse(object), place: location, reason }
+                Self::WrittenOff { versions: Versions::parse(object), location, reason }
             }
             "secret.retire" => {
                 let (version, hook) = detail.strip_prefix('v')?.split_once(", by hook ")?;

@@ -31,13 +31,19 @@ fn changes_of_secrets_are_written_and_read_as_released() {
     check("secret.revoke db v2 [ok] ", &Event::Revoked { versions, note: "" });
     check("secret.destroy db v2 [ok] old", &Event::Destroyed { versions, note: "old" });
     let place = "/a on ember";
-    check("secret.erase db v2 [ok] /a on ember: the rendered copy is gone", &Event::CopyErased { versions, place });
+    check(
+        "secret.erase db v2 [ok] /a on ember: the rendered copy is gone",
+        &Event::CopyErased { versions, location: place },
+    );
     check("secret.retire db [ok] v2, by hook drop", &Event::Retired { secret: "db", version: 2, hook: "drop" });
     let (accounts, note) = (vec!["app_1", "app_2"], "1 session ended");
     let disconnected = Event::Disconnected { secret: "db", version: 2, accounts, note };
     check("secret.disconnect db [ok] v2, app_1 and app_2: 1 session ended", &disconnected);
     check("secret.give-up db [ok] v2: gone", &Event::GivenUp { secret: "db", version: 2, reason: "gone" });
-    check("secret.write-off db v2 [ok] /a on ember: see: 7", &Event::WrittenOff { versions, place, reason: "see: 7" });
+    check(
+        "secret.write-off db v2 [ok] /a on ember: see: 7",
+        &Event::WrittenOff { versions, location: place, reason: "see: 7" },
+    );
 }
 
 #[test]

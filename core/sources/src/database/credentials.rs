@@ -58,7 +58,7 @@ impl<'a> RolePath<'a> {
         }
         let role_path = Self { engine, role, format: Format::parse(format_name, engine)? };
 
-        let user = definition.need(Key::User)?;
+        let user = definition.require(Key::User)?;
         if role == user || role_path.has_account(user) {
             return Err(format!("{user} is the account that the managers use; use another role for programs").into());
         }

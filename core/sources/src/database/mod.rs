@@ -107,15 +107,14 @@ struct NewCredentials<'a> {
 }
 
 /// Returns the names of the two accounts of the role in a path.
-// RENAME: account_names
-pub fn accounts(definition: &Definition, path: &str) -> Result<[String; 2], SourceError> {
+pub fn account_names(definition: &Definition, path: &str) -> Result<[String; 2], SourceError> {
     Ok(RolePath::parse(definition, path)?.account_names())
 }
 
 /// Returns the account whose credentials a value contains, if it is one of the two accounts of the role in `path`.
 pub fn account_in(definition: &Definition, path: &str, value: &SecretBytes) -> Option<String> {
     let (account, _) = credentials::parse_credentials(value)?;
-    accounts(definition, path).ok()?.into_iter().find(|name| name == account)
+    account_names(definition, path).ok()?.into_iter().find(|name| name == account)
 }
 
 /// The statement with which an admin can disable an account manually.
@@ -170,7 +169,7 @@ pub(crate) async fn create_credentials(
     };
     account.check_is_available(role_path.role)?;
 
-    let password = generate_password(value_request.fresh);
+    let password = generate_password(value_request.random_bytes);
     let lifetime = if accounts_expire(request) {
         Some(value_request.max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX))
     } else {

@@ -29,7 +29,7 @@ impl<'a> Server<'a> {
             Kind::Mariadb => (3306, ""),
             _ => (5432, "postgres"),
         };
-        let endpoint = definition.need(Key::Endpoint)?;
+        let endpoint = definition.require(Key::Endpoint)?;
         let (host, port) = split_port(endpoint).unwrap_or((endpoint, default_port));
         let database = definition.get(Key::Database).unwrap_or(default_database);
 

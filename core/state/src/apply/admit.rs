@@ -63,7 +63,7 @@ fn check_token_role(node_role: Role, token_role: Role, hostname: &str) -> Result
 pub(super) fn check_ids(state: &State, node: &Node) -> Result<(), Refusal> {
     let noun = Noun::Node;
     let id = node.id.to_string();
-    if state.subject_removed(&id) {
+    if state.is_subject_removed(&id) {
         return Err(Refusal::IdRetired { noun, id });
     }
     let is_an_operator = state.operators().contains_key(&OperatorId::new(id.as_str()));

@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(verify_chain(state.audit()), Ok(()));
         // Times never decrease, and the cluster's first entries were later than these.
         assert!(state.audit().all(|record| record.at_ms == 1_001));
-        assert_eq!(state.check(), Vec::<String>::new());
+        assert_eq!(state.invariant_violations(), Vec::<String>::new());
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub(super) fn bootstrap(transaction: &mut Transaction<'_>, cluster: &Cluster, no
     if cluster.autolock {
         return Err(Refusal::UnlockKeyMissing);
     }
-    if cluster.worker_token.is(&cluster.manager_token.digest) {
+    if cluster.worker_token.has_digest(&cluster.manager_token.digest) {
         return Err(Refusal::TokenInvalid);
     }
 
@@ -294,9 +294,10 @@ fn check_tokens_are_new(cluster: &Cluster, new: &RotateRoot) -> Result<(), Refus
     check_token(&new.worker_token)?;
     check_token(&new.manager_token)?;
     let old_tokens = [&cluster.worker_token, &cluster.manager_token];
-    let reuses_token =
-        old_tokens.iter().any(|old| old.is(&new.worker_token.digest) || old.is(&new.manager_token.digest));
-    if reuses_token || new.worker_token.is(&new.manager_token.digest) {
+    let reuses_token = old_tokens
+        .iter()
+        .any(|old| old.has_digest(&new.worker_token.digest) || old.has_digest(&new.manager_token.digest));
+    if reuses_token || new.worker_token.has_digest(&new.manager_token.digest) {
         return Err(Refusal::TokenInvalid);
     }
     Ok(())

@@ -93,7 +93,7 @@ pub(super) fn confirm_unlock_key(transaction: &mut Transaction<'_>, epoch: u32) 
         Some(record) if record.epoch == epoch => record,
         _ => return Err(Refusal::UnlockKeyGone { epoch, current: keys.unlock_epoch() }),
     };
-    if record.is_kept() {
+    if record.is_confirmed() {
         return Ok(());
     }
     if !transaction.state.cluster().is_some_and(|cluster| cluster.autolock) {
@@ -105,7 +105,7 @@ pub(super) fn confirm_unlock_key(transaction: &mut Transaction<'_>, epoch: u32) 
     let now_ms = transaction.now_ms;
     transaction.edit_keys(|keys| {
         if let Some(record) = &mut keys.unlock_key {
-            record.kept_at_ms = now_ms;
+            record.confirmed_at_ms = now_ms;
         }
     });
     let dek_order = order_new_deks(transaction, reason);
@@ -135,15 +135,15 @@ fn store_unlock_key(transaction: &mut Transaction<'_>, new_key: &NewUnlockKey, e
         since_ms: transaction.now_ms,
         by: transaction.actor.name.clone(),
         enables_autolock,
-        kept_at_ms: 0,
+        confirmed_at_ms: 0,
     };
     transaction.edit_keys(|keys| {
         let previous = keys.unlock_key.replace(record);
         // No disk needs a key that was never confirmed.
         if let Some(previous) = previous
-            && previous.is_kept()
+            && previous.is_confirmed()
         {
-            keys.earlier.insert(previous.epoch, previous.encrypted);
+            keys.earlier_unlock_keys.insert(previous.epoch, previous.encrypted);
         }
     });
 }
@@ -166,7 +166,7 @@ pub(super) fn check_dek_order_limit(state: &State) -> Result<(), Refusal> {
     }
     let Some(oldest) = state.keys().unfinished_orders().next() else { return Ok(()) };
 
-    let pending_ids = state.owing(oldest.number);
+    let pending_ids = state.pending_managers(oldest.number);
     let pending_nodes = pending_ids.iter().filter_map(|id| state.nodes().get(id));
     let pending_managers = pending_nodes.map(|node| node.hostname.clone()).collect();
     Err(Refusal::OrdersTooMany { orders: unfinished_count, pending_managers })
@@ -175,7 +175,7 @@ pub(super) fn check_dek_order_limit(state: &State) -> Result<(), Refusal> {
 /// Orders every manager to switch to a new DEK, and returns the number of the order. This function neither checks the
 /// limit of unfinished orders nor writes an audit record.
 pub(super) fn order_new_deks(transaction: &mut Transaction<'_>, reason: DekOrderReason) -> u64 {
-    let number = transaction.state.keys().last_order.saturating_add(1);
+    let number = transaction.state.keys().last_dek_order.saturating_add(1);
     let dek_order = DekOrder {
         number,
         reason,
@@ -186,15 +186,15 @@ pub(super) fn order_new_deks(transaction: &mut Transaction<'_>, reason: DekOrder
         finished_at_ms: 0,
     };
     transaction.edit_keys(|keys| {
-        keys.last_order = number;
-        keys.orders.push_back(dek_order);
+        keys.last_dek_order = number;
+        keys.dek_orders.push_back(dek_order);
     });
     number
 }
 
 /// Says how many managers have not fulfilled the DEK order, such as `2 managers owe it`.
 pub(super) fn describe_pending_managers(state: &State, dek_order: u64) -> String {
-    let pending_count = state.owing(dek_order).len();
+    let pending_count = state.pending_managers(dek_order).len();
     let verb = if pending_count == 1 { "owes" } else { "owe" };
     format!("{} {verb} it", counted(pending_count, "manager"))
 }
@@ -215,7 +215,7 @@ pub(super) fn record_reported_keys(
     let now_ms = transaction.now_ms;
     transaction.edit_keys(|keys| {
         for dek_order in unfinished_orders_mut(keys) {
-            if dek_order.number <= reported.order {
+            if dek_order.number <= reported.dek_order {
                 dek_order.done.entry(id.clone()).or_insert(now_ms);
             } else {
                 // The manager may have fulfilled the order before, and then restarted with an older keyring.
@@ -234,12 +234,12 @@ fn check_reported_keys(state: &State, id: &NodeId, reported: &ManagerKeys) -> Re
     if !node.is_in_raft() {
         return Err(Refusal::NotAManager { node: node.hostname.clone() });
     }
-    if reported.order > state.keys().last_order {
-        let what = format!("fulfilled DEK order {}", reported.order);
+    if reported.dek_order > state.keys().last_dek_order {
+        let what = format!("fulfilled DEK order {}", reported.dek_order);
         return Err(Refusal::KeysUnknown { node: node.hostname.clone(), what });
     }
     // No disk can use a key that has not been confirmed yet.
-    let (confirmed_epoch, _) = state.keys().kept_unlock_key();
+    let (confirmed_epoch, _) = state.keys().confirmed_unlock_key();
     if reported.kek_epoch > confirmed_epoch {
         let what = format!("an unlock key of epoch {}", reported.kek_epoch);
         return Err(Refusal::KeysUnknown { node: node.hostname.clone(), what });
@@ -261,7 +261,7 @@ pub(super) fn forget_manager(transaction: &mut Transaction<'_>, id: &NodeId) {
 }
 
 fn unfinished_orders_mut(keys: &mut ClusterKeys) -> impl Iterator<Item = &mut DekOrder> {
-    keys.orders.iter_mut().filter(|dek_order| !dek_order.is_finished())
+    keys.dek_orders.iter_mut().filter(|dek_order| !dek_order.is_finished())
 }
 
 /// Finishes DEK orders, and deletes old orders and unlock keys. Must be called after the managers or their keys have
@@ -276,7 +276,7 @@ pub(super) fn update_key_progress(transaction: &mut Transaction<'_>) {
 fn finish_fulfilled_orders(transaction: &mut Transaction<'_>) {
     let unfinished_numbers = transaction.state.keys().unfinished_orders().map(|dek_order| dek_order.number);
     let fulfilled_numbers: Vec<u64> =
-        unfinished_numbers.filter(|number| transaction.state.owing(*number).is_empty()).collect();
+        unfinished_numbers.filter(|number| transaction.state.pending_managers(*number).is_empty()).collect();
     // A time of 0 would mean that the order is not finished.
     let finished_at_ms = transaction.now_ms.max(1);
 
@@ -293,7 +293,7 @@ fn finish_fulfilled_orders(transaction: &mut Transaction<'_>) {
 
 /// Gives the reason for a DEK order and the managers that have fulfilled it, such as `db v1 shredded: harbour, opal`.
 fn describe_finished_order(state: &State, number: u64) -> String {
-    let Some(dek_order) = state.keys().order(number) else { return String::new() };
+    let Some(dek_order) = state.keys().dek_order(number) else { return String::new() };
     let managers = dek_order.done.keys().filter_map(|id| state.nodes().get(id));
     let hostnames: Vec<&str> = managers.map(|node| node.hostname.as_str()).collect();
     shorten(&format!("{}: {}", dek_order.reason, hostnames.join(", ")), 500)
@@ -301,13 +301,13 @@ fn describe_finished_order(state: &State, number: u64) -> String {
 
 /// Deletes the finished DEK orders beyond the newest [`FINISHED_ORDERS_KEPT`].
 fn delete_oldest_finished_orders(transaction: &mut Transaction<'_>) {
-    let finished_count = transaction.state.keys().orders.iter().filter(|dek_order| dek_order.is_finished()).count();
+    let finished_count = transaction.state.keys().dek_orders.iter().filter(|dek_order| dek_order.is_finished()).count();
     let mut surplus_count = finished_count.saturating_sub(FINISHED_ORDERS_KEPT);
     if surplus_count == 0 {
         return;
     }
     transaction.edit_keys(|keys| {
-        keys.orders.retain(|dek_order| {
+        keys.dek_orders.retain(|dek_order| {
             let is_surplus = dek_order.is_finished() && surplus_count > 0;
             if is_surplus {
                 surplus_count -= 1;
@@ -322,7 +322,7 @@ fn delete_unneeded_unlock_keys(transaction: &mut Transaction<'_>) {
     let Some(oldest_needed) = transaction.state.oldest_reported_unlock_epoch() else {
         return;
     };
-    if transaction.state.keys().earlier.keys().any(|epoch| *epoch < oldest_needed) {
-        transaction.edit_keys(|keys| keys.earlier.retain(|epoch, _| *epoch >= oldest_needed));
+    if transaction.state.keys().earlier_unlock_keys.keys().any(|epoch| *epoch < oldest_needed) {
+        transaction.edit_keys(|keys| keys.earlier_unlock_keys.retain(|epoch, _| *epoch >= oldest_needed));
     }
 }

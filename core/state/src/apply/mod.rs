@@ -72,7 +72,7 @@ impl State {
     /// Applies one log entry. Returns one event for each changed object, sorted by [`crate::event::ObjectKey`], so a
     /// command without an effect returns no events. A refusal changes only [`State::index`].
     pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<Vec<Event>, Refusal> {
-        self.pass_over(index);
+        self.advance_index(index);
         if self.cluster().is_none() && !matches!(proposal.command, Command::Bootstrap { .. }) {
             return Err(Refusal::NotBootstrapped);
         }
@@ -166,7 +166,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::ShredSecret { secret, version, expected } => revoke::shred(transaction, secret, *version, *expected)?,
         Command::RecordKeys { node, keys } => manager_keys::record_reported_keys(transaction, node, keys)?,
         Command::NoteAccess { action, object, detail } => audit::note_access(transaction, action, object, detail),
-        Command::KeepUnlockKey { epoch } => manager_keys::confirm_unlock_key(transaction, *epoch)?,
+        Command::ConfirmUnlockKey { epoch } => manager_keys::confirm_unlock_key(transaction, *epoch)?,
         Command::RollbackService { id, expected } => service::roll_back(transaction, id, *expected)?,
         Command::UpdateServices { updates } => {
             let changes = updates.iter().map(|update| SpecChange {
@@ -202,7 +202,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         }
         Command::All(commands) => apply_atomically(transaction, commands)?,
         Command::EraseOld { rotation } => transaction.set_erase_old(rotation, true),
-        Command::SetNodeFacts { node, facts } => {
+        Command::SetNodeInfo { node, info: facts } => {
             transaction.state.require(node)?;
             transaction.set_node_info(node, facts);
         }
@@ -215,7 +215,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::AllowRunners { allowed } => runner::allow(transaction, *allowed),
         Command::CloseCopies { copies, closure } => unconfirmed_copy::close(transaction, copies, closure),
         Command::SetIssuerCa { operator, pem } => runner::set_issuer_ca(transaction, operator, pem)?,
-        Command::SetValueEnd { secret, version, end } => {
+        Command::SetValueExpiry { secret, version, expiry: end } => {
             version::set_expiry(transaction, secret, version, end.as_ref())?;
         }
         Command::Monitoring(change) => monitoring::apply(transaction, change)?,

@@ -339,7 +339,7 @@ pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &No
 /// Checks that the survivor was not removed, that its key is unique, and that its Raft id is either its own or unused.
 fn check_survivor(state: &State, survivor: &Node) -> Result<(), Refusal> {
     let id = survivor.id.to_string();
-    if state.subject_removed(&id) {
+    if state.is_subject_removed(&id) {
         return Err(Refusal::IdRetired { noun: Noun::Node, id });
     }
     check_key_is_unique(state, &survivor.id, &survivor.certificate)?;

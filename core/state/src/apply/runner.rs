@@ -106,7 +106,8 @@ mod tests {
             created_by: String::new(),
             version_index: 0,
         };
-        let runner = Runner { secrets: vec!["prod.*".into()], ends_at_ms, token_digest: [9; 32], identity: None };
+        let runner =
+            Runner { secrets: vec!["prod.*".into()], expires_at_ms: ends_at_ms, token_digest: [9; 32], identity: None };
         Command::AddRunner { operator, runner }
     }
 
@@ -195,10 +196,10 @@ mod tests {
         script.play(admit(&runner("r4"), 9));
         let refused = script.play(admit(&runner("r5"), 9));
         assert!(refused.starts_with("Precondition: runner ci has started 4 programs within an hour"), "{refused}");
-        assert!(script.state.subject_removed("r1"));
+        assert!(script.state.is_subject_removed("r1"));
         script.state.base.at_ms += 3_600_000;
         script.play(admit(&runner("r5"), 9));
-        assert!(!script.state.subject_removed("r1") && !script.state.is_runner(&NodeId::new("r1")));
+        assert!(!script.state.is_subject_removed("r1") && !script.state.is_runner(&NodeId::new("r1")));
         assert!(script.state.is_runner(&NodeId::new("r2")), "it is still a node");
     }
 }

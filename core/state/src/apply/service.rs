@@ -38,7 +38,7 @@ pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &S
         spec,
         previous: None,
         generation: 1,
-        earlier: BTreeMap::new(),
+        earlier_run_specs: BTreeMap::new(),
         update_status: None,
         created_at_ms: transaction.now_ms,
         updated_at_ms: transaction.now_ms,
@@ -101,7 +101,7 @@ fn check_has_usable_value(state: &State, grant: &Grant) -> Result<(), Refusal> {
     {
         state.check_value_not_withdrawn(secret, pinned_version.fingerprint)?;
     }
-    if state.version_wanted(grant).is_some() {
+    if state.granted_version(grant).is_some() {
         return Ok(());
     }
 
@@ -279,7 +279,7 @@ fn replace_spec(
     transaction.edit(id, |service| {
         let old_spec = std::mem::replace(&mut service.spec, spec);
         if old_spec.run != service.spec.run {
-            service.earlier.insert(service.generation, old_spec.run);
+            service.earlier_run_specs.insert(service.generation, old_spec.run);
             service.generation = service.generation.saturating_add(1);
         }
         service.previous = previous;
@@ -298,7 +298,7 @@ fn mark_matching_tasks_current(transaction: &mut Transaction<'_>, id: &ServiceId
     let matching_tasks: Vec<TaskId> = transaction
         .state
         .tasks_of(id)
-        .filter(|task| task.generation != generation && service.run_of(task.generation) == Some(&service.spec.run))
+        .filter(|task| task.generation != generation && service.run_spec_of(task.generation) == Some(&service.spec.run))
         .map(|task| task.id.clone())
         .collect();
     for task in matching_tasks {
@@ -317,8 +317,7 @@ impl Service {
 impl State {
     /// The names of the shared secrets that `spec` grants and `other` does not. A secret is shared if the service
     /// belongs to a team and the secret does not belong to that team.
-    // RENAME: shared_secrets_only_in
-    pub fn shares_only_in<'a>(
+    pub fn shared_secrets_only_in<'a>(
         &'a self,
         spec: &'a ServiceSpec,
         other: &'a ServiceSpec,
@@ -339,7 +338,7 @@ impl State {
         };
         for grant in &previous.grants {
             if let Some(version) = grant.pinned
-                && self.version_wanted(grant).is_none()
+                && self.granted_version(grant).is_none()
             {
                 let secret = self.secret_name(&grant.secret).to_owned();
                 return Err(Refusal::WayBackGone { service: service.spec.name.clone(), secret, version });

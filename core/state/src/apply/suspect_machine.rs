@@ -130,12 +130,12 @@ pub(super) fn write_off(
 ) {
     for id in nodes {
         let Some(mut machine) = transaction.state.suspect_machines().get(id).cloned() else { continue };
-        let location = machine.place();
+        let location = machine.location();
         let reason = shorten(reason, 500);
         if let Some(values) = values {
             let secret = transaction.state.secret_name(&values.secret).to_owned();
             let versions = Versions { secret: &secret, number: values.version };
-            transaction.audit_event(&Event::WrittenOff { versions, place: &location, reason: &reason });
+            transaction.audit_event(&Event::WrittenOff { versions, location: &location, reason: &reason });
             machine.written_off.insert(values.clone());
             store(transaction, id, Some(machine));
         } else {

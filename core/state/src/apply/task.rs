@@ -261,7 +261,7 @@ fn replace_files(transaction: &mut Transaction<'_>, id: &TaskId, files: &[Secret
     let Some(node) = node else { return };
     for old_file in &old_files {
         let key = key_for_file(id, &node, old_file);
-        if !new_files.iter().any(|new_file| key.is_of(new_file)) {
+        if !new_files.iter().any(|new_file| key.matches_file(new_file)) {
             order_erasure(transaction, &key);
         }
     }

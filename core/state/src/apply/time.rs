@@ -160,7 +160,7 @@ mod tests {
     fn apply_at(state: &mut State, at_ms: i64, command: Command) {
         let actor = Actor { name: "system".into(), from: "local".into() };
         state.apply(state.index() + 1, &Proposal { at_ms, actor, command }).unwrap();
-        assert_eq!(state.check(), Vec::<String>::new());
+        assert_eq!(state.invariant_violations(), Vec::<String>::new());
     }
 
     #[test]

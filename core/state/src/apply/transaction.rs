@@ -268,12 +268,14 @@ impl<'a> Transaction<'a> {
     /// event and `version_index` stays the same.
     pub(super) fn remove_unused_run_specs(&mut self, id: &ServiceId) {
         let Some(service) = self.state.services().get(id) else { return };
-        if service.earlier.is_empty() {
+        if service.earlier_run_specs.is_empty() {
             return;
         }
         self.save_for_undo(id);
         let used_generations: BTreeSet<u64> = self.state.tasks_of(id).map(|task| task.generation).collect();
-        self.state.edit(id, |service| service.earlier.retain(|generation, _| used_generations.contains(generation)));
+        self.state.edit(id, |service| {
+            service.earlier_run_specs.retain(|generation, _| used_generations.contains(generation));
+        });
     }
 
     /// Changes a file record, and updates its `since_ms` if its state has changed.
@@ -326,7 +328,7 @@ impl<'a> Transaction<'a> {
 
     /// Replaces what a node has reported about its platform and engine.
     pub(super) fn set_node_info(&mut self, id: &NodeId, info: &BTreeMap<String, String>) {
-        if self.state.has_format_4() && self.state.node_facts(id) != info {
+        if self.state.has_format_4() && self.state.node_info(id) != info {
             // An empty map is stored as no entry, so that equal states have equal encodings.
             let entry = if info.is_empty() { None } else { Some(info.clone()) };
             self.set_entry(NODE_INFO, |state| &mut state.format4.node_info, id, entry);

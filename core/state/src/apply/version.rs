@@ -28,7 +28,7 @@ use super::transaction::Transaction;
 use crate::model::credential::{Credential, Kind};
 use crate::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use crate::model::ids::{NodeId, SecretId, VersionId};
-use crate::model::secret::{Secret, ValueEnd, Version, VersionState};
+use crate::model::secret::{Secret, ValueExpiry, Version, VersionState};
 use crate::model::task::Task;
 use crate::refusal::Refusal;
 use crate::store::State;
@@ -273,12 +273,12 @@ pub(super) fn set_expiry(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
     version_id: &VersionId,
-    expiry: Option<&ValueEnd>,
+    expiry: Option<&ValueExpiry>,
 ) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let version = secret.require_version(version_id)?;
     let number = version.number;
-    if transaction.state.format() < 6 || transaction.state.value_end(id, number) == expiry {
+    if transaction.state.format() < 6 || transaction.state.value_expiry(id, number) == expiry {
         return Ok(());
     }
     let is_created_by_this_entry =

@@ -12,7 +12,7 @@ use crate::model::rotation::RotationCause;
 use crate::model::secret::Schedule;
 use crate::model::service::{Executor, OnChange, ServiceSpec};
 use crate::model::task::SecretFile;
-use crate::validate::{CONFIG, SECRET_SIZE_LIMIT, SOURCE, TEMPLATE};
+use crate::validate::{CONFIG_PREFIX, SECRET_SIZE_LIMIT, SOURCE_PREFIX, TEMPLATE_START};
 
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(TYPICAL_ENCODED_SIZE);
@@ -44,7 +44,7 @@ impl Command {
             | Self::Monitoring(MonitoringChange::NoteDelivery { delivery: Delivery::Refused { .. }, .. }) => 7,
             Self::CloseCopies { .. }
             | Self::SetIssuerCa { .. }
-            | Self::SetValueEnd { .. }
+            | Self::SetValueExpiry { .. }
             | Self::Monitoring(_)
             | Self::Team(_) => 6,
             Self::CreateSecret(new) if is_large_config(&new.version) => 5,
@@ -71,10 +71,10 @@ impl Command {
     /// format.
     fn needs_format_4(&self) -> bool {
         match self {
-            Self::ReportWithReads { .. } | Self::EraseOld { .. } | Self::SetNodeFacts { .. } => true,
+            Self::ReportWithReads { .. } | Self::EraseOld { .. } | Self::SetNodeInfo { .. } => true,
             Self::CreateSecret(new) => {
-                new.name.starts_with(CONFIG)
-                    || new.name.starts_with(SOURCE)
+                new.name.starts_with(CONFIG_PREFIX)
+                    || new.name.starts_with(SOURCE_PREFIX)
                     || matches!(new.schedule, Some(Schedule::Follow { .. }))
             }
             Self::UpdateRetention(new) => matches!(new.schedule, Some(Some(Schedule::Follow { .. }))),
@@ -110,8 +110,8 @@ fn format_of_spec(spec: &ServiceSpec) -> u8 {
     let needs_format_4 = spec.grants.iter().any(|grant| grant.on_change == OnChange::Auto)
         || matches!(spec.run.executor, Executor::ContainerWith(_))
         || spec.constraints.iter().any(Constraint::is_on_node_info)
-        || spec.run.hostname.contains(TEMPLATE)
-        || spec.run.mounts.iter().any(|mount| mount.source.contains(TEMPLATE));
+        || spec.run.hostname.contains(TEMPLATE_START)
+        || spec.run.mounts.iter().any(|mount| mount.source.contains(TEMPLATE_START));
     if needs_format_4 { 4 } else { OLDEST_FORMAT }
 }
 

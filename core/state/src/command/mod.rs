@@ -22,7 +22,7 @@ use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
 use crate::model::operator::Operator;
 use crate::model::rotation::{RotationCause, RotationPhase, RotationProgress, RotationSteer};
 use crate::model::runner::Runner;
-use crate::model::secret::{EncryptedValue, Schedule, Template, ValueEnd};
+use crate::model::secret::{EncryptedValue, Schedule, Template, ValueExpiry};
 use crate::model::service::{ServiceSpec, UpdateState};
 use crate::model::task::{SecretFile, TaskState};
 use crate::model::unconfirmed_copy::{Closure, SecretValues, SwarmCopy, Syncing};
@@ -148,8 +148,7 @@ pub enum Command {
     },
     /// Confirms that an operator has stored the current unlock key safely. From then on the managers' disks need it.
     /// Orders a new DEK.
-    // RENAME: ConfirmUnlockKey
-    KeepUnlockKey { epoch: u32 },
+    ConfirmUnlockKey { epoch: u32 },
     /// Restores the previous spec. As in Docker, the current spec becomes the previous one.
     RollbackService { id: ServiceId, expected: Option<u64> },
     /// Updates several services, all of them or none.
@@ -186,12 +185,7 @@ pub enum Command {
     /// Destroys the previous version once that rotation is done.
     EraseOld { rotation: RotationId },
     /// Replaces the data that a node's agent reports about its platform and engine.
-    // RENAME: SetNodeInfo
-    SetNodeFacts {
-        node: NodeId,
-        // RENAME: info
-        facts: BTreeMap<String, String>,
-    },
+    SetNodeInfo { node: NodeId, info: BTreeMap<String, String> },
     /// The commands from here on belong to format 5. They are proposed only once every manager supports it.
     ///
     /// Sets the state's time back to that of the proposal, after a wrong clock has moved it ahead. Timeouts that
@@ -223,13 +217,7 @@ pub enum Command {
     /// identity issuer.
     SetIssuerCa { operator: OperatorId, pem: String },
     /// Sets or clears the expiry date of a version's value.
-    // RENAME: SetValueExpiry
-    SetValueEnd {
-        secret: SecretId,
-        version: VersionId,
-        // RENAME: expiry
-        end: Option<ValueEnd>,
-    },
+    SetValueExpiry { secret: SecretId, version: VersionId, expiry: Option<ValueExpiry> },
     /// Changes the record of findings, alerts and backups.
     Monitoring(MonitoringChange),
     /// Changes teams, their members, or the roles of Unix users.

@@ -29,8 +29,7 @@ macro_rules! ensure {
 
 impl State {
     /// Describes every broken invariant. The list is empty if the state is valid. This reads the whole state.
-    // RENAME: invariant_violations
-    pub fn check(&self) -> Vec<String> {
+    pub fn invariant_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
         check_members(self, &mut violations);
         check_keys(self, &mut violations);
@@ -70,7 +69,7 @@ fn check_secret(state: &State, secret: &Secret, violations: &mut Vec<String>) {
         if secret.current == Some(number) {
             ensure!(violations, credential.must_keep_working(), "{name} v{number} is current, but withdrawn");
         }
-        if credential.kept.is_some() {
+        if credential.retained_value.is_some() {
             ensure!(violations, credential.works(), "{name} v{number} keeps a withdrawn value");
         }
     }
@@ -140,14 +139,14 @@ fn check_grants(state: &State, service: &str, grants: &[Grant], violations: &mut
 /// Checks that the service has the run spec of each of its tasks, and no earlier run spec without a task.
 fn check_run_specs(state: &State, service: &Service, violations: &mut Vec<String>) {
     let name = &service.spec.name;
-    let mut unused: BTreeSet<u64> = service.earlier.keys().copied().collect();
+    let mut unused: BTreeSet<u64> = service.earlier_run_specs.keys().copied().collect();
     for task in state.tasks_of(&service.id) {
         unused.remove(&task.generation);
-        let has_run_spec = service.run_of(task.generation).is_some();
+        let has_run_spec = service.run_spec_of(task.generation).is_some();
         ensure!(violations, has_run_spec, "task {} has no run spec of generation {}", task.name, task.generation);
     }
     ensure!(violations, unused.is_empty(), "service {name} keeps run specs of generations without tasks: {unused:?}");
-    let all_are_earlier = service.earlier.keys().all(|generation| *generation < service.generation);
+    let all_are_earlier = service.earlier_run_specs.keys().all(|generation| *generation < service.generation);
     ensure!(violations, all_are_earlier, "service {name} keeps a run spec of a later generation");
 }
 
@@ -159,7 +158,7 @@ fn check_task(state: &State, task: &Task, violations: &mut Vec<String>) {
     if let Some(node) = &task.node
         && !state.nodes().contains_key(node)
     {
-        let has_stopped_on_removed_node = !task.is_live() && state.subject_removed(node.as_str());
+        let has_stopped_on_removed_node = !task.is_live() && state.is_subject_removed(node.as_str());
         ensure!(violations, has_stopped_on_removed_node, "task {name} is on a missing node");
     }
 
@@ -192,7 +191,7 @@ fn check_task_file(state: &State, task: &Task, file: &SecretFile, violations: &m
     if task.node.is_some() {
         let is_tracked = state
             .file_records_of_task(&task.id)
-            .any(|(key, file_record)| key.is_of(file) && !file_record.erasure_pending);
+            .any(|(key, file_record)| key.matches_file(file) && !file_record.erasure_pending);
         ensure!(violations, is_tracked, "file {} of task {name} has no holding, or an owed one", file.target);
     }
 }
@@ -328,7 +327,7 @@ fn check_nodes(state: &State, violations: &mut Vec<String>) {
 
         let key = node.certificate.key_fingerprint.as_str();
         ensure!(violations, key.is_empty() || keys.insert(key), "node {name} has another node's key");
-        ensure!(violations, !state.subject_removed(node.id.as_str()), "node {name} was removed but still exists");
+        ensure!(violations, !state.is_subject_removed(node.id.as_str()), "node {name} was removed but still exists");
     }
 }
 
@@ -338,7 +337,7 @@ fn check_operators(state: &State, violations: &mut Vec<String>) {
         let name = &operator.name;
         ensure!(violations, *id == operator.id, "operator {id} is stored under another id");
         ensure!(violations, names.insert(name.to_lowercase()), "two operators are called {name}");
-        ensure!(violations, !state.subject_removed(id.as_str()), "operator {name} was removed but still exists");
+        ensure!(violations, !state.is_subject_removed(id.as_str()), "operator {name} was removed but still exists");
         let is_a_node = state.nodes().keys().any(|node| node.as_str() == id.as_str());
         ensure!(violations, !is_a_node, "operator {name} has a node's id");
     }
@@ -357,7 +356,7 @@ fn check_tombstones(state: &State, violations: &mut Vec<String>) {
 fn check_tokens(cluster: &Cluster, violations: &mut Vec<String>) {
     let worker = &cluster.worker_token;
     let manager = &cluster.manager_token;
-    ensure!(violations, !worker.is(&manager.digest), "the join tokens for managers and workers are the same");
+    ensure!(violations, !worker.has_digest(&manager.digest), "the join tokens for managers and workers are the same");
     ensure!(violations, !is_overused(worker) && !is_overused(manager), "a join token was used more often than allowed");
 }
 
@@ -384,11 +383,11 @@ fn check_keys(state: &State, violations: &mut Vec<String>) {
         check_unfinished_order(state, keys, dek_order, violations);
     }
 
-    let (confirmed_epoch, _) = keys.kept_unlock_key();
+    let (confirmed_epoch, _) = keys.confirmed_unlock_key();
     for (id, reported) in &keys.managers {
         let is_manager = state.nodes().get(id).is_some_and(Node::is_in_raft);
         ensure!(violations, is_manager, "keys of {id}, which is not a manager, are still stored");
-        let is_plausible = reported.order <= keys.last_order && reported.kek_epoch <= confirmed_epoch;
+        let is_plausible = reported.dek_order <= keys.last_dek_order && reported.kek_epoch <= confirmed_epoch;
         ensure!(violations, is_plausible, "{id} has unknown orders or unlock keys");
     }
 }
@@ -400,7 +399,7 @@ fn check_unlock_keys(state: &State, keys: &ClusterKeys, violations: &mut Vec<Str
         ensure!(violations, is_valid, "the unlock key of epoch {} was never made", record.epoch);
     }
     let oldest_needed = state.oldest_reported_unlock_epoch().unwrap_or(FIRST_UNLOCK_KEY);
-    for epoch in keys.earlier.keys() {
+    for epoch in keys.earlier_unlock_keys.keys() {
         let is_earlier = *epoch < keys.unlock_epoch() && *epoch > FIRST_UNLOCK_KEY;
         ensure!(violations, is_earlier, "the unlock key of epoch {epoch} is not an earlier one");
         ensure!(violations, *epoch >= oldest_needed, "no manager needs the unlock key of epoch {epoch} any more");
@@ -409,9 +408,9 @@ fn check_unlock_keys(state: &State, keys: &ClusterKeys, violations: &mut Vec<Str
 
 /// Checks the numbering of the DEK orders, and that there are not too many.
 fn check_dek_orders(keys: &ClusterKeys, violations: &mut Vec<String>) {
-    let numbers: Vec<u64> = keys.orders.iter().map(|dek_order| dek_order.number).collect();
+    let numbers: Vec<u64> = keys.dek_orders.iter().map(|dek_order| dek_order.number).collect();
     ensure!(violations, numbers.is_sorted_by(|one, next| one < next), "the orders are out of order");
-    let next_number_is_unused = numbers.last().is_none_or(|newest| *newest <= keys.last_order);
+    let next_number_is_unused = numbers.last().is_none_or(|newest| *newest <= keys.last_dek_order);
     ensure!(violations, next_number_is_unused, "an order's number can be given again");
 
     let unfinished = keys.unfinished_orders().count();
@@ -423,9 +422,9 @@ fn check_dek_orders(keys: &ClusterKeys, violations: &mut Vec<String>) {
 /// Checks that an unfinished DEK order still waits for a manager, and lists exactly those that have fulfilled it.
 fn check_unfinished_order(state: &State, keys: &ClusterKeys, dek_order: &DekOrder, violations: &mut Vec<String>) {
     let number = dek_order.number;
-    let has_pending_managers = !state.owing(number).is_empty();
+    let has_pending_managers = !state.pending_managers(number).is_empty();
     ensure!(violations, has_pending_managers, "every manager has fulfilled order {number}, but it is not finished");
-    let fulfilled_by = keys.managers.iter().filter(|(_, reported)| reported.order >= number).map(|(id, _)| id);
+    let fulfilled_by = keys.managers.iter().filter(|(_, reported)| reported.dek_order >= number).map(|(id, _)| id);
     let list_agrees = dek_order.done.keys().eq(fulfilled_by);
     ensure!(violations, list_agrees, "order {number} lists other managers than those that have fulfilled it");
 }

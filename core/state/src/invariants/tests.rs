@@ -15,7 +15,7 @@ use crate::testing::{Script, keep, lock, record, secret, service_id};
 fn check(break_it: impl FnOnce(&mut BaseState), expected: &str) {
     let mut base = Script::with_web(&["db"]).state.base;
     break_it(&mut base);
-    let broken = State { indexes: Indexes::build(&base), base, ..State::default() }.check();
+    let broken = State { indexes: Indexes::build(&base), base, ..State::default() }.invariant_violations();
     assert!(broken.iter().any(|line| line.contains(expected)), "{expected:?} is not in {broken:?}");
 }
 
@@ -57,8 +57,8 @@ fn every_broken_invariant_is_reported() {
     check(|base| base.file_records.change_all(|file_record| file_record.verified = true), "proven, not there");
     check(|base| base.tasks = Objects::default(), "the task is missing");
     check(|base| task(base).generation = 2, "has no run spec of generation 2");
-    check(|base| drop(web(base).earlier.insert(0, RunSpec::default())), "generations without tasks: {0}");
-    check(|base| drop(web(base).earlier.insert(2, RunSpec::default())), "a later generation");
+    check(|base| drop(web(base).earlier_run_specs.insert(0, RunSpec::default())), "generations without tasks: {0}");
+    check(|base| drop(web(base).earlier_run_specs.insert(2, RunSpec::default())), "a later generation");
     check(
         |base| {
             web(base).update_status = Some(UpdateStatus {
@@ -86,7 +86,7 @@ fn every_broken_invariant_is_reported() {
 fn indexes_are_compared_with_the_facts() {
     let mut state = Script::with_web(&["db"]).state;
     state.indexes.secret_names = crate::store::names::Names::default();
-    assert_eq!(state.check(), ["the indexes differ from the facts"]);
+    assert_eq!(state.invariant_violations(), ["the indexes differ from the facts"]);
 }
 
 fn member<'a>(base: &'a mut BaseState, id: &str) -> &'a mut Node {
@@ -202,7 +202,7 @@ fn check_keys(break_it: impl FnOnce(&mut BaseState), expected: &str) {
     script.play(keep(3));
     let mut base = script.state.base;
     break_it(&mut base);
-    let broken = State { indexes: Indexes::build(&base), base, ..State::default() }.check();
+    let broken = State { indexes: Indexes::build(&base), base, ..State::default() }.invariant_violations();
     assert!(broken.iter().any(|line| line.contains(expected)), "{expected:?} is not in {broken:?}");
 }
 
@@ -221,15 +221,15 @@ fn inconsistent_keys_are_reported() {
     for epoch in [1, 3] {
         check_keys(
             |base| {
-                base.keys.earlier.insert(epoch, vec![1].into());
+                base.keys.earlier_unlock_keys.insert(epoch, vec![1].into());
             },
             &format!("the unlock key of epoch {epoch} is not an earlier one"),
         );
     }
     check_keys(|base| reported_keys(base).kek_epoch = 3, "no manager needs the unlock key of epoch 2 any more");
     check_keys(|base| reported_keys(base).kek_epoch = 4, "unknown orders or unlock keys");
-    check_keys(|base| reported_keys(base).order = 9, "unknown orders or unlock keys");
-    check_keys(|base| reported_keys(base).order = 2, "every manager has fulfilled order 2, but it is not finished");
+    check_keys(|base| reported_keys(base).dek_order = 9, "unknown orders or unlock keys");
+    check_keys(|base| reported_keys(base).dek_order = 2, "every manager has fulfilled order 2, but it is not finished");
     check_keys(
         |base| {
             let reported_keys = reported_keys(base).clone();
@@ -237,18 +237,18 @@ fn inconsistent_keys_are_reported() {
         },
         "keys of n1, which is not a manager",
     );
-    check_keys(|base| base.keys.orders.swap(0, 1), "the orders are out of order");
-    check_keys(|base| base.keys.last_order = 1, "can be given again");
+    check_keys(|base| base.keys.dek_orders.swap(0, 1), "the orders are out of order");
+    check_keys(|base| base.keys.last_dek_order = 1, "can be given again");
     check_keys(
         |base| {
-            base.keys.orders[1].done.insert(NodeId::new("m1"), 1);
+            base.keys.dek_orders[1].done.insert(NodeId::new("m1"), 1);
         },
         "order 2 lists other managers",
     );
     check_keys(
         |base| {
-            let finished = base.keys.orders[0].clone();
-            base.keys.orders.extend(vec![finished; 16]);
+            let finished = base.keys.dek_orders[0].clone();
+            base.keys.dek_orders.extend(vec![finished; 16]);
         },
         "17 finished and 1 unfinished orders are too many",
     );

@@ -92,8 +92,7 @@ pub struct JoinToken {
 
 impl JoinToken {
     /// Whether this token has the given digest. A digest of all zeros never matches.
-    // RENAME: has_digest
-    pub fn is(&self, digest: &[u8; 32]) -> bool {
+    pub fn has_digest(&self, digest: &[u8; 32]) -> bool {
         self.digest == *digest && *digest != [0; 32]
     }
 

@@ -52,14 +52,13 @@ impl Constraint {
 
     /// The same condition with a normalized key and a trimmed value. Formats before 5 support only this notation.
     #[must_use]
-    // RENAME: normalized
-    pub fn plain(&self) -> Self {
+    pub fn normalized(&self) -> Self {
         Self { key: self.normalized_key(), equal: self.equal, value: self.value.trim().to_owned() }
     }
 
     /// Whether the constraint is already written in its normalized form.
     pub fn is_normalized(&self) -> bool {
-        *self == self.plain()
+        *self == self.normalized()
     }
 
     /// Whether the constraint allows only workers.
@@ -132,8 +131,11 @@ mod tests {
         ] {
             let constraint = Constraint::parse(text).unwrap();
             assert_eq!(constraint.to_string(), text);
-            assert_eq!((constraint.plain().to_string().as_str(), constraint.is_normalized()), (plain, text == plain));
-            assert_eq!(Constraint::parse(plain), Ok(constraint.plain()));
+            assert_eq!(
+                (constraint.normalized().to_string().as_str(), constraint.is_normalized()),
+                (plain, text == plain)
+            );
+            assert_eq!(Constraint::parse(plain), Ok(constraint.normalized()));
         }
     }
 

@@ -50,8 +50,7 @@ pub struct Credential {
     pub is_running: bool,
     pub failure: Option<StepFailure>,
     /// A copy of a revoked key, which is retained until the retire hook has succeeded or is given up.
-    // RENAME: retained_value
-    pub kept: Option<KeptValue>,
+    pub retained_value: Option<RetainedValue>,
 }
 
 /// Identifies a credential at the other system.
@@ -110,10 +109,7 @@ pub enum Use {
     /// one.
     Connections { program: Program, until_ms: i64 },
     /// `wardroom render` has written the value into a file.
-    RenderedFile {
-        // RENAME: location
-        place: String,
-    },
+    RenderedFile { location: String },
     /// A service in a Docker Swarm still has the value.
     SwarmService { name: String },
     /// An unreachable node of a Docker Swarm may still run containers with the value.
@@ -140,8 +136,7 @@ pub struct StepFailure {
 
 /// The encrypted value of a revoked version, which the retire hook needs as its input.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: RetainedValue
-pub struct KeptValue {
+pub struct RetainedValue {
     pub version: VersionId,
     pub encrypted: EncryptedValue,
     /// Whether the version was shredded. If so, the managers need new DEKs again once this copy is deleted.
@@ -244,8 +239,7 @@ impl Credential {
 
 impl Use {
     /// Whether this use normally ends by itself within seconds.
-    // RENAME: is_transient
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(self, Self::Rotation | Self::Task { .. })
     }
 }

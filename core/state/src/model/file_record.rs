@@ -23,8 +23,7 @@ impl FileRecordKey {
     }
 
     /// Whether the key has the secret, version and target of this file. The task is not compared.
-    // RENAME: matches_file
-    pub fn is_of(&self, file: &SecretFile) -> bool {
+    pub fn matches_file(&self, file: &SecretFile) -> bool {
         self.secret == file.secret && self.version == file.version && self.target == file.target
     }
 

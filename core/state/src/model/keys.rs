@@ -25,14 +25,11 @@ pub struct ClusterKeys {
     pub unlock_key: Option<UnlockKeyRecord>,
     /// Earlier unlock keys that a manager's disk may still need, by epoch. Keys that were never confirmed are not kept,
     /// because no disk has used them.
-    // RENAME: earlier_unlock_keys
-    pub earlier: BTreeMap<u32, EncryptedUnlockKey>,
+    pub earlier_unlock_keys: BTreeMap<u32, EncryptedUnlockKey>,
     /// The number of the newest DEK order; 0 before the first.
-    // RENAME: last_dek_order
-    pub last_order: u64,
+    pub last_dek_order: u64,
     /// All unfinished DEK orders and the newest [`FINISHED_ORDERS_KEPT`] finished ones, oldest first.
-    // RENAME: dek_orders
-    pub orders: VecDeque<DekOrder>,
+    pub dek_orders: VecDeque<DekOrder>,
     /// The keys that each manager last reported. A manager that has just joined has no entry.
     pub managers: BTreeMap<NodeId, ManagerKeys>,
 }
@@ -51,15 +48,13 @@ pub struct UnlockKeyRecord {
     pub enables_autolock: bool,
     /// When an operator confirmed that they have the key; 0 until then. Disks switch to the key only after that,
     /// because a key that no operator has would lock every manager permanently.
-    // RENAME: confirmed_at_ms
-    pub kept_at_ms: i64,
+    pub confirmed_at_ms: i64,
 }
 
 impl UnlockKeyRecord {
     /// Whether an operator has confirmed that they have the key.
-    // RENAME: is_confirmed
-    pub fn is_kept(&self) -> bool {
-        self.kept_at_ms != 0
+    pub fn is_confirmed(&self) -> bool {
+        self.confirmed_at_ms != 0
     }
 }
 
@@ -153,14 +148,12 @@ pub struct ManagerKeys {
     /// The epoch of the unlock key that decrypts the manager's keyring.
     pub kek_epoch: u32,
     /// Whether the manager must be unlocked after a restart, because its unlock key is not stored on its disk.
-    // RENAME: needs_unlock_key
-    pub locks: bool,
+    pub needs_unlock_key: bool,
     pub dek_epoch: u32,
     pub dek_check: [u8; 4],
     pub dek_created_at_ms: i64,
     /// The number of the newest DEK order that the manager has fulfilled; 0 if there is none.
-    // RENAME: dek_order
-    pub order: u64,
+    pub dek_order: u64,
     /// When this report was recorded.
     pub at_ms: i64,
 }
@@ -176,14 +169,13 @@ impl ClusterKeys {
 
     /// The epoch of the newest confirmed unlock key, which the managers' disks should use, and that key. The key is
     /// `None` for the first epoch, because the state does not store it.
-    // RENAME: confirmed_unlock_key
-    pub fn kept_unlock_key(&self) -> (u32, Option<&EncryptedUnlockKey>) {
+    pub fn confirmed_unlock_key(&self) -> (u32, Option<&EncryptedUnlockKey>) {
         if let Some(current) = &self.unlock_key
-            && current.is_kept()
+            && current.is_confirmed()
         {
             return (current.epoch, Some(&current.encrypted));
         }
-        match self.earlier.last_key_value() {
+        match self.earlier_unlock_keys.last_key_value() {
             Some((epoch, encrypted)) => (*epoch, Some(encrypted)),
             None => (FIRST_UNLOCK_KEY, None),
         }
@@ -191,27 +183,26 @@ impl ClusterKeys {
 
     /// Whether autolock was turned on with the current unlock key, and no operator has confirmed that key yet.
     pub(crate) fn is_autolock_unconfirmed(&self) -> bool {
-        self.unlock_key.as_ref().is_some_and(|record| record.enables_autolock && !record.is_kept())
+        self.unlock_key.as_ref().is_some_and(|record| record.enables_autolock && !record.is_confirmed())
     }
 
     /// The unlock key of that epoch, if it is the current one or an earlier one that may still be needed.
     pub fn encrypted_unlock_key(&self, epoch: u32) -> Option<&EncryptedUnlockKey> {
         match &self.unlock_key {
             Some(current) if current.epoch == epoch => Some(&current.encrypted),
-            _ => self.earlier.get(&epoch),
+            _ => self.earlier_unlock_keys.get(&epoch),
         }
     }
 
     /// The DEK order with this number, unless it has been deleted.
-    // RENAME: dek_order
-    pub fn order(&self, number: u64) -> Option<&DekOrder> {
-        let position = self.orders.binary_search_by_key(&number, |dek_order| dek_order.number).ok()?;
-        self.orders.get(position)
+    pub fn dek_order(&self, number: u64) -> Option<&DekOrder> {
+        let position = self.dek_orders.binary_search_by_key(&number, |dek_order| dek_order.number).ok()?;
+        self.dek_orders.get(position)
     }
 
     /// The DEK orders that some manager has not fulfilled yet, oldest first.
     pub fn unfinished_orders(&self) -> impl Iterator<Item = &DekOrder> {
-        self.orders.iter().filter(|order| !order.is_finished())
+        self.dek_orders.iter().filter(|order| !order.is_finished())
     }
 }
 
@@ -229,9 +220,13 @@ mod tests {
             since_ms: 1,
             by: "admin:root".into(),
             enables_autolock: true,
-            kept_at_ms: 0,
+            confirmed_at_ms: 0,
         };
-        let keys = ClusterKeys { unlock_key: Some(record), earlier: [(1, encrypted)].into(), ..ClusterKeys::default() };
+        let keys = ClusterKeys {
+            unlock_key: Some(record),
+            earlier_unlock_keys: [(1, encrypted)].into(),
+            ..ClusterKeys::default()
+        };
         let text = format!("{keys:?}");
         assert!(text.contains("60 bytes") && !text.contains("77"), "{text}");
     }

@@ -11,8 +11,7 @@ pub struct Runner {
     /// Patterns for the names of secrets, in which `*` stands for any text.
     pub secrets: Vec<String>,
     /// When the token expires. All runners that it has admitted lose their access at that time.
-    // RENAME: expires_at_ms
-    pub ends_at_ms: i64,
+    pub expires_at_ms: i64,
     /// The digest of the token's secret.
     pub token_digest: [u8; 32],
     /// The identity that a CI job must prove in addition to the token. If this is set, the token need not be secret.
@@ -32,8 +31,7 @@ pub struct JobIdentity {
 impl JobIdentity {
     /// Returns the name of the first required claim that the job's claims do not satisfy. If a claim has several
     /// values, one of them must match.
-    // RENAME: missing_claim
-    pub fn missing(&self, job_claims: &BTreeMap<String, Vec<String>>) -> Option<&str> {
+    pub fn missing_claim(&self, job_claims: &BTreeMap<String, Vec<String>>) -> Option<&str> {
         for (name, pattern) in &self.claims {
             let is_satisfied =
                 job_claims.get(name).is_some_and(|values| values.iter().any(|value| glob(pattern, value)));

@@ -16,8 +16,7 @@ pub struct Service {
     /// Starts at 1 and increases with each change of `spec.run`. Tasks of an earlier generation are outdated.
     pub generation: u64,
     /// The run specs of earlier generations that still have tasks.
-    // RENAME: earlier_run_specs
-    pub earlier: BTreeMap<u64, RunSpec>,
+    pub earlier_run_specs: BTreeMap<u64, RunSpec>,
     /// The state of the last update or rollback; `None` before the first.
     pub update_status: Option<UpdateStatus>,
     pub created_at_ms: i64,
@@ -27,9 +26,8 @@ pub struct Service {
 
 impl Service {
     /// The run spec of this generation, unless it is an earlier one that no task uses any more.
-    // RENAME: run_spec_of
-    pub fn run_of(&self, generation: u64) -> Option<&RunSpec> {
-        if generation == self.generation { Some(&self.spec.run) } else { self.earlier.get(&generation) }
+    pub fn run_spec_of(&self, generation: u64) -> Option<&RunSpec> {
+        if generation == self.generation { Some(&self.spec.run) } else { self.earlier_run_specs.get(&generation) }
     }
 
     /// The grants of the spec that a rollback would restore. Empty if there is no such spec.

@@ -22,16 +22,13 @@ pub struct Teams {
 
 /// The prefix of the subject of a Unix user who is an admin only through the socket's group. No id contains a colon, so
 /// such a subject cannot be mistaken for one.
-// RENAME: GROUP_ADMIN_PREFIX
-pub const GROUP_ADMIN: &str = "unix:";
+pub const GROUP_ADMIN_PREFIX: &str = "unix:";
 /// The prefix of the uid that stands for a Unix user without a name. No real name contains a space.
-// RENAME: NAMELESS_USER_PREFIX
-pub const NAMELESS: &str = "uid ";
+pub const NAMELESS_USER_PREFIX: &str = "uid ";
 
 impl Teams {
     /// The name and the patterns of the operator's team.
-    // RENAME: team_of
-    pub fn of(&self, operator: &OperatorId) -> Option<(&str, &[String])> {
+    pub fn team_of(&self, operator: &OperatorId) -> Option<(&str, &[String])> {
         let name = self.members.get(operator)?;
         Some((name, self.patterns.get(name)?))
     }
@@ -56,13 +53,12 @@ impl Teams {
     /// Whether this member of the socket's Unix group is an admin because of that membership.
     pub fn is_group_admin(&self, user: &str) -> bool {
         // A user whose name cannot be resolved might be one who has a lesser role, and so must not become an admin.
-        let may_have_other_role = user.starts_with(NAMELESS) && self.limits_group();
+        let may_have_other_role = user.starts_with(NAMELESS_USER_PREFIX) && self.restricts_group_admins();
         !self.refuses_group_admins && !self.unix_users.contains_key(user) && !may_have_other_role
     }
 
     /// Whether some members of the socket's Unix group are not admins.
-    // RENAME: restricts_group_admins
-    pub fn limits_group(&self) -> bool {
+    pub fn restricts_group_admins(&self) -> bool {
         self.refuses_group_admins || !self.unix_users.is_empty()
     }
 }

@@ -148,8 +148,7 @@ impl SuspectMachine {
     }
 
     /// Describes where the copies are, such as `the disk of the former manager ember`.
-    // RENAME: location
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         let hostname = &self.hostname;
         match self.suspicion {
             Suspicion::FormerManager => format!("the disk of the former manager {hostname}"),
@@ -171,8 +170,7 @@ pub enum Closure {
 
 impl UnconfirmedCopy {
     /// Describes where the copy is, such as `web.1 on the removed node ember`.
-    // RENAME: location
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         let Self { hostname, task_name, .. } = self;
         match &self.holder {
             Holder::RemovedNode => format!("{task_name} on the removed node {hostname}"),

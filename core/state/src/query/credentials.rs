@@ -45,7 +45,7 @@ impl State {
 
     /// Whether the retire hook still needs the value of this revoked version.
     pub(crate) fn retains_revoked_value(&self, secret: &SecretId, version: u32) -> bool {
-        self.credential_of(secret, version, Kind::Key).is_some_and(|credential| credential.kept.is_some())
+        self.credential_of(secret, version, Kind::Key).is_some_and(|credential| credential.retained_value.is_some())
     }
 
     /// Refuses a value that wardroom has withdrawn, or is withdrawing now.

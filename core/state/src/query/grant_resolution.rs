@@ -22,8 +22,7 @@ impl State {
     }
 
     /// The version that a grant refers to, which is the pinned one or else the current one. `None` if it has no value.
-    // RENAME: granted_version
-    pub fn version_wanted(&self, grant: &Grant) -> Option<&Version> {
+    pub fn granted_version(&self, grant: &Grant) -> Option<&Version> {
         let secret = self.base.secrets.get(&grant.secret)?;
         let number = grant.pinned.or(secret.current)?;
         self.version_with_value(&grant.secret, number)
@@ -43,9 +42,8 @@ impl State {
     }
 
     /// The services whose tasks get the rotation's new version.
-    // RENAME: services_in_rotation
-    pub fn followers<'a>(&'a self, rotation: &'a Rotation) -> impl Iterator<Item = &'a Service> {
-        self.services_with(&rotation.secret).filter(|service| service.followed(rotation).next().is_some())
+    pub fn services_in_rotation<'a>(&'a self, rotation: &'a Rotation) -> impl Iterator<Item = &'a Service> {
+        self.services_with(&rotation.secret).filter(|service| service.rotated_targets(rotation).next().is_some())
     }
 
     /// Whether the task has not finished and its node is down, so that it is unknown whether the task still runs.
@@ -63,7 +61,7 @@ impl State {
     /// Counts, for each service in the rotation, the tasks that must get the new version and those that have verified
     /// it. The rotation can be done only once the two counts are equal.
     pub fn rotation_progress(&self, rotation: &Rotation) -> Vec<RotationProgress> {
-        self.followers(rotation).map(|service| self.service_progress(service, rotation)).collect()
+        self.services_in_rotation(rotation).map(|service| self.service_progress(service, rotation)).collect()
     }
 
     /// Counts the service's live, placed and reachable tasks, and those among them that have verified the new version.
@@ -84,7 +82,7 @@ impl State {
 
     /// Whether every file of the task that the rotation changes has a verified receipt for the new version.
     pub fn has_verified_rotation(&self, service: &Service, task: &Task, rotation: &Rotation) -> bool {
-        service.followed_by(task, rotation).all(|target| self.has_verified_file(task, rotation, target))
+        service.rotated_targets_of_task(task, rotation).all(|target| self.has_verified_file(task, rotation, target))
     }
 
     fn has_verified_file(&self, task: &Task, rotation: &Rotation, target: &str) -> bool {
@@ -101,8 +99,7 @@ impl State {
 impl Service {
     /// The targets that get the rotation's new version. These are the secret's unpinned grants, except those that would
     /// have to restart a one-off service, whose task never runs again.
-    // RENAME: rotated_targets
-    pub fn followed<'a>(&'a self, rotation: &'a Rotation) -> impl Iterator<Item = &'a str> {
+    pub fn rotated_targets<'a>(&'a self, rotation: &'a Rotation) -> impl Iterator<Item = &'a str> {
         self.spec
             .grants
             .iter()
@@ -113,10 +110,13 @@ impl Service {
 
     /// The targets of this task that get the rotation's new version. An outdated task gets it only at the targets at
     /// which it already has the secret.
-    // RENAME: rotated_targets_of_task
-    pub fn followed_by<'a>(&'a self, task: &'a Task, rotation: &'a Rotation) -> impl Iterator<Item = &'a str> {
+    pub fn rotated_targets_of_task<'a>(
+        &'a self,
+        task: &'a Task,
+        rotation: &'a Rotation,
+    ) -> impl Iterator<Item = &'a str> {
         let is_up_to_date = task.generation == self.generation;
-        self.followed(rotation).filter(move |target| {
+        self.rotated_targets(rotation).filter(move |target| {
             is_up_to_date || task.files.iter().any(|file| file.target == *target && file.secret == rotation.secret)
         })
     }

@@ -38,8 +38,7 @@ impl State {
     }
 
     /// The grants of the templates that insert the value of this grant in any live task of the service.
-    // RENAME: templates_inserting
-    pub fn templates_with<'a>(&self, service: &'a Service, input: &Grant) -> Vec<&'a Grant> {
+    pub fn templates_inserting<'a>(&self, service: &'a Service, input: &Grant) -> Vec<&'a Grant> {
         let templates = service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret));
         templates
             .filter(|template| {
@@ -66,6 +65,6 @@ impl State {
         self.is_template(&file.secret)
             && self
                 .file_records_of_task(&task.id)
-                .any(|(key, file_record)| key.is_of(file) && file_record.state == FileRecordState::Failed)
+                .any(|(key, file_record)| key.matches_file(file) && file_record.state == FileRecordState::Failed)
     }
 }

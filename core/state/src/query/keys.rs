@@ -12,14 +12,13 @@ impl State {
 
     /// The managers that have not fulfilled the DEK order with this number, including those that are down or have never
     /// reported. The list is empty for a finished order, even if managers have joined since.
-    // RENAME: pending_managers
-    pub fn owing(&self, number: u64) -> Vec<NodeId> {
-        let Some(dek_order) = self.keys().order(number) else { return Vec::new() };
+    pub fn pending_managers(&self, number: u64) -> Vec<NodeId> {
+        let Some(dek_order) = self.keys().dek_order(number) else { return Vec::new() };
         if dek_order.is_finished() {
             return Vec::new();
         }
         self.managers()
-            .filter(|node| self.keys().managers.get(&node.id).is_none_or(|reported| reported.order < number))
+            .filter(|node| self.keys().managers.get(&node.id).is_none_or(|reported| reported.dek_order < number))
             .map(|node| node.id.clone())
             .collect()
     }
@@ -31,9 +30,8 @@ impl State {
     }
 
     /// The managers that have not reported that their disk uses the newest confirmed unlock key.
-    // RENAME: managers_on_earlier_unlock_key
-    pub fn on_earlier_unlock_key(&self) -> Vec<NodeId> {
-        let (epoch, _) = self.keys().kept_unlock_key();
+    pub fn managers_on_earlier_unlock_key(&self) -> Vec<NodeId> {
+        let (epoch, _) = self.keys().confirmed_unlock_key();
         if epoch == FIRST_UNLOCK_KEY {
             return Vec::new();
         }

@@ -7,7 +7,7 @@
 use crate::model::monitoring::Receiver;
 use crate::model::secret::Schedule;
 use crate::store::State;
-use crate::validate::SOURCE;
+use crate::validate::SOURCE_PREFIX;
 
 /// The label that holds the kind of a source.
 const KIND_LABEL: &str = "kind";
@@ -23,8 +23,7 @@ impl State {
     }
 
     /// When this schedule was suspended because of a restore; `None` if it may create values.
-    // RENAME: schedule_suspended_since_ms
-    pub fn held_since_ms(&self, schedule: &Schedule) -> Option<i64> {
+    pub fn schedule_suspended_since_ms(&self, schedule: &Schedule) -> Option<i64> {
         if !schedule.may_change_outside() {
             return None;
         }
@@ -39,8 +38,7 @@ impl State {
     /// Whether alerts and heartbeats to this receiver are suspended after a restore, so that this cluster does not pose
     /// as the old one. A receiver that has accepted a message since the restore was added to this cluster, and is not
     /// suspended.
-    // RENAME: is_receiver_suspended
-    pub fn holds_alerts_of(&self, receiver: &Receiver) -> bool {
+    pub fn is_receiver_suspended(&self, receiver: &Receiver) -> bool {
         let Some(restored_at_ms) = self.outside_held_since_ms() else { return false };
         receiver.delivered.as_ref().is_none_or(|(delivered_at_ms, _)| *delivered_at_ms <= restored_at_ms)
     }
@@ -48,7 +46,7 @@ impl State {
     /// Whether the source in a `SOURCE:PATH` reference issues certificates.
     fn is_certificate_source(&self, path: &str) -> bool {
         let source_name = path.split(':').next().unwrap_or(path);
-        let Ok(source) = self.find_secret(&format!("{SOURCE}{source_name}")) else { return false };
+        let Ok(source) = self.find_secret(&format!("{SOURCE_PREFIX}{source_name}")) else { return false };
         source.labels.get(KIND_LABEL).is_some_and(|kind| kind == CERTIFICATE_KIND)
     }
 

@@ -90,7 +90,7 @@ impl State {
     /// The validity of the secret's current value, if it has an expiry date.
     fn validity(&self, secret: &Secret) -> Option<Validity> {
         let current = secret.current_version()?;
-        let until_ms = self.value_end(&secret.id, current.number)?.at_ms;
+        let until_ms = self.value_expiry(&secret.id, current.number)?.at_ms;
         // A value that had already expired when it was stored has no lifetime from which to compute a renewal.
         if until_ms <= current.created_at_ms {
             return None;

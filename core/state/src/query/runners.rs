@@ -40,7 +40,7 @@ impl State {
         if self.refuses_runners() {
             return Err(Refusal::RunnersRefused);
         }
-        if runner.ends_at_ms <= now_ms {
+        if runner.expires_at_ms <= now_ms {
             return Err(Refusal::RunnerExpired { name: operator.name.clone() });
         }
         Ok(runner)
@@ -81,8 +81,7 @@ impl State {
 
     /// When a runner loses or has lost its access. That is the earliest of the expiry of its certificate, the expiry or
     /// removal of its token, and the time at which the cluster stopped allowing runners.
-    // RENAME: runner_expires_at_ms
-    pub fn runner_ends_at_ms(&self, node: &Node) -> i64 {
+    pub fn runner_expires_at_ms(&self, node: &Node) -> i64 {
         let token_expires_at_ms = self.runner_token_expires_at_ms(&node.id).unwrap_or(0);
         let refused_since_ms = self.format5.runners_refused_since_ms.unwrap_or(i64::MAX);
         token_expires_at_ms.min(node.certificate.not_after_ms).min(refused_since_ms)
@@ -92,7 +91,7 @@ impl State {
     fn runner_token_expires_at_ms(&self, node: &NodeId) -> Option<i64> {
         let operator = self.format5.runner_nodes.get(node)?;
         match self.runner(operator) {
-            Some(runner) => Some(runner.ends_at_ms),
+            Some(runner) => Some(runner.expires_at_ms),
             None => Some(self.removed().get(operator.as_str())?.removed_at_ms),
         }
     }
@@ -106,7 +105,7 @@ impl State {
     /// be reused.
     pub fn operator_named(&self, name: &str, now_ms: i64) -> Option<(&Operator, bool)> {
         let operator = self.indexes.operator_names.get(&name.to_lowercase())?;
-        let is_expired = self.runner(&operator.id).is_some_and(|runner| runner.ends_at_ms <= now_ms);
+        let is_expired = self.runner(&operator.id).is_some_and(|runner| runner.expires_at_ms <= now_ms);
         Some((operator, is_expired))
     }
 

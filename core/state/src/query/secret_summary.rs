@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::ids::SecretId;
 use crate::model::secret::{Schedule, Secret};
 use crate::store::State;
-use crate::validate::SOURCE;
+use crate::validate::SOURCE_PREFIX;
 
 /// How many secrets with the same finding are included. Clients name a few of them, and only count the others.
 const EXAMPLES_MAX: usize = 10;
@@ -30,7 +30,7 @@ pub struct SecretSummary<'a> {
 impl State {
     /// Builds the summary for a client whose clock shows `now_ms`. The credentials of sources do not count as secrets.
     pub fn secret_summary(&self, now_ms: i64) -> SecretSummary<'_> {
-        let sources: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE, "").map(|source| &source.id).collect();
+        let sources: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE_PREFIX, "").map(|source| &source.id).collect();
         let mut included = self.secrets_with_problems();
         included.extend(self.expiring_secrets(now_ms));
         included.retain(|id| self.secrets().contains_key(id) && !sources.contains(id));
@@ -99,7 +99,7 @@ impl State {
     fn reportable_expiry_ms(&self, id: &SecretId, now_ms: i64) -> Option<i64> {
         let secret = self.secrets().get(id)?;
         let current = secret.current_version()?;
-        let expires_at_ms = self.value_end(id, current.number)?.at_ms;
+        let expires_at_ms = self.value_expiry(id, current.number)?.at_ms;
         let is_replaced_in_time = secret.schedule.as_deref().is_some_and(Schedule::needs_age)
             && secret.max_age_ms > 0
             && current.created_at_ms.saturating_add_unsigned(secret.max_age_ms) <= expires_at_ms;
@@ -121,7 +121,7 @@ impl State {
             ids.extend(previous_secrets.filter(|secret| !service.spec.grants_secret(secret)));
         }
 
-        ids.extend(self.retire_hooks().keys().filter(|id| !self.unretired(id).is_empty()));
+        ids.extend(self.retire_hooks().keys().filter(|id| !self.unretired_versions(id).is_empty()));
         for (key, credential) in self.credentials() {
             if credential.is_open() && self.current_version_number(&key.secret) != Some(key.version) {
                 ids.insert(&key.secret);

@@ -47,7 +47,7 @@ impl State {
     /// Whether the task has the swarm executor.
     pub fn syncs_swarm(&self, task: &Task) -> bool {
         let Some(service) = self.services().get(&task.service) else { return false };
-        service.run_of(task.generation).is_some_and(|run| run.executor.is_swarm())
+        service.run_spec_of(task.generation).is_some_and(|run| run.executor.is_swarm())
     }
 
     pub fn suspect_machines(&self) -> &BTreeMap<NodeId, SuspectMachine> {
@@ -61,8 +61,7 @@ impl State {
 
     /// Whether the machine may have one of the values: a selected version existed when the machine became suspect, and
     /// has not been written off for it.
-    // RENAME: machine_may_have
-    pub fn may_have(&self, machine: &SuspectMachine, values: &SecretValues) -> bool {
+    pub fn machine_may_have(&self, machine: &SuspectMachine, values: &SecretValues) -> bool {
         let Some(secret) = self.secrets().get(&values.secret) else { return false };
         secret.versions.values().any(|version| {
             let is_selected = values.version.is_none_or(|number| number == version.number);
@@ -72,8 +71,7 @@ impl State {
     }
 
     /// The name of a file record's secret, even if the secret has been removed.
-    // RENAME: secret_name_of_file
-    pub fn name_of_held_secret<'a>(&'a self, key: &FileRecordKey) -> Option<&'a str> {
+    pub fn secret_name_of_file<'a>(&'a self, key: &FileRecordKey) -> Option<&'a str> {
         if let Some(secret) = self.secrets().get(&key.secret) {
             return Some(&secret.name);
         }

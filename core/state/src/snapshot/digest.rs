@@ -88,7 +88,7 @@ mod tests {
         bytes.extend(postcard::to_allocvec(&state.base).unwrap());
         assert_eq!(state.digest(), <[u8; 32]>::from(Sha256::digest(&bytes)));
         let before = state.digest();
-        state.pass_over(99);
+        state.advance_index(99);
         assert_eq!((state.index(), state.digest()), (99, before));
     }
 
@@ -108,7 +108,7 @@ mod tests {
         let changes: [&dyn Fn(&mut State); 10] = [
             &|state| state.base.at_ms += 1,
             &|state| state.base.cluster.as_mut().unwrap().autolock = true,
-            &|state| state.base.keys.last_order += 1,
+            &|state| state.base.keys.last_dek_order += 1,
             &|state| state.base.nodes.change_all(|object| object.raft_id += 1),
             &|state| state.base.secrets.change_all(|object| object.keep_ms += 1),
             &|state| state.base.file_records.change_all(|object| object.verified = true),

@@ -100,7 +100,7 @@ impl SecretIndexes {
             let keep_ms = i64::try_from(secret.keep_ms).unwrap_or(i64::MAX);
             for version in secret.versions.values().filter(|version| version.is_old()) {
                 let expires_at_ms = version.state_since_ms.saturating_add(keep_ms);
-                let entry = ExpiringVersion { end_ms: expires_at_ms, secret: id.clone(), version: version.number };
+                let entry = ExpiringVersion { expires_at_ms, secret: id.clone(), version: version.number };
                 update_set(&mut self.expiring, entry, change);
             }
         }

@@ -27,10 +27,10 @@ use crate::model::node::{Certificate, Node, Role, Tombstone};
 use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
 use crate::model::runner::Runner;
-use crate::model::secret::{ExpiringVersion, RetireHook, Secret, ValueEnd, Version};
+use crate::model::secret::{ExpiringVersion, RetireHook, Secret, ValueExpiry, Version};
 use crate::model::service::Service;
 use crate::model::task::Task;
-use crate::model::team::{GROUP_ADMIN, Teams};
+use crate::model::team::{GROUP_ADMIN_PREFIX, Teams};
 use crate::model::unconfirmed_copy::{SuspectMachine, Syncing, UnconfirmedCopy};
 use crate::store::indexes::{Groups, Id, Indexes};
 use crate::store::objects::Objects;
@@ -115,7 +115,7 @@ pub(crate) struct Format6 {
     /// See [`crate::command::Command::SetIssuerCa`].
     pub(crate) issuer_cas: BTreeMap<OperatorId, String>,
     /// The expiry dates of values, by secret and version number. A secret without any has no entry.
-    pub(crate) value_expiries: BTreeMap<SecretId, BTreeMap<u32, ValueEnd>>,
+    pub(crate) value_expiries: BTreeMap<SecretId, BTreeMap<u32, ValueExpiry>>,
     pub(crate) monitoring: Monitoring,
     /// The number of refused calls.
     pub(crate) refusals: u64,
@@ -175,8 +175,7 @@ impl State {
     }
 
     /// What the node has reported about itself: `platform.os`, `platform.arch`, `engine.id` and `engine.labels.NAME`.
-    // RENAME: node_info
-    pub fn node_facts(&self, node: &NodeId) -> &BTreeMap<String, String> {
+    pub fn node_info(&self, node: &NodeId) -> &BTreeMap<String, String> {
         static NOTHING: BTreeMap<String, String> = BTreeMap::new();
         self.format4.node_info.get(node).unwrap_or(&NOTHING)
     }
@@ -192,8 +191,7 @@ impl State {
     }
 
     /// The expiry date of a version's value, if it is known.
-    // RENAME: value_expiry
-    pub fn value_end(&self, secret: &SecretId, version: u32) -> Option<&ValueEnd> {
+    pub fn value_expiry(&self, secret: &SecretId, version: u32) -> Option<&ValueExpiry> {
         self.format6.value_expiries.get(secret)?.get(&version)
     }
 
@@ -235,15 +233,13 @@ impl State {
     }
 
     /// The number of calls that were refused since the cluster reached format 6.
-    // RENAME: refused_call_count
-    pub fn refusals(&self) -> u64 {
+    pub fn refused_call_count(&self) -> u64 {
         self.format6.refusals
     }
 
     /// Advances the index without changing the state. Callers use this for entries without a command, such as a change
     /// of membership or a new leader's blank entry.
-    // RENAME: advance_index
-    pub fn pass_over(&mut self, index: u64) {
+    pub fn advance_index(&mut self, index: u64) {
         self.index = self.index.max(index);
     }
 
@@ -434,9 +430,8 @@ impl State {
 
     /// Whether the subject has lost its access: a node or an operator that was removed, or a Unix user whom the
     /// socket's group no longer makes an admin.
-    // RENAME: is_subject_removed
-    pub fn subject_removed(&self, id: &str) -> bool {
-        match id.strip_prefix(GROUP_ADMIN) {
+    pub fn is_subject_removed(&self, id: &str) -> bool {
+        match id.strip_prefix(GROUP_ADMIN_PREFIX) {
             Some(user) => !self.teams().is_group_admin(user),
             None => self.base.removed.contains_key(id),
         }
@@ -456,7 +451,7 @@ impl State {
     pub fn token_by_digest(&self, digest: &[u8; 32]) -> Option<(Role, &JoinToken)> {
         let cluster = self.cluster()?;
         let mut tokens = [Role::Manager, Role::Worker].into_iter().map(|role| (role, cluster.token(role)));
-        tokens.find(|(_, token)| token.is(digest))
+        tokens.find(|(_, token)| token.has_digest(digest))
     }
 
     /// The node with that public key (sha256 of its DER form, hex).

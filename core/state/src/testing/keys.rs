@@ -18,7 +18,7 @@ pub(crate) fn lock(epoch: u32) -> Command {
 
 /// Confirms the unlock key of that epoch.
 pub(crate) fn keep(epoch: u32) -> Command {
-    Command::KeepUnlockKey { epoch }
+    Command::ConfirmUnlockKey { epoch }
 }
 
 /// Turns autolock off.
@@ -37,11 +37,11 @@ pub(crate) fn record(node: &str, kek_epoch: u32, order: u64) -> Command {
         node: NodeId::new(node),
         keys: ManagerKeys {
             kek_epoch,
-            locks: kek_epoch > 1,
+            needs_unlock_key: kek_epoch > 1,
             dek_epoch,
             dek_check: [7; 4],
             dek_created_at_ms: 1,
-            order,
+            dek_order: order,
             at_ms: 0,
         },
     }

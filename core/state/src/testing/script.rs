@@ -94,7 +94,7 @@ impl Script {
         let at_ms = 1_000 + i64::try_from(self.index).expect("tests use few commands");
         let before = self.state.digest();
         let outcome = self.state.apply(self.index, &Proposal { at_ms, actor, command });
-        assert_eq!(self.state.check(), Vec::<String>::new(), "after entry {}", self.index);
+        assert_eq!(self.state.invariant_violations(), Vec::<String>::new(), "after entry {}", self.index);
         let decoded = State::decode(&self.state.encode()).expect("our own snapshot");
         assert_eq!(decoded, self.state, "a snapshot restores the same state");
         match outcome {
@@ -154,7 +154,7 @@ impl Script {
 
 /// The files of a new task of the service, with the versions that its grants refer to now.
 pub(crate) fn files_wanted(state: &State, service: &Service) -> Vec<SecretFile> {
-    state.files_with(service, |grant| state.version_wanted(grant))
+    state.files_with(service, |grant| state.granted_version(grant))
 }
 
 /// Compares two texts line by line, ignoring indentation.

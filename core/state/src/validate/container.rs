@@ -11,15 +11,13 @@ use crate::model::service::{Mount, MountKind, Port, RunSpec};
 use crate::refusal::Refusal;
 
 /// Marks a hostname or a mount source as a template, which the worker expands for each task. Since format 4.
-// RENAME: TEMPLATE_START
-pub const TEMPLATE: &str = "{{";
+pub const TEMPLATE_START: &str = "{{";
 const IMAGE_MAX: usize = 512;
 const HOSTNAME_MAX: usize = 63;
 const NAME_MAX: usize = 255;
 const NETWORKS_MAX: usize = 64;
 /// The names of the networks that every Docker engine has.
-// RENAME: PREDEFINED_NETWORKS
-pub const OF_EVERY_ENGINE: [&str; 4] = ["bridge", "host", "none", "default"];
+pub const PREDEFINED_NETWORKS: [&str; 4] = ["bridge", "host", "none", "default"];
 /// The maximum number of networks that users can create in a cluster.
 const CLUSTER_NETWORKS_MAX: usize = 1_000;
 /// The maximum size of one network's settings. It is small because every message about the cluster contains all
@@ -64,7 +62,7 @@ fn check_hostname(name: &str) -> Result<(), Refusal> {
         && is_alphanumeric_or(name, b"-.")
         && starts_with_alphanumeric(name)
         && ends_with_alphanumeric(name);
-    let is_template = name.contains(TEMPLATE) && name.len() <= IMAGE_MAX;
+    let is_template = name.contains(TEMPLATE_START) && name.len() <= IMAGE_MAX;
     require(name.is_empty() || is_dns_name || is_template, "hostname", || {
         format!("'{}' is not valid; use up to {HOSTNAME_MAX} characters from [a-zA-Z0-9-.]", escape_input(name))
     })
@@ -93,7 +91,7 @@ fn check_networks(networks: &[String]) -> Result<(), Refusal> {
 pub fn new_network(name: &str, settings: &[u8], network_count: usize) -> Result<(), Refusal> {
     const PART: &str = "network";
     check_network_name(name)?;
-    require(!OF_EVERY_ENGINE.contains(&name), PART, || {
+    require(!PREDEFINED_NETWORKS.contains(&name), PART, || {
         format!("{name} is a predefined Docker network; choose another name")
     })?;
     require(settings.len() <= NETWORK_BYTES_MAX, PART, || {
@@ -143,7 +141,7 @@ fn check_mount_source(mount: &Mount) -> Result<(), Refusal> {
         MountKind::Bind => check_absolute_path("source of a bind mount", source),
         MountKind::Volume => {
             // An anonymous volume has no name.
-            let is_valid = source.is_empty() || is_engine_name(source) || source.contains(TEMPLATE);
+            let is_valid = source.is_empty() || is_engine_name(source) || source.contains(TEMPLATE_START);
             require(is_valid, "mount", || {
                 format!("'{}' is not a volume name; use [a-zA-Z0-9][a-zA-Z0-9_.-]", escape_input(source))
             })

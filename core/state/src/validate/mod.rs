@@ -12,7 +12,7 @@ mod update_settings;
 
 use crate::model::service::{Mode, SIGNALS, ServiceSpec};
 use crate::refusal::Refusal;
-pub use container::{OF_EVERY_ENGINE, TEMPLATE, new_network};
+pub use container::{PREDEFINED_NETWORKS, TEMPLATE_START, new_network};
 pub use members::{
     CERTIFICATE_LIFETIME_MAX_MS, CERTIFICATE_LIFETIME_MIN_MS, HEARTBEAT_MAX_MS, HEARTBEAT_MIN_MS, HOSTNAME_MAX,
     LEASE_MAX_MS, LEASE_MIN_MS, OPERATOR_NAME_MAX, RUNNER_LIFETIME_MAX_MS, SNAPSHOT_EVERY_MIN, address,
@@ -35,15 +35,13 @@ pub const REPLICAS_MAX: u32 = 1_000;
 
 /// Prefix of a config's name. A config is stored like a secret but is not secret, and its name need only be unique
 /// among configs. Since format 4.
-// RENAME: CONFIG_PREFIX
-pub const CONFIG: &str = "config/";
+pub const CONFIG_PREFIX: &str = "config/";
 /// Prefix of the name of a secret that stores a source's credentials. No service can use it. Since format 4.
-// RENAME: SOURCE_PREFIX
-pub const SOURCE: &str = "source/";
+pub const SOURCE_PREFIX: &str = "source/";
 
 /// The name without the prefix of a config or a source.
 fn without_prefix(name: &str) -> &str {
-    [CONFIG, SOURCE].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
+    [CONFIG_PREFIX, SOURCE_PREFIX].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
 }
 
 /// Checks a secret's name: `^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$`, at most 64 characters, after the prefix of
@@ -84,7 +82,7 @@ pub fn secret_size(bytes: usize) -> Result<(), Refusal> {
 
 /// Checks the size of a value of the secret or config with this name.
 pub fn value_size(name: &str, bytes: usize) -> Result<(), Refusal> {
-    let limit = if name.starts_with(CONFIG) { CONFIG_SIZE_LIMIT } else { SECRET_SIZE_LIMIT };
+    let limit = if name.starts_with(CONFIG_PREFIX) { CONFIG_SIZE_LIMIT } else { SECRET_SIZE_LIMIT };
     if bytes == 0 || bytes >= limit { Err(Refusal::SizeInvalid) } else { Ok(()) }
 }
 

@@ -48,7 +48,7 @@ pub(super) fn command(picks: Picks<'_>, action: Action) -> Command {
             expected: (other == 5).then_some(0),
         },
         Action::Unlock => Command::SetLock { autolock: false, unlock_key: None, expected: None },
-        Action::Keep => Command::KeepUnlockKey { epoch: keys.unlock_epoch().wrapping_add(u32::from(other == 3)) },
+        Action::Keep => Command::ConfirmUnlockKey { epoch: keys.unlock_epoch().wrapping_add(u32::from(other == 3)) },
         Action::DekOrder => Command::OrderDek,
         Action::Shred => {
             let secret = nth(state.secrets().values(), pick);
@@ -59,11 +59,11 @@ pub(super) fn command(picks: Picks<'_>, action: Action) -> Command {
                 expected: None,
             }
         }
-        Action::Settle => record(picks, keys.kept_unlock_key().0, keys.last_order, true),
+        Action::Settle => record(picks, keys.confirmed_unlock_key().0, keys.last_dek_order, true),
         Action::Claim => {
             let behind = u64::try_from(other % 4).unwrap();
             let epoch = (keys.unlock_epoch() + 1).saturating_sub(u32::try_from(other % 3).unwrap());
-            record(picks, epoch, (keys.last_order + 1).saturating_sub(behind), false)
+            record(picks, epoch, (keys.last_dek_order + 1).saturating_sub(behind), false)
         }
         Action::Read => {
             Command::NoteAccess { action: "join-token.read".into(), object: "worker".into(), detail: String::new() }
@@ -81,11 +81,11 @@ fn record(picks: Picks<'_>, kek_epoch: u32, order: u64, from_manager: bool) -> C
         node,
         keys: ManagerKeys {
             kek_epoch,
-            locks: picks.other.is_multiple_of(2),
+            needs_unlock_key: picks.other.is_multiple_of(2),
             dek_epoch: 1,
             dek_check: [1; 4],
             dek_created_at_ms: 1,
-            order,
+            dek_order: order,
             at_ms: 0,
         },
     }

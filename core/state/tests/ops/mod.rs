@@ -360,7 +360,7 @@ fn nth<'a, T: Clone + 'a>(mut all: impl Iterator<Item = &'a T>, pick: usize) -> 
 
 /// The files of a new task of the service, with the versions that its grants refer to now.
 fn files_wanted(state: &State, service: &Service) -> Vec<SecretFile> {
-    state.files_with(service, |grant| state.version_wanted(grant))
+    state.files_with(service, |grant| state.granted_version(grant))
 }
 
 fn note() -> Command {

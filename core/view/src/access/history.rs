@@ -6,19 +6,18 @@ use wardroom_api::teams::owns;
 use wardroom_api::v1::{AccessHistory, AccessPeriod, FormerOperator, OperatorRole, Secret, SharePeriod};
 use wardroom_api::{ClusterView, SOURCE, patterns};
 
-use super::{RoleAccess, Way, access_by_role};
+use super::{AccessReason, RoleAccess, access_by_role};
 use crate::time;
 
 /// A period of time that includes both its start and its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: TimeSpan
-pub struct Span {
+pub struct TimeSpan {
     pub from_ms: i64,
     /// `i64::MAX` if the period has no end.
     pub until_ms: i64,
 }
 
-impl Span {
+impl TimeSpan {
     /// The period that starts at `from_ms` and has no end.
     pub fn since(from_ms: i64) -> Self {
         Self { from_ms, until_ms: i64::MAX }
@@ -54,8 +53,7 @@ impl Span {
 pub struct Shares<'a>(BTreeMap<&'a str, Vec<&'a SharePeriod>>);
 
 impl<'a> Shares<'a> {
-    // RENAME: from_history
-    pub fn of(history: Option<&'a AccessHistory>) -> Self {
+    pub fn from_history(history: Option<&'a AccessHistory>) -> Self {
         let mut by_secret: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         if let Some(history) = history {
             for share in &history.shares {
@@ -70,22 +68,22 @@ impl<'a> Shares<'a> {
         &self,
         period: &'a AccessPeriod,
         secret_name: &str,
-        span: Span,
-    ) -> Vec<(Span, Way<'a>)> {
+        span: TimeSpan,
+    ) -> Vec<(TimeSpan, AccessReason<'a>)> {
         let team = match access_by_role(period.role(), period.team.as_ref(), &period.secrets, secret_name) {
             RoleAccess::Denied => return Vec::new(),
             RoleAccess::Allowed(reason) => return vec![(span, reason)],
             RoleAccess::DependsOnTeam(team) => team,
         };
         if owns(&team.patterns, secret_name) {
-            return vec![(span, Way::Team(&team.name))];
+            return vec![(span, AccessReason::Team(&team.name))];
         }
 
         let Some(shares) = self.0.get(secret_name) else { return Vec::new() };
         let mut spans = Vec::new();
         for share in shares.iter().filter(|share| share.team == team.name) {
-            if let Some(shared_span) = Span::from_api(share.from_ms, share.until_ms).overlap(span) {
-                spans.push((shared_span, Way::Shared(vec![&share.service])));
+            if let Some(shared_span) = TimeSpan::from_api(share.from_ms, share.until_ms).overlap(span) {
+                spans.push((shared_span, AccessReason::Shared(vec![&share.service])));
             }
         }
         spans
@@ -100,11 +98,9 @@ pub struct Reader {
     pub role: OperatorRole,
     pub team: String,
     /// Why the operator had access, such as `team shop owns it`.
-    // RENAME: reason
-    pub why: String,
+    pub reason: String,
     /// The period from the operator's first access to its last. There may have been gaps in between.
-    // RENAME: span
-    pub time: Span,
+    pub span: TimeSpan,
     /// Whether the access ended while the value still existed.
     pub is_former: bool,
 }
@@ -114,7 +110,7 @@ impl Reader {
     pub fn text(&self) -> String {
         let prefix = if self.role == OperatorRole::Runner { "runner " } else { "" };
         if self.is_former {
-            return format!("{prefix}{} (until {})", self.name, time::day_and_minute(self.time.until_ms));
+            return format!("{prefix}{} (until {})", self.name, time::day_and_minute(self.span.until_ms));
         }
         format!("{prefix}{}", self.name)
     }
@@ -141,8 +137,7 @@ pub(crate) fn could_read(former: &FormerOperator, secret: &Secret) -> bool {
 }
 
 /// The operators who could read the secret at any time during the `lifetime` of a value, sorted by name.
-// RENAME: readers_during
-pub fn readers(view: &ClusterView, secret: &Secret, lifetime: Span, now_ms: i64) -> Vec<Reader> {
+pub fn readers_during(view: &ClusterView, secret: &Secret, lifetime: TimeSpan, now_ms: i64) -> Vec<Reader> {
     let mut readers = match history(view) {
         Some(history) => readers_in_history(history, secret, lifetime, now_ms),
         None => current_readers(view, secret, lifetime),
@@ -152,18 +147,18 @@ pub fn readers(view: &ClusterView, secret: &Secret, lifetime: Span, now_ms: i64)
 }
 
 /// One reader for each period of the history in which an operator could read the secret during `lifetime`.
-fn readers_in_history(history: &AccessHistory, secret: &Secret, lifetime: Span, now_ms: i64) -> Vec<Reader> {
-    let shares = Shares::of(Some(history));
+fn readers_in_history(history: &AccessHistory, secret: &Secret, lifetime: TimeSpan, now_ms: i64) -> Vec<Reader> {
+    let shares = Shares::from_history(Some(history));
     let mut readers = Vec::new();
     for period in &history.operators {
-        let Some(period_span) = Span::of_period(period, now_ms).overlap(lifetime) else { continue };
+        let Some(period_span) = TimeSpan::of_period(period, now_ms).overlap(lifetime) else { continue };
         for (span, reason) in shares.readable_spans(period, &secret.name, period_span) {
             readers.push(Reader {
                 name: period.name.clone(),
                 role: period.role(),
                 team: period.team.as_ref().map(|team| team.name.clone()).unwrap_or_default(),
-                why: reason.reason(),
-                time: span,
+                reason: reason.text(),
+                span,
                 is_former: span.until_ms < lifetime.until_ms,
             });
         }
@@ -173,16 +168,16 @@ fn readers_in_history(history: &AccessHistory, secret: &Secret, lifetime: Span, 
 
 /// The operators who can read the secret now, for a cluster without an access history. Each is assumed to have had
 /// access since it was added.
-fn current_readers(view: &ClusterView, secret: &Secret, lifetime: Span) -> Vec<Reader> {
+fn current_readers(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> Vec<Reader> {
     let mut readers = Vec::new();
     for (operator, reason) in super::readers(view, secret) {
-        let Some(span) = Span::since(operator.created_at_ms).overlap(lifetime) else { continue };
+        let Some(span) = TimeSpan::since(operator.created_at_ms).overlap(lifetime) else { continue };
         readers.push(Reader {
             name: operator.name.clone(),
             role: operator.role(),
             team: operator.team.clone(),
-            why: reason.reason(),
-            time: span,
+            reason: reason.text(),
+            span,
             is_former: false,
         });
     }
@@ -190,22 +185,22 @@ fn current_readers(view: &ClusterView, secret: &Secret, lifetime: Span) -> Vec<R
 }
 
 /// The former operators who could read the secret during `lifetime`, and lost access before the history is complete.
-fn readers_before_history(view: &ClusterView, secret: &Secret, lifetime: Span) -> Vec<Reader> {
+fn readers_before_history(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> Vec<Reader> {
     let complete_since_ms = match history(view) {
         Some(history) => history.complete_since_ms,
         None => i64::MAX,
     };
     let mut readers = Vec::new();
     for former in former_operators(view).iter().filter(|former| former.removed_at_ms <= complete_since_ms) {
-        if let Some(span) = Span::from_api(0, former.removed_at_ms).overlap(lifetime)
+        if let Some(span) = TimeSpan::from_api(0, former.removed_at_ms).overlap(lifetime)
             && could_read(former, secret)
         {
             readers.push(Reader {
                 name: former.name.clone(),
                 role: OperatorRole::Unspecified,
                 team: String::new(),
-                why: "was removed, or moved to another team".to_owned(),
-                time: span,
+                reason: "was removed, or moved to another team".to_owned(),
+                span,
                 is_former: span.until_ms < lifetime.until_ms,
             });
         }
@@ -215,11 +210,11 @@ fn readers_before_history(view: &ClusterView, secret: &Secret, lifetime: Span) -
 
 /// Merges the readers that have the same name. The one whose access ended last is kept, with the earliest start time.
 fn merge_by_name(mut readers: Vec<Reader>) -> Vec<Reader> {
-    readers.sort_by_key(|reader| reader.time.until_ms);
+    readers.sort_by_key(|reader| reader.span.until_ms);
     let mut by_name: BTreeMap<String, Reader> = BTreeMap::new();
     for mut reader in readers {
         if let Some(earlier) = by_name.get(&reader.name) {
-            reader.time.from_ms = reader.time.from_ms.min(earlier.time.from_ms);
+            reader.span.from_ms = reader.span.from_ms.min(earlier.span.from_ms);
         }
         by_name.insert(reader.name.clone(), reader);
     }
@@ -228,8 +223,7 @@ fn merge_by_name(mut readers: Vec<Reader>) -> Vec<Reader> {
 
 /// A warning that the list of readers may be incomplete for a value that was created at `created_at_ms`. Returns `None`
 /// if the history covers the value's whole lifetime.
-// RENAME: incomplete_history_warning
-pub fn gap(view: &ClusterView, created_at_ms: i64) -> Option<String> {
+pub fn incomplete_history_warning(view: &ClusterView, created_at_ms: i64) -> Option<String> {
     let Some(history) = history(view) else {
         return Some("The access history is incomplete until all managers are upgraded.".to_owned());
     };

@@ -15,8 +15,7 @@ use crate::order::Natural;
 
 /// Why an operator can read a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: AccessReason
-pub enum Way<'a> {
+pub enum AccessReason<'a> {
     /// The operator has this role, and no team limits it.
     Role(OperatorRole),
     /// The operator is a member of this team, which owns the secret.
@@ -27,7 +26,7 @@ pub enum Way<'a> {
     Token,
 }
 
-impl Way<'_> {
+impl AccessReason<'_> {
     /// What the operator may do with the secret: `read`, or `read and change`.
     pub fn rights(&self, operator: &Operator) -> &'static str {
         match (self, operator.role()) {
@@ -36,8 +35,7 @@ impl Way<'_> {
         }
     }
 
-    // RENAME: text
-    pub fn reason(&self) -> String {
+    pub fn text(&self) -> String {
         match self {
             Self::Role(OperatorRole::Admin) => "admins can access everything".to_owned(),
             Self::Role(_) => "not limited by a team".to_owned(),
@@ -60,28 +58,24 @@ pub fn team_of<'a>(view: &'a ClusterView, operator: &Operator) -> Option<&'a Tea
 }
 
 /// The team that owns the secret, config or service with this name.
-// RENAME: owning_team
-pub fn owner<'a>(view: &'a ClusterView, name: &str) -> Option<&'a Team> {
+pub fn owning_team<'a>(view: &'a ClusterView, name: &str) -> Option<&'a Team> {
     teams(view).iter().find(|team| owns(&team.patterns, name))
 }
 
 /// The names of the team's members, sorted.
-// RENAME: team_members
-pub fn members<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a str> {
+pub fn team_members<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a str> {
     let members = view.operators.values().filter(|operator| operator.team == team.name);
     sorted_unique(members.map(|operator| operator.name.as_str()))
 }
 
 /// The hostnames of the nodes that are reserved for the team, sorted.
-// RENAME: team_hostnames
-pub fn nodes<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a str> {
+pub fn team_hostnames<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a str> {
     let nodes = view.nodes.values().filter(|node| node.labels.get(NODE_LABEL) == Some(&team.name));
     sorted_unique(nodes.map(|node| node.hostname.as_str()))
 }
 
 /// The services that the team owns, sorted by name.
-// RENAME: team_services
-pub fn services<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a Service> {
+pub fn team_services<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a Service> {
     let mut services: Vec<&Service> =
         view.services.values().filter(|service| owns(&team.patterns, service_name(service))).collect();
     services.sort_by_key(|service| Natural(service_name(service)));
@@ -97,8 +91,7 @@ fn sorted_unique<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 
 /// The ids of the secrets that a service's tasks may have. Until an update has completed, this includes the secrets of
 /// the previous spec, because some tasks still run with it.
-// RENAME: granted_secret_ids
-pub fn granted(service: &Service) -> Vec<&str> {
+pub fn granted_secret_ids(service: &Service) -> Vec<&str> {
     let update_state = service.update_status.as_ref().map(UpdateStatus::state);
     let is_complete = matches!(update_state, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted));
     let previous_grants = match &service.previous_spec {
@@ -110,8 +103,7 @@ pub fn granted(service: &Service) -> Vec<&str> {
 }
 
 /// Determines which secrets one operator can read.
-// RENAME: OperatorAccess
-pub struct Reach<'a> {
+pub struct OperatorAccess<'a> {
     operator: &'a Operator,
     team: Option<&'a Team>,
     /// The secret id and the service name of every grant in the cluster, sorted for a binary search. This is empty if
@@ -119,9 +111,8 @@ pub struct Reach<'a> {
     grants: Vec<(&'a str, &'a str)>,
 }
 
-impl<'a> Reach<'a> {
-    // RENAME: new
-    pub fn of(view: &'a ClusterView, operator: &'a Operator) -> Self {
+impl<'a> OperatorAccess<'a> {
+    pub fn new(view: &'a ClusterView, operator: &'a Operator) -> Self {
         Self::with_teams(view, operator, teams(view))
     }
 
@@ -130,7 +121,9 @@ impl<'a> Reach<'a> {
         let mut grants = Vec::new();
         if team.is_some() {
             for service in view.services.values() {
-                grants.extend(granted(service).into_iter().map(|secret_id| (secret_id, service_name(service))));
+                grants.extend(
+                    granted_secret_ids(service).into_iter().map(|secret_id| (secret_id, service_name(service))),
+                );
             }
         }
         grants.sort_unstable();
@@ -138,8 +131,7 @@ impl<'a> Reach<'a> {
     }
 
     /// Why the operator can read the secret's values, or `None` if it cannot.
-    // RENAME: reason_for
-    pub fn way(&self, secret: &Secret) -> Option<Way<'a>> {
+    pub fn reason_for(&self, secret: &Secret) -> Option<AccessReason<'a>> {
         let team = match access_by_role(self.operator.role(), self.team, &self.operator.secrets, &secret.name) {
             RoleAccess::Denied => return None,
             RoleAccess::Allowed(reason) => return Some(reason),
@@ -149,8 +141,8 @@ impl<'a> Reach<'a> {
         let first_grant = self.grants.partition_point(|(secret_id, _)| *secret_id < secret.id.as_str());
         let grants_of_secret = self.grants[first_grant..].iter().take_while(|(secret_id, _)| *secret_id == secret.id);
         match access(&team.patterns, &secret.name, grants_of_secret.map(|(_, service)| *service))? {
-            TeamAccess::Owned => Some(Way::Team(&team.name)),
-            TeamAccess::Shared(services) => Some(Way::Shared(services)),
+            TeamAccess::Owned => Some(AccessReason::Team(&team.name)),
+            TeamAccess::Shared(services) => Some(AccessReason::Shared(services)),
         }
     }
 }
@@ -158,15 +150,15 @@ impl<'a> Reach<'a> {
 /// The names of the view's secrets and configs that `operator` could read if the cluster had these `teams`. Neither has
 /// to be in the view, so a plan can compare the access before and after a change.
 pub fn readable_secrets<'a>(view: &'a ClusterView, operator: &Operator, teams: &[Team]) -> BTreeSet<&'a str> {
-    let operator_access = Reach::with_teams(view, operator, teams);
-    let readable = view.secrets.values().filter(|secret| operator_access.way(secret).is_some());
+    let operator_access = OperatorAccess::with_teams(view, operator, teams);
+    let readable = view.secrets.values().filter(|secret| operator_access.reason_for(secret).is_some());
     readable.map(|secret| secret.name.as_str()).collect()
 }
 
 /// What an operator's role says about reading one secret.
 enum RoleAccess<'a> {
     Denied,
-    Allowed(Way<'a>),
+    Allowed(AccessReason<'a>),
     /// The operator can read the secret if this team owns it, or if it is shared with this team.
     DependsOnTeam(&'a Team),
 }
@@ -180,7 +172,7 @@ fn access_by_role<'a>(
     secret_name: &str,
 ) -> RoleAccess<'a> {
     if role == OperatorRole::Admin {
-        return RoleAccess::Allowed(Way::Role(role));
+        return RoleAccess::Allowed(AccessReason::Role(role));
     }
     // Only admins can read the credentials of sources.
     if secret_name.starts_with(SOURCE) {
@@ -190,7 +182,7 @@ fn access_by_role<'a>(
         // A runner in a team gets only what the team owns, and nothing that is merely shared with it.
         let team_allows = team.is_none_or(|team| owns(&team.patterns, secret_name));
         let is_allowed = team_allows && patterns::any_matches(token_patterns, secret_name);
-        return if is_allowed { RoleAccess::Allowed(Way::Token) } else { RoleAccess::Denied };
+        return if is_allowed { RoleAccess::Allowed(AccessReason::Token) } else { RoleAccess::Denied };
     }
     // Viewers can read only configs.
     if matches!(role, OperatorRole::Viewer | OperatorRole::Unspecified) && !secret_name.starts_with(CONFIG) {
@@ -198,15 +190,15 @@ fn access_by_role<'a>(
     }
     match team {
         Some(team) => RoleAccess::DependsOnTeam(team),
-        None => RoleAccess::Allowed(Way::Role(role)),
+        None => RoleAccess::Allowed(AccessReason::Role(role)),
     }
 }
 
 /// The operators who can read the secret, each with the reason, sorted by name.
-pub fn readers<'a>(view: &'a ClusterView, secret: &Secret) -> Vec<(&'a Operator, Way<'a>)> {
+pub fn readers<'a>(view: &'a ClusterView, secret: &Secret) -> Vec<(&'a Operator, AccessReason<'a>)> {
     let mut readers = Vec::new();
     for operator in view.operators.values() {
-        if let Some(reason) = Reach::of(view, operator).way(secret) {
+        if let Some(reason) = OperatorAccess::new(view, operator).reason_for(secret) {
             readers.push((operator, reason));
         }
     }
@@ -216,11 +208,13 @@ pub fn readers<'a>(view: &'a ClusterView, secret: &Secret) -> Vec<(&'a Operator,
 
 /// The members of the service's team who cannot read the secret now, but can once it is granted to the service.
 pub fn operators_gaining_access<'a>(view: &'a ClusterView, secret: &Secret, service_name: &str) -> Vec<&'a Operator> {
-    let Some(team) = owner(view, service_name) else { return Vec::new() };
+    let Some(team) = owning_team(view, service_name) else { return Vec::new() };
     let mut operators = Vec::new();
     for member in view.operators.values().filter(|operator| operator.team == team.name) {
         let role_access = access_by_role(member.role(), Some(team), &member.secrets, &secret.name);
-        if matches!(role_access, RoleAccess::DependsOnTeam(_)) && Reach::of(view, member).way(secret).is_none() {
+        if matches!(role_access, RoleAccess::DependsOnTeam(_))
+            && OperatorAccess::new(view, member).reason_for(secret).is_none()
+        {
             operators.push(member);
         }
     }
@@ -228,8 +222,7 @@ pub fn operators_gaining_access<'a>(view: &'a ClusterView, secret: &Secret, serv
 }
 
 /// Describes the Unix users who have an admin's rights without being registered as operators.
-// RENAME: describe_implicit_admins
-pub fn unnamed_admins(view: &ClusterView) -> &'static str {
+pub fn describe_implicit_admins(view: &ClusterView) -> &'static str {
     let refuses_group_admins = view.cluster.as_ref().is_some_and(|cluster| cluster.refuses_group_admins);
     if refuses_group_admins { "root on a manager" } else { "root and the socket's group on a manager" }
 }

@@ -4,13 +4,13 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Cluster, Node, Operator, Role};
 
 use super::{About, Check, Findings, Severity};
-use crate::due::SOON_MS;
+use crate::due::WARNING_PERIOD_MS;
 use crate::keys::{self, ManagerKeyInfo};
-use crate::time::DAY;
+use crate::time::DAY_MS;
 use crate::{format, key_changes, members, time};
 
 /// A manager join token that never expires is reported at this age, because it gives access to everything.
-const MANAGER_TOKEN_MAX_AGE_MS: i64 = 90 * DAY;
+const MANAGER_TOKEN_MAX_AGE_MS: i64 = 90 * DAY_MS;
 /// A worker join token without a usage limit is reported once it has been used this many times.
 const WORKER_TOKEN_MAX_USES: u32 = 100;
 
@@ -45,7 +45,7 @@ pub fn is_expiring(now_ms: i64, not_before_ms: i64, not_after_ms: i64) -> bool {
 /// Returns `expires in 2d` or `has expired`.
 fn describe_expiry(now_ms: i64, expires_ms: i64) -> String {
     if expires_ms > now_ms {
-        format!("expires in {}", time::left(now_ms, expires_ms))
+        format!("expires in {}", time::short_remaining(now_ms, expires_ms))
     } else {
         "has expired".to_owned()
     }
@@ -58,7 +58,7 @@ fn report_expiring_node_certificates(view: &ClusterView, now_ms: i64, findings: 
         if is_expiring(now_ms, node.certificate_not_before_ms, expires_ms) {
             let what = format!("the certificate of {} {}", node.hostname, describe_expiry(now_ms, expires_ms));
             findings
-                .add(Severity::Warning, Check::Certificate.about(&node.hostname), what, About::Keys)
+                .add(Severity::Warning, Check::Certificate.finding_name(&node.hostname), what, About::Keys)
                 .command("wardroom node ls");
         }
     }
@@ -71,15 +71,17 @@ fn report_expiring_operator(operator: &Operator, now_ms: i64, findings: &mut Fin
 
     if certificate_needs_renewal(now_ms, operator) {
         let expiry = describe_expiry(now_ms, operator.certificate_not_after_ms);
-        let what = format!("the certificate of {} {name} {expiry}", members::operator_role(operator));
-        findings.add(Severity::Warning, Check::Certificate.about(name), what, About::Operators).command(&command);
+        let what = format!("the certificate of {} {name} {expiry}", members::operator_role_label(operator));
+        findings
+            .add(Severity::Warning, Check::Certificate.finding_name(name), what, About::Operators)
+            .command(&command);
     }
 
     // A token that was issued for a day or less is meant to expire.
-    let is_long_lived = operator.ends_at_ms.saturating_sub(operator.created_at_ms) > DAY;
+    let is_long_lived = operator.ends_at_ms.saturating_sub(operator.created_at_ms) > DAY_MS;
     if is_long_lived && is_expiring(now_ms, operator.created_at_ms, operator.ends_at_ms) {
         let what = format!("the token of runner {name} {}", describe_expiry(now_ms, operator.ends_at_ms));
-        findings.add(Severity::Warning, Check::RunnerToken.about(name), what, About::Operators).command(command);
+        findings.add(Severity::Warning, Check::RunnerToken.finding_name(name), what, About::Operators).command(command);
     }
 }
 
@@ -87,7 +89,7 @@ fn report_expiring_operator(operator: &Operator, now_ms: i64, findings: &mut Fin
 /// early as everything else that a person must renew.
 fn certificate_needs_renewal(now_ms: i64, operator: &Operator) -> bool {
     let expires_ms = operator.certificate_not_after_ms;
-    let expires_soon = expires_ms > 0 && expires_ms.saturating_sub(now_ms) < SOON_MS;
+    let expires_soon = expires_ms > 0 && expires_ms.saturating_sub(now_ms) < WARNING_PERIOD_MS;
     expires_soon || is_expiring(now_ms, operator.certificate_not_before_ms, expires_ms)
 }
 
@@ -95,7 +97,7 @@ fn report_expiring_root(cluster: &Cluster, now_ms: i64, findings: &mut Findings)
     if is_expiring(now_ms, cluster.created_at_ms, cluster.root_not_after_ms) {
         let what = format!("the root certificate {}", describe_expiry(now_ms, cluster.root_not_after_ms));
         findings
-            .add(Severity::Warning, Check::Certificate.about("root"), what, About::Keys)
+            .add(Severity::Warning, Check::Certificate.finding_name("root"), what, About::Keys)
             .command("wardroom swarm ca --rotate");
     }
 }
@@ -113,17 +115,17 @@ fn report_future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Fi
             "if the clocks are correct, run `wardroom swarm join` on that node"
         };
         findings
-            .add(Severity::Warning, Check::FutureCertificate.about(&node.hostname), what, About::Keys)
+            .add(Severity::Warning, Check::FutureCertificate.finding_name(&node.hostname), what, About::Keys)
             .why(format!("{CAUSE}; {fix}"))
             .command("wardroom node ls");
     }
 
     for operator in view.operators.values().filter(|operator| operator.certificate_not_before_ms > now_ms) {
         let name = &operator.name;
-        let what = format!("the certificate of {} {name} is not valid yet", members::operator_role(operator));
+        let what = format!("the certificate of {} {name} is not valid yet", members::operator_role_label(operator));
         let fix = "if the clocks are correct, remove the operator and add them again";
         findings
-            .add(Severity::Warning, Check::FutureCertificate.about(name), what, About::Operators)
+            .add(Severity::Warning, Check::FutureCertificate.finding_name(name), what, About::Operators)
             .why(format!("{CAUSE}; {fix}"))
             .command("wardroom operator ls");
     }
@@ -150,7 +152,7 @@ fn report_old_roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings
     let age = time::age(now_ms, replaced_at_ms);
 
     let mut nodes: Vec<&Node> =
-        view.nodes.values().filter(|node| members::is_under_older_root(view, &node.certificate_issuer)).collect();
+        view.nodes.values().filter(|node| members::is_old_root(view, &node.certificate_issuer)).collect();
     if nodes.is_empty() {
         let operators = format::count(old_certificates, "operator");
         let what = format!("{operators} still using a root CA that was replaced {age} ago");
@@ -174,9 +176,9 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
     if let Some(token) = members::join_token(view, Role::Manager) {
         let age_ms = now_ms.saturating_sub(token.created_at_ms);
         if token.created_at_ms > 0 && age_ms > MANAGER_TOKEN_MAX_AGE_MS && token.expires_at_ms == 0 {
-            let what = format!("the manager join token is {} old", time::span(age_ms));
+            let what = format!("the manager join token is {} old", time::short_duration(age_ms));
             findings
-                .add(Severity::Warning, Check::JoinToken.about("manager"), what, About::Nodes(""))
+                .add(Severity::Warning, Check::JoinToken.finding_name("manager"), what, About::Nodes(""))
                 .why("rotate it")
                 .command("wardroom swarm join-token --rotate manager");
         }
@@ -188,7 +190,7 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
     {
         let what = format!("the worker join token has been used {} times and has no usage limit", token.uses);
         findings
-            .add(Severity::Notice, Check::JoinToken.about("worker"), what, About::Nodes(""))
+            .add(Severity::Notice, Check::JoinToken.finding_name("worker"), what, About::Nodes(""))
             .command("wardroom swarm join-token --rotate worker");
     }
 }
@@ -196,20 +198,20 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
 /// Reports DEK rotations that cannot finish, because a manager is down.
 fn report_blocked_dek_rotations(view: &ClusterView, findings: &mut Findings) {
     for rotation in key_changes::dek_rotations(view) {
-        let (_, unreachable) = rotation.owing();
+        let (_, unreachable) = rotation.pending_hostnames();
         if unreachable.is_empty() {
             continue;
         }
         let (are, need) = if unreachable.len() == 1 { ("is", "needs") } else { ("are", "need") };
-        let what = format!("{} {are} down and still {need}: {}", unreachable.join(", "), rotation.what);
+        let what = format!("{} {are} down and still {need}: {}", unreachable.join(", "), rotation.description);
         findings
-            .add(Severity::Warning, Check::ManagerKeys.about(&rotation.key), what, About::Keys)
+            .add(Severity::Warning, Check::ManagerKeys.finding_name(&rotation.key), what, About::Keys)
             .command("wardroom swarm dek");
     }
 }
 
 fn report_unconfirmed_unlock_key(view: &ClusterView, findings: &mut Findings) {
-    if keys::autolock(view) && !keys::is_unlock_key_active(view) {
+    if keys::is_autolock_on(view) && !keys::is_unlock_key_active(view) {
         let what = format!("unlock key {} is not confirmed yet", keys::unlock_epoch(view));
         findings
             .add(Severity::Warning, Check::UnlockKey, what, About::Keys)
@@ -221,32 +223,32 @@ fn report_unconfirmed_unlock_key(view: &ClusterView, findings: &mut Findings) {
 /// Reports the most serious problem with one manager's keys, if it has any.
 fn report_manager_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, findings: &mut Findings) {
     let name = &manager.node.hostname;
-    let is_autolock_on = keys::autolock(view);
-    let missed_autolock_off = !is_autolock_on && manager.locks() && manager.unreachable;
+    let is_autolock_on = keys::is_autolock_on(view);
+    let missed_autolock_off = !is_autolock_on && manager.needs_unlock_key() && manager.is_unreachable;
     let missed_autolock_on =
-        is_autolock_on && keys::is_unlock_key_active(view) && manager.is_known() && !manager.locks();
+        is_autolock_on && keys::is_unlock_key_active(view) && manager.has_reported() && !manager.needs_unlock_key();
     let dek_due_ms = manager.dek_due_ms();
-    let is_dek_overdue = dek_due_ms > 0 && dek_due_ms <= now_ms && manager.pending().is_none();
+    let is_dek_overdue = dek_due_ms > 0 && dek_due_ms <= now_ms && manager.dek_rotation_status().is_none();
 
-    let finding = if let Some(problem) = manager.trouble() {
+    let finding = if let Some(problem) = manager.problem() {
         let what = format!("{name} has a problem with its keys");
-        findings.add(Severity::Failure, Check::ManagerKeys.about(name), what, About::Keys).why(problem)
+        findings.add(Severity::Failure, Check::ManagerKeys.finding_name(name), what, About::Keys).why(problem)
     } else if let Some(epoch) = manager.outdated_unlock_key(view) {
-        let down_note = if manager.unreachable { ", and is down" } else { "" };
+        let down_note = if manager.is_unreachable { ", and is down" } else { "" };
         let what = format!("{name} still uses unlock key {epoch}{down_note}");
-        findings.add(Severity::Warning, Check::UnlockKey.about(name), what, About::Keys)
+        findings.add(Severity::Warning, Check::UnlockKey.finding_name(name), what, About::Keys)
     } else if missed_autolock_off {
         let what = format!("{name} is down and still needs unlock key {} to start", manager.unlock_epoch());
-        findings.add(Severity::Warning, Check::UnlockKey.about(name), what, About::Keys)
+        findings.add(Severity::Warning, Check::UnlockKey.finding_name(name), what, About::Keys)
     } else if missed_autolock_on {
         let what = format!("autolock is not in effect on {name} yet");
-        findings.add(Severity::Warning, Check::UnlockKey.about(name), what, About::Keys)
+        findings.add(Severity::Warning, Check::UnlockKey.finding_name(name), what, About::Keys)
     } else if is_dek_overdue {
-        let what = format!("the disk key of {name} is {} old", time::age(now_ms, manager.dek_since_ms()));
-        findings.add(Severity::Warning, Check::ManagerKeys.about(name), what, About::Keys).why("rotate it")
-    } else if manager.live().is_some_and(|status| keys::memory_protection(status) == "plain") {
+        let what = format!("the disk key of {name} is {} old", time::age(now_ms, manager.dek_created_at_ms()));
+        findings.add(Severity::Warning, Check::ManagerKeys.finding_name(name), what, About::Keys).why("rotate it")
+    } else if manager.live_status().is_some_and(|status| keys::memory_protection(status) == "plain") {
         let what = format!("the keys of {name} are in memory that may be swapped to disk");
-        findings.add(Severity::Notice, Check::ManagerKeys.about(name), what, About::Keys)
+        findings.add(Severity::Notice, Check::ManagerKeys.finding_name(name), what, About::Keys)
     } else {
         return;
     };
@@ -262,12 +264,15 @@ mod tests {
     fn a_certificate_that_is_not_valid_yet_is_reported() {
         let reported = |day: i64| {
             let node = Node {
-                certificate_not_before_ms: 100 * DAY,
-                certificate_not_after_ms: 190 * DAY,
+                certificate_not_before_ms: 100 * DAY_MS,
+                certificate_not_after_ms: 190 * DAY_MS,
                 ..testing::node("n1", "w1")
             };
             let view = ClusterView { nodes: [("n1".to_owned(), node)].into(), ..ClusterView::default() };
-            crate::attention::attention(&view, day * DAY).into_iter().map(|entry| entry.what).collect::<Vec<_>>()
+            crate::attention::visible_findings(&view, day * DAY_MS)
+                .into_iter()
+                .map(|entry| entry.what)
+                .collect::<Vec<_>>()
         };
         assert_eq!(reported(99), ["the certificate of w1 is not valid yet"]);
         assert_eq!(reported(100), Vec::<String>::new());
@@ -277,15 +282,15 @@ mod tests {
     fn a_manager_knows_its_own_certificate_better_than_the_cluster() {
         use wardroom_api::v1::{KeyStatus, ManagerStatus};
 
-        let node = Node { id: "m1".into(), certificate_not_before_ms: 100 * DAY, ..Node::default() };
-        let keys = Some(KeyStatus { certificate_not_before_ms: DAY, ..KeyStatus::default() });
+        let node = Node { id: "m1".into(), certificate_not_before_ms: 100 * DAY_MS, ..Node::default() };
+        let keys = Some(KeyStatus { certificate_not_before_ms: DAY_MS, ..KeyStatus::default() });
         let view = ClusterView {
             nodes: [("m1".to_owned(), node)].into(),
             managers: [("m1".to_owned(), ManagerStatus { keys, ..ManagerStatus::default() })].into(),
             ..ClusterView::default()
         };
         let is_reported = |day: i64| {
-            let findings = crate::attention::attention(&view, day * DAY);
+            let findings = crate::attention::visible_findings(&view, day * DAY_MS);
             findings.iter().any(|finding| finding.check == Check::FutureCertificate)
         };
         assert!(is_reported(0) && !is_reported(2));
@@ -294,9 +299,9 @@ mod tests {
     #[test]
     fn a_person_s_certificate_is_reported_two_weeks_before_it_expires() {
         let is_reported = |day: i64| {
-            let ben = Operator { name: "ben".into(), certificate_not_after_ms: 20 * DAY, ..Operator::default() };
+            let ben = Operator { name: "ben".into(), certificate_not_after_ms: 20 * DAY_MS, ..Operator::default() };
             let view = ClusterView { operators: [("o1".to_owned(), ben)].into(), ..ClusterView::default() };
-            crate::attention::attention(&view, day * DAY).iter().any(|entry| entry.name == "certificate/ben")
+            crate::attention::visible_findings(&view, day * DAY_MS).iter().any(|entry| entry.name == "certificate/ben")
         };
         assert!(!is_reported(6) && is_reported(7));
     }
@@ -304,9 +309,10 @@ mod tests {
     #[test]
     fn the_end_of_a_runner_s_token_is_reported_in_time() {
         let reported = |days: i64, passed: i64| {
-            let runner = Operator { id: "o1".into(), name: "ci".into(), ends_at_ms: days * DAY, ..Default::default() };
+            let runner =
+                Operator { id: "o1".into(), name: "ci".into(), ends_at_ms: days * DAY_MS, ..Default::default() };
             let view = ClusterView { operators: [("o1".to_owned(), runner)].into(), ..ClusterView::default() };
-            let entries = crate::attention::attention(&view, passed * DAY);
+            let entries = crate::attention::visible_findings(&view, passed * DAY_MS);
             entries.into_iter().map(|entry| entry.what).collect::<Vec<_>>()
         };
         assert_eq!(reported(30, 26), Vec::<String>::new());

@@ -127,7 +127,7 @@ checks! {
     SwarmReverted "swarm-reverted" Syncing "no deployment has reverted a Swarm service to an earlier secret version";
     SwarmWaiting "swarm-waiting" AnySwarm "no rotation has been waiting long for a Docker Swarm";
     SecretAge "secret-age" Wardroom "no secret is older than its policy allows";
-    SecretEnds "secret-ends" Monitored "no value is known to expire within 14 days" {
+    SecretExpiry "secret-ends" Monitored "no value is known to expire within 14 days" {
         Failure "values in use have expired" "secret ls" About::Due;
         Warning "values have expired or will expire soon" "secret ls" About::Due;
     };
@@ -179,21 +179,18 @@ impl From<Check> for FindingName {
 
 impl Check {
     /// Builds the name `CHECK/OBJECT` for this check's finding about an object.
-    // RENAME: finding_name
-    pub fn about(self, object: impl std::fmt::Display) -> FindingName {
+    pub fn finding_name(self, object: impl std::fmt::Display) -> FindingName {
         FindingName { check: self, text: format!("{}/{object}", self.name()) }
     }
 
     /// The check that produces the finding with this name, or `None` if the check was added in a later release.
-    // RENAME: from_finding_name
-    pub fn of(finding_name: &str) -> Option<Self> {
+    pub fn from_finding_name(finding_name: &str) -> Option<Self> {
         let check_name = finding_name.split('/').next()?;
         Self::ALL.iter().copied().find(|check| check.name() == check_name)
     }
 
     /// Whether only the leader can run this check, because it needs values or audit records.
-    // RENAME: runs_only_on_leader
-    pub fn is_made_by_leader(self) -> bool {
+    pub fn runs_only_on_leader(self) -> bool {
         self.scope() == Scope::Leader
     }
 
@@ -204,8 +201,8 @@ impl Check {
             Scope::Every => true,
             Scope::DockerSwarm => backend == Backend::DockerSwarm,
             Scope::Wardroom => backend == Backend::Wardroom,
-            Scope::Syncing => view.services.values().any(swarm::syncs),
-            Scope::AnySwarm => backend == Backend::DockerSwarm || view.services.values().any(swarm::syncs),
+            Scope::Syncing => view.services.values().any(swarm::is_sync_service),
+            Scope::AnySwarm => backend == Backend::DockerSwarm || view.services.values().any(swarm::is_sync_service),
             Scope::Monitored | Scope::Leader => view.monitoring.is_some(),
         }
     }

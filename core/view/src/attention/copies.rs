@@ -21,15 +21,20 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
 
 /// Reports suspect machines that were removed from the cluster. One that is still a node is reported as down instead.
 fn report_removed_machines(view: &ClusterView, findings: &mut Findings) {
-    for machine in copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)) {
+    for machine in copies::suspect_machines(view).filter(|machine| copies::is_machine_removed(view, machine)) {
         let hostname = &machine.hostname;
         let what = format!(
             "the removed node {hostname} may still hold every secret that existed before {}",
             time::day_and_minute(machine.since_ms)
         );
         findings
-            .add(Severity::Warning, Check::UnconfirmedCopies.about(format!("node/{hostname}")), what, About::Nodes(""))
-            .why(format!("no erasure was confirmed for {}; erase that data, or rotate the secrets", machine.place))
+            .add(
+                Severity::Warning,
+                Check::UnconfirmedCopies.finding_name(format!("node/{hostname}")),
+                what,
+                About::Nodes(""),
+            )
+            .why(format!("no erasure was confirmed for {}; erase that data, or rotate the secrets", machine.location))
             .command(format!("wardroom secret write-off --node {hostname}"));
     }
 }
@@ -40,13 +45,13 @@ fn report_old_templates(view: &ClusterView, findings: &mut Findings) {
         return;
     }
     let revoked_secrets = view.secrets.values().filter(|secret| secret.current == 0);
-    let templates = revoked_secrets.flat_map(|secret| Copies::of(view, &secret.id, ALL_VERSIONS).old_templates);
-    let locations = copies::places(view, templates);
+    let templates = revoked_secrets.flat_map(|secret| Copies::find(view, &secret.id, ALL_VERSIONS).old_templates);
+    let locations = copies::locations(view, templates);
     if !locations.is_empty() {
         let what = "templates on workers that run an older release may contain revoked secrets";
         findings
-            .add(Severity::Warning, Check::UnconfirmedCopies.about("upgrade/templates"), what, About::Nodes(""))
-            .why(copies::list(&locations))
+            .add(Severity::Warning, Check::UnconfirmedCopies.finding_name("upgrade/templates"), what, About::Nodes(""))
+            .why(copies::abbreviated_list(&locations))
             .command("wardroom help upgrade");
     }
 }
@@ -63,8 +68,11 @@ fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
         let about = if view.secrets.contains_key(id) { About::Secret(id.to_owned()) } else { About::Secrets("") };
         let what = format!("the erasure of {name} was never confirmed");
         let command = fix_command(view, id, name, &copies);
-        let why = copies::list(&copies::places(view, copies));
-        findings.add(Severity::Warning, Check::UnconfirmedCopies.about(name), what, about).why(why).command(command);
+        let why = copies::abbreviated_list(&copies::locations(view, copies));
+        findings
+            .add(Severity::Warning, Check::UnconfirmedCopies.finding_name(name), what, about)
+            .why(why)
+            .command(command);
     }
 
     let other_names: Vec<String> = secrets.map(|((name, _), _)| name.to_owned()).collect();
@@ -72,7 +80,7 @@ fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
         let what = format!("the erasure of {} was never confirmed", format::count(other_names.len(), "more secret"));
         findings
             .add(Severity::Warning, Check::UnconfirmedCopies, what, About::Secrets(""))
-            .why(copies::list(&other_names))
+            .why(copies::abbreviated_list(&other_names))
             .command(format!("wardroom secret holders {first_name}"));
     }
 }
@@ -96,8 +104,8 @@ fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileR
 /// Whether an operator must deal with an unconfirmed copy, because nothing can confirm its erasure. A rendered file or
 /// a copy in a Docker Swarm is meant to exist, so it is a problem only once the managers no longer store its value.
 fn needs_attention(view: &ClusterView, copy: &FileRecord) -> bool {
-    let should_exist = copies::is_intended(copy) && secrets::is_encrypted(view, &copy.secret_id, copy.version);
-    !should_exist && !copies::is_watched(view, copy)
+    let should_exist = copies::is_intentional(copy) && secrets::is_value_stored(view, &copy.secret_id, copy.version);
+    !should_exist && !copies::can_confirm_erasure(view, copy)
 }
 
 #[cfg(test)]
@@ -105,7 +113,7 @@ mod tests {
     use wardroom_api::v1::{Secret, VersionState};
 
     use super::*;
-    use crate::attention::attention;
+    use crate::attention::visible_findings;
     use crate::copies::tests::unconfirmed_copy;
     use crate::testing;
 
@@ -126,7 +134,8 @@ mod tests {
             if !is_removed {
                 view.secrets.insert("s".to_owned(), secret.clone());
             }
-            let finding = attention(&view, 0).into_iter().find(|finding| finding.check == Check::UnconfirmedCopies);
+            let finding =
+                visible_findings(&view, 0).into_iter().find(|finding| finding.check == Check::UnconfirmedCopies);
             assert_eq!(finding.as_ref().map(|finding| finding.command.as_str()), command, "{view:?}");
         }
     }

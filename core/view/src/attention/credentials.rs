@@ -4,19 +4,19 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Credential, CredentialUseEnd};
 
 use super::{About, Check, Findings, Severity};
-use crate::states::States;
+use crate::secret_index::SecretIndex;
 use crate::{credentials, rotations};
 
 /// How long after a rotation or a revocation the workers may take to erase the old files, and the leader to withdraw
 /// the credential.
 const WITHDRAWAL_GRACE_MS: i64 = 30_000;
 
-pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
+pub(super) fn add_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
     for secret in states.with_pending_withdrawal.iter().filter_map(|id| view.secrets.get(id)) {
-        let pending = credentials::unfinished(secret);
+        let pending = credentials::pending_withdrawals(secret);
         for credential in pending.iter().filter(|credential| !is_covered_by_newer(credential, &pending)) {
             let Some(severity) = severity(view, credential, now_ms) else { continue };
-            let mut command = credentials::command(credential);
+            let mut command = credentials::fix_command(credential);
             if command.is_empty() {
                 command = format!("wardroom secret exposure {}@{}", secret.name, credential.version);
             }
@@ -26,7 +26,7 @@ pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, fin
 
     let orphaned: Vec<Credential> = credentials::of_removed_secrets(view).cloned().collect();
     for credential in orphaned.iter().filter(|credential| !is_covered_by_newer(credential, &orphaned)) {
-        let severity = if credentials::is_held_up(credential) { Severity::Failure } else { Severity::Notice };
+        let severity = if credentials::is_blocked(credential) { Severity::Failure } else { Severity::Notice };
         let command = format!("wardroom secret exposure {}@{}", credential.secret_name, credential.version);
         report_credential(findings, credential, severity, About::Sources, command);
     }
@@ -39,10 +39,10 @@ fn report_credential(
     about: About,
     command: String,
 ) {
-    let name = Check::Retire.about(format!("{}/v{}", credential.secret_name, credential.version));
-    let why = match credentials::sql(credential) {
-        "" => credentials::reason(credential),
-        sql => format!("{}; to do it yourself, run: {sql}", credentials::reason(credential)),
+    let name = Check::Retire.finding_name(format!("{}/v{}", credential.secret_name, credential.version));
+    let why = match credentials::manual_sql(credential) {
+        "" => credentials::delay_reason(credential),
+        sql => format!("{}; to do it yourself, run: {sql}", credentials::delay_reason(credential)),
     };
     findings.add(severity, name, credentials::summary(credential), about).why(why).command(command);
 }
@@ -63,7 +63,7 @@ fn is_covered_by_newer(credential: &Credential, candidates: &[Credential]) -> bo
 /// How serious it is that the credential is not withdrawn yet, or `None` if that is not a problem. It is a notice while
 /// the withdrawal goes as planned, a failure if an operator has asked for the value to be gone, and else a warning.
 fn severity(view: &ClusterView, credential: &Credential, now_ms: i64) -> Option<Severity> {
-    let mut rotations = view.rotations.of(&credential.secret_id);
+    let mut rotations = view.rotations.owned_by(&credential.secret_id);
     let should_be_erased = rotations.any(|rotation| rotation.erases_old && rotation.from == credential.version);
     let is_urgent = credential.revoked || should_be_erased;
     if !is_urgent && credentials::is_current_again(credential) {

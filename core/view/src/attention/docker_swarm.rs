@@ -57,7 +57,7 @@ fn report_outdated_versions(
             continue;
         }
         let usage = format!("service {service_name} uses {name} v{number}");
-        let finding_name = Check::EarlierValue.about(format!("{service_name}/{name}/v{number}"));
+        let finding_name = Check::EarlierValue.finding_name(format!("{service_name}/{name}/v{number}"));
         let about = About::Service(service.id.clone());
         if version.state() == VersionState::Revoked {
             findings
@@ -93,14 +93,14 @@ fn report_unwanted_stored_versions(view: &ClusterView, secret: &Secret, findings
         format!("wardroom secret prune {name}")
     };
     findings
-        .add(Severity::Warning, Check::StoredByDocker.about(name), what, About::Secret(secret.id.clone()))
+        .add(Severity::Warning, Check::StoredByDocker.finding_name(name), what, About::Secret(secret.id.clone()))
         .why("other tools can still grant it to a service")
         .command(command);
 }
 
 /// Whether a rotation replaced this version but could not remove it. A successful rotation has a message only then.
 fn removal_failed(view: &ClusterView, secret: &Secret, version: u32) -> bool {
-    view.rotations.of(&secret.id).any(|rotation| {
+    view.rotations.owned_by(&secret.id).any(|rotation| {
         rotation.from == version && rotation.phase() == RotationPhase::Done && !rotation.message.is_empty()
     })
 }
@@ -111,7 +111,7 @@ mod tests {
     use wardroom_api::v1::{Cluster, SecretFile, ServiceSpec, Task};
 
     use super::*;
-    use crate::attention::attention;
+    use crate::attention::visible_findings;
     use crate::secrets;
     use crate::testing;
 
@@ -136,7 +136,7 @@ mod tests {
             (Revoked, &[2], &[stored]),
             (Revoked, &[1, 2], &["service web uses db v1, which is revoked", stored]),
         ] {
-            let findings = attention(&view(first, used), 0).into_iter().map(|entry| entry.what);
+            let findings = visible_findings(&view(first, used), 0).into_iter().map(|entry| entry.what);
             assert_eq!(findings.filter(|what| what.contains("db v1")).collect::<Vec<_>>(), expected);
         }
     }
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn a_revoked_value_is_stored_and_nothing_is_verified() {
         let view = view(Revoked, &[]);
-        assert!(secrets::is_encrypted(&view, "x", 1));
-        assert_eq!(secrets::verified(&view), "present");
+        assert!(secrets::is_value_stored(&view, "x", 1));
+        assert_eq!(secrets::verified_label(&view), "present");
     }
 }

@@ -55,7 +55,7 @@ pub(super) fn add_findings(
             Cause::Rotated => format!("service {name} still uses an earlier value of {secret}"),
         };
         let when = if cause == Cause::Rotated { "before the rotation, but not since" } else { "earlier" };
-        let finding_name = Check::EarlierValue.about(format!("{name}/{secret}"));
+        let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}"));
         findings
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
             .why(format!("{} read it {when}", Vec::from_iter(task_names).join(", ")))
@@ -88,7 +88,8 @@ fn why_outdated<'a>(
     }
 
     let delivery = secrets::file_record(view, task, file)?;
-    let had_time_to_read = secrets::is_proof(delivery) && now_ms >= delivery.since_ms.saturating_add(read_time_ms);
+    let had_time_to_read =
+        secrets::is_verified_delivery(delivery) && now_ms >= delivery.since_ms.saturating_add(read_time_ms);
     if had_time_to_read { Some((&file.secret_id, Cause::Rotated)) } else { None }
 }
 

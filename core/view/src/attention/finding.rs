@@ -12,8 +12,7 @@ pub(super) const SUMMARY_SUFFIX: &str = "/*";
 
 /// A finding: one problem or notice, as `wardroom status` and the console show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: ClusterFinding
-pub struct Attention {
+pub struct ClusterFinding {
     pub check: Check,
     /// The name, `CHECK` or `CHECK/OBJECT`. It is unique, and stays the same as long as the problem exists.
     pub name: String,
@@ -29,11 +28,10 @@ pub struct Attention {
     pub command: String,
     pub about: About,
     /// The number of findings that this one represents. It is greater than 1 only for a summary line.
-    // RENAME: finding_count
-    pub findings: usize,
+    pub finding_count: usize,
 }
 
-impl Attention {
+impl ClusterFinding {
     pub(super) fn why(&mut self, why: impl Into<String>) -> &mut Self {
         self.why = why.into();
         self
@@ -44,14 +42,12 @@ impl Attention {
     }
 
     /// The `OBJECT` part of the finding's name, if it has one.
-    // RENAME: object_name
-    pub fn object(&self) -> Option<&str> {
+    pub fn object_name(&self) -> Option<&str> {
         self.name.split('/').nth(1)
     }
 
     /// Whether this finding summarizes many objects, so that it refers to a list and not to a single object.
-    // RENAME: is_summary
-    pub fn is_sum(&self) -> bool {
+    pub fn is_summary(&self) -> bool {
         !self.about.filter().is_empty() || self.name.ends_with(SUMMARY_SUFFIX)
     }
 
@@ -63,7 +59,7 @@ impl Attention {
 
 /// Collects findings in the order in which the checks add them.
 #[derive(Default)]
-pub(super) struct Findings(Vec<Attention>);
+pub(super) struct Findings(Vec<ClusterFinding>);
 
 impl Findings {
     /// Adds a finding and returns it, so that the caller can set its explanation and its command.
@@ -73,10 +69,10 @@ impl Findings {
         name: impl Into<FindingName>,
         what: impl Into<String>,
         about: About,
-    ) -> &mut Attention {
+    ) -> &mut ClusterFinding {
         let position = self.0.len();
         let FindingName { check, text: name } = name.into();
-        self.0.push(Attention {
+        self.0.push(ClusterFinding {
             check,
             name,
             since_ms: 0,
@@ -86,14 +82,14 @@ impl Findings {
             why: String::new(),
             command: String::new(),
             about,
-            findings: 1,
+            finding_count: 1,
         });
         &mut self.0[position]
     }
 
     /// Sorts the findings by severity, worst first, and makes their names unique. If a name occurs again, for example
     /// because two nodes have the same hostname, the later finding gets a suffix such as `/2`.
-    pub(super) fn into_sorted(self) -> Vec<Attention> {
+    pub(super) fn into_sorted(self) -> Vec<ClusterFinding> {
         let mut findings = self.0;
         findings.sort_by_key(|finding| finding.severity);
 

@@ -17,7 +17,7 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
                 _ => Severity::Warning,
             };
             let ability_name = ability.as_str_name().trim_start_matches("ABILITY_").to_lowercase();
-            let name = Check::Machine.about(format!("{}/{ability_name}", node.hostname));
+            let name = Check::Machine.finding_name(format!("{}/{ability_name}", node.hostname));
             let what = format!("{} cannot {}", format::node_name(view, node), ability.action());
             findings
                 .add(severity, name, what, About::Node(node.id.clone()))
@@ -32,18 +32,18 @@ mod tests {
     use wardroom_api::v1::{Node, Trial};
 
     use super::*;
-    use crate::attention::attention;
+    use crate::attention::visible_findings;
     use crate::testing;
 
     #[test]
     fn a_node_that_cannot_deliver_is_a_failure_unless_it_is_drained() {
         let reported = |availability: Availability| {
             let trial = Trial { ability: Ability::Files.into(), problem: "change this line".into() };
-            let facts = trial.fact().into_iter().collect();
+            let facts = trial.problem_fact().into_iter().collect();
             let availability = availability.into();
-            let node = Node { facts, availability, ..testing::node("n", "w1") };
+            let node = Node { attributes: facts, availability, ..testing::node("n", "w1") };
             let view = testing::view().with(node).build();
-            let findings = attention(&view, 0).into_iter().filter(|entry| entry.name.starts_with("machine/"));
+            let findings = visible_findings(&view, 0).into_iter().filter(|entry| entry.name.starts_with("machine/"));
             findings.map(|entry| (entry.severity, entry.text())).collect::<Vec<_>>()
         };
         let expected = (Severity::Failure, "w1 cannot deliver secrets: change this line".to_owned());

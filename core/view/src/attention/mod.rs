@@ -29,13 +29,13 @@ pub use wardroom_api::Severity;
 use wardroom_api::v1::Kind;
 
 pub use self::check::{Check, FindingName};
-pub use self::finding::Attention;
+pub use self::finding::ClusterFinding;
 use self::finding::Findings;
 pub use self::managers::SLOW_WRITE_MS;
-pub use self::monitoring::mute_of;
-pub use self::summary::summed;
+pub use self::monitoring::find_active_mute;
+pub use self::summary::summarize;
 pub use crate::about::About;
-use crate::states::States;
+use crate::secret_index::SecretIndex;
 
 /// The kinds of objects that the checks need, besides the managers' statuses. A summary of the secrets is enough.
 pub const KINDS: [Kind; 9] = [
@@ -51,29 +51,26 @@ pub const KINDS: [Kind; 9] = [
 ];
 
 /// The findings that should be shown to the user, worst first. Muted findings are left out.
-// RENAME: visible_findings
-pub fn attention(view: &ClusterView, now_ms: i64) -> Vec<Attention> {
-    attention_with(view, &States::of(view, now_ms), now_ms)
+pub fn visible_findings(view: &ClusterView, now_ms: i64) -> Vec<ClusterFinding> {
+    visible_findings_with_index(view, &SecretIndex::build(view, now_ms), now_ms)
 }
 
 /// The findings that should be shown to the user, for a caller that already maintains the index of the secrets.
-// RENAME: visible_findings_with_index
-pub fn attention_with(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attention> {
-    let mut visible = findings(view, states, now_ms);
-    visible.retain(|finding| is_shown(view, finding));
+pub fn visible_findings_with_index(view: &ClusterView, states: &SecretIndex, now_ms: i64) -> Vec<ClusterFinding> {
+    let mut visible = all_findings(view, states, now_ms);
+    visible.retain(|finding| is_visible(view, finding));
     visible
 }
 
 /// The findings about where services run. The view needs only the cluster and its nodes, services and tasks.
-pub fn placement_findings(view: &ClusterView) -> Vec<Attention> {
+pub fn placement_findings(view: &ClusterView) -> Vec<ClusterFinding> {
     let mut findings = Findings::default();
     services::placement::add_findings(view, &mut findings);
     findings.into_sorted()
 }
 
 /// Whether a finding should be shown to the user. Muted findings are hidden, and so is advice on an embedded cluster.
-// RENAME: is_visible
-pub fn is_shown(view: &ClusterView, finding: &Attention) -> bool {
+pub fn is_visible(view: &ClusterView, finding: &ClusterFinding) -> bool {
     finding.mute.is_none() && !(finding.severity == Severity::Advice && is_embedded(view))
 }
 
@@ -84,34 +81,30 @@ fn is_embedded(view: &ClusterView) -> bool {
 
 /// A line of the checklist: either a check that has passed, or a finding.
 #[derive(Clone, Debug)]
-// RENAME: CheckResult
-pub enum Checked {
-    // RENAME: Passed
-    Met(Check),
-    // RENAME: Failed
-    Found(Box<Attention>),
+pub enum CheckResult {
+    Passed(Check),
+    Failed(Box<ClusterFinding>),
 }
 
-impl Checked {
-    pub fn finding(&self) -> Option<&Attention> {
-        if let Self::Found(finding) = self { Some(finding) } else { None }
+impl CheckResult {
+    pub fn finding(&self) -> Option<&ClusterFinding> {
+        if let Self::Failed(finding) = self { Some(finding) } else { None }
     }
 }
 
 /// Lists all findings, followed by the applicable checks that have no finding.
-pub fn checklist(view: &ClusterView, findings: Vec<Attention>) -> Vec<Checked> {
-    let passed_checks: Vec<Checked> = Check::ALL
+pub fn checklist(view: &ClusterView, findings: Vec<ClusterFinding>) -> Vec<CheckResult> {
+    let passed_checks: Vec<CheckResult> = Check::ALL
         .iter()
         .copied()
         .filter(|check| check.applies_to(view) && findings.iter().all(|finding| finding.check != *check))
-        .map(Checked::Met)
+        .map(CheckResult::Passed)
         .collect();
-    findings.into_iter().map(|finding| Checked::Found(Box::new(finding))).chain(passed_checks).collect()
+    findings.into_iter().map(|finding| CheckResult::Failed(Box::new(finding))).chain(passed_checks).collect()
 }
 
 /// Runs all checks and returns their findings, worst first, including those that are hidden from the user.
-// RENAME: all_findings
-pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attention> {
+pub fn all_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64) -> Vec<ClusterFinding> {
     let mut findings = Findings::default();
     managers::add_findings(view, &mut findings);
     nodes::add_findings(view, now_ms, &mut findings);
@@ -174,7 +167,8 @@ mod tests {
                 file_records: [(file_record.id(), file_record)].into(),
                 ..ClusterView::default()
             };
-            let findings = attention(&view, 60_000).into_iter().filter(|entry| entry.severity == Severity::Failure);
+            let findings =
+                visible_findings(&view, 60_000).into_iter().filter(|entry| entry.severity == Severity::Failure);
             findings.map(|entry| entry.name).collect::<Vec<_>>()
         };
         assert_eq!(failures(true), [""; 0]);
@@ -192,7 +186,7 @@ mod tests {
                 managers: [("a".to_owned(), status)].into(),
                 ..ClusterView::default()
             };
-            let findings = attention(&view, 0).into_iter().filter(|entry| entry.name.starts_with("slow-disk"));
+            let findings = visible_findings(&view, 0).into_iter().filter(|entry| entry.name.starts_with("slow-disk"));
             findings.map(|entry| entry.text()).collect::<Vec<_>>()
         };
         assert_eq!(about_disks(49_000), Vec::<String>::new());

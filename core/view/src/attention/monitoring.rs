@@ -4,11 +4,11 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, BackupSchedule, Monitoring, Mute};
 
-use super::{About, Attention, Check, FindingName, Findings, Severity};
-use crate::time::{self, DAY};
+use super::{About, Check, ClusterFinding, FindingName, Findings, Severity};
+use crate::time::{self, DAY_MS};
 
 /// Without a backup schedule, the last backup is reported at this age. The limit leaves time for a weekly cron job.
-const MAX_BACKUP_AGE_MS: i64 = 8 * DAY;
+const MAX_BACKUP_AGE_MS: i64 = 8 * DAY_MS;
 
 pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: i64, findings: &mut Findings) {
     for recorded_finding in &monitoring.findings {
@@ -25,7 +25,7 @@ pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: 
         let name = &receiver.name;
         let what = format!("alerts cannot be delivered to {name}");
         findings
-            .add(Severity::Warning, Check::AlertDelivery.about(name), what, About::Alerts)
+            .add(Severity::Warning, Check::AlertDelivery.finding_name(name), what, About::Alerts)
             .why(&receiver.error)
             .command(format!("wardroom alert test {name}"));
     }
@@ -34,8 +34,8 @@ pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: 
 /// Adds a finding that the leader has recorded, if only the leader can run its check. Clients compute all other
 /// findings themselves.
 fn add_leader_finding(view: &ClusterView, recorded: &v1::Finding, findings: &mut Findings) {
-    let Some(check) = Check::of(&recorded.name) else { return };
-    if !check.is_made_by_leader() {
+    let Some(check) = Check::from_finding_name(&recorded.name) else { return };
+    if !check.runs_only_on_leader() {
         return;
     }
 
@@ -75,7 +75,7 @@ fn report_failing_backup_schedule(
     let (what, why) = if !schedule.error.is_empty() {
         ("the scheduled backup has failed".to_owned(), schedule.error.as_str())
     } else if is_overdue {
-        let what = format!("no scheduled backup has been written for {}", time::long(now_ms - idle_since_ms));
+        let what = format!("no scheduled backup has been written for {}", time::long_duration(now_ms - idle_since_ms));
         (what, "the backup directory may not be responding")
     } else {
         return;
@@ -93,15 +93,14 @@ fn report_missing_backup(view: &ClusterView, monitoring: &Monitoring, now_ms: i6
                 return;
             }
             let severity = if super::is_embedded(view) { Severity::Advice } else { Severity::Warning };
-            (severity, format!("the last backup is {} old", time::long(age_ms)))
+            (severity, format!("the last backup is {} old", time::long_duration(age_ms)))
         }
     };
     findings.add(severity, Check::Backup, what, About::Backups).command("wardroom backup schedule");
 }
 
 /// Finds an unexpired mute for the finding. A mute of `CHECK` or `CHECK/OBJECT` also covers all names below it.
-// RENAME: find_active_mute
-pub fn mute_of<'a>(monitoring: &'a Monitoring, finding_name: &str, now_ms: i64) -> Option<&'a Mute> {
+pub fn find_active_mute<'a>(monitoring: &'a Monitoring, finding_name: &str, now_ms: i64) -> Option<&'a Mute> {
     monitoring.mutes.iter().find(|mute| mute.until_ms > now_ms && mute_covers(mute, finding_name))
 }
 
@@ -110,12 +109,12 @@ fn mute_covers(mute: &Mute, finding_name: &str) -> bool {
 }
 
 /// Copies the start time and the mute of each finding from the leader's records.
-pub(super) fn set_start_times_and_mutes(monitoring: &Monitoring, now_ms: i64, findings: &mut [Attention]) {
+pub(super) fn set_start_times_and_mutes(monitoring: &Monitoring, now_ms: i64, findings: &mut [ClusterFinding]) {
     for finding in findings {
         finding.since_ms = match monitoring.findings.binary_search_by(|recorded| recorded.name.cmp(&finding.name)) {
             Ok(index) => monitoring.findings[index].since_ms,
             Err(_) => 0,
         };
-        finding.mute = mute_of(monitoring, &finding.name, now_ms).cloned();
+        finding.mute = find_active_mute(monitoring, &finding.name, now_ms).cloned();
     }
 }

@@ -7,11 +7,11 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Monitoring, Reading, Role, Service, Task, TaskState};
 
 use super::{About, Check, Findings, Severity};
-use crate::time::DAY;
+use crate::time::DAY_MS;
 use crate::{copies, format, grants, keys};
 
 pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: i64, findings: &mut Findings) {
-    if !keys::autolock(view) {
+    if !keys::is_autolock_on(view) {
         findings
             .add(Severity::Advice, Check::Autolock, "autolock is off", About::Keys)
             .why("anyone who obtains a manager's disk can read every secret")
@@ -63,16 +63,16 @@ fn report_unread_secrets(view: &ClusterView, service: &Service, now_ms: i64, fin
 
     let name = format::service_name(service);
     let secret_names: Vec<String> = unread_secrets.iter().copied().cloned().collect();
-    let what = format!("service {name} has not read {}", copies::list(&secret_names));
+    let what = format!("service {name} has not read {}", copies::abbreviated_list(&secret_names));
     findings
-        .add(Severity::Advice, Check::UnreadGrant.about(name), what, About::Service(service.id.clone()))
+        .add(Severity::Advice, Check::UnreadGrant.finding_name(name), what, About::Service(service.id.clone()))
         .why("its tasks have been running for more than a day")
         .command(format!("wardroom why {name} {first_secret}"));
 }
 
 /// Whether the workers know that none of these tasks has read the secret, and one has had it for more than a day.
 fn is_unread(view: &ClusterView, secret_id: &str, tasks_by_id: &BTreeMap<&str, &Task>, now_ms: i64) -> bool {
-    let files = view.file_records_of_secret(secret_id).chain(view.insertions.of(secret_id));
+    let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
     let mut has_old_file = false;
     for file in files.filter(|file| tasks_by_id.contains_key(file.task_id.as_str())) {
         // `Watched` means that the worker watches the file and has seen no read.
@@ -85,5 +85,5 @@ fn is_unread(view: &ClusterView, secret_id: &str, tasks_by_id: &BTreeMap<&str, &
 }
 
 fn is_over_a_day_ago(at_ms: i64, now_ms: i64) -> bool {
-    now_ms.saturating_sub(at_ms) > DAY
+    now_ms.saturating_sub(at_ms) > DAY_MS
 }

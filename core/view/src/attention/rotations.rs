@@ -52,7 +52,10 @@ pub(super) fn report_blocked(view: &ClusterView, findings: &mut Findings) {
         let name = &rotation.secret_name;
         let about = About::Rotation { secret_id: rotation.secret_id.clone() };
         let what = format!("the rotation of {name} cannot continue");
-        findings.add(Severity::Warning, Check::RotationPaused.about(name), what, about).why(why).command(command);
+        findings
+            .add(Severity::Warning, Check::RotationPaused.finding_name(name), what, about)
+            .why(why)
+            .command(command);
     }
 }
 
@@ -65,11 +68,16 @@ pub(super) fn report_paused(view: &ClusterView, findings: &mut Findings) {
             // On a Docker Swarm a client runs the rotation, and Docker does not show whether another client does.
             "is unfinished, and this process is not running it"
         };
-        let counts = rotations::count(rotation);
+        let counts = rotations::task_counts(rotation);
         let why = format!("{} of {} have v{}", counts.verified, format::count(counts.tasks, "task"), rotation.to);
         let about = About::Rotation { secret_id: rotation.secret_id.clone() };
         findings
-            .add(Severity::Warning, Check::RotationPaused.about(name), format!("the rotation of {name} {state}"), about)
+            .add(
+                Severity::Warning,
+                Check::RotationPaused.finding_name(name),
+                format!("the rotation of {name} {state}"),
+                about,
+            )
             .why(why)
             .command(format!("wardroom rotation resume {name}"));
     }

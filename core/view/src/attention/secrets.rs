@@ -8,8 +8,8 @@ use wardroom_api::v1::{FileRecord, Node, NodeState, Rotation, RotationPhase, Sec
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::swarm;
+use crate::secret_index::SecretIndex;
 use crate::secrets::{self, SecretState};
-use crate::states::States;
 use crate::{credentials, format, members, old_values, sources, time};
 
 /// How long a reachable node may take to confirm an erasure.
@@ -54,21 +54,21 @@ const UNUSED: CountedProblem = CountedProblem {
 };
 
 fn describe_stale_secret(view: &ClusterView, secret: &Secret, now_ms: i64) -> String {
-    let max_age = time::span(i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX));
+    let max_age = time::short_duration(i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX));
     let services = format::count(view.services_granted(&secret.id).count(), "service");
-    let age = time::age(now_ms, secrets::created_at_ms(secret));
+    let age = time::age(now_ms, secrets::value_created_at_ms(secret));
     format!("{} v{} is {age} old (maximum {max_age}), used by {services}", secret.name, secret.current)
 }
 
-pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
+pub(super) fn add_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
     // A secret that gets one of these specific findings gets no general finding for its state.
     let mut reported_ids = report_old_values(view, states, now_ms, findings);
     reported_ids.extend(report_unsynced_secrets(view, states, findings));
 
-    for secret in unreported_secrets(view, states.in_state(SecretState::Erasing), &reported_ids) {
+    for secret in unreported_secrets(view, states.ids_in_state(SecretState::Erasing), &reported_ids) {
         report_unconfirmed_erasure(view, states, secret, now_ms, findings);
     }
-    for secret in unreported_secrets(view, states.in_state(SecretState::Failed), &reported_ids) {
+    for secret in unreported_secrets(view, states.ids_in_state(SecretState::Failed), &reported_ids) {
         report_failed_rotation(view, secret, findings);
     }
     for problem in [STALE, UNUSED] {
@@ -92,15 +92,15 @@ fn unreported_secrets<'a>(
 /// Reports the secrets that have `problem` and are not among `reported_ids`: one by one, or together if there are many.
 fn report_counted_problem(
     view: &ClusterView,
-    states: &States,
+    states: &SecretIndex,
     problem: &CountedProblem,
     reported_ids: &BTreeSet<&str>,
     now_ms: i64,
     findings: &mut Findings,
 ) {
-    let ids = states.in_state(problem.state);
+    let ids = states.ids_in_state(problem.state);
     let already_reported = reported_ids.iter().filter(|id| ids.contains(**id)).count();
-    let count = view.count_with_alike(ids) - already_reported;
+    let count = view.count_with_omitted(ids) - already_reported;
     if count > MAX_SEPARATE_FINDINGS {
         let what = format!("{} secrets {}", format::number(count), problem.text_for_many);
         findings
@@ -112,21 +112,25 @@ fn report_counted_problem(
     for secret in unreported_secrets(view, ids, reported_ids) {
         let what = (problem.describe_one)(view, secret, now_ms);
         findings
-            .add(problem.severity, problem.check.about(&secret.name), what, About::Secret(secret.id.clone()))
+            .add(problem.severity, problem.check.finding_name(&secret.name), what, About::Secret(secret.id.clone()))
             .command(format!("{} {}", problem.command, secret.name));
     }
 }
 
 /// Reports secrets that are no longer granted, but that a service of a Docker Swarm still uses. Returns their ids, so
 /// that they are not also reported as unused.
-fn report_unsynced_secrets<'a>(view: &'a ClusterView, states: &States, findings: &mut Findings) -> BTreeSet<&'a str> {
+fn report_unsynced_secrets<'a>(
+    view: &'a ClusterView,
+    states: &SecretIndex,
+    findings: &mut Findings,
+) -> BTreeSet<&'a str> {
     let mut reported_ids = BTreeSet::new();
     for user in swarm::users(view.unconfirmed_copies.values()) {
         let FileRecord { secret_id, secret_name: name, .. } = user.file_record;
-        if states.in_state(SecretState::Unused).contains(secret_id) && reported_ids.insert(secret_id.as_str()) {
+        if states.ids_in_state(SecretState::Unused).contains(secret_id) && reported_ids.insert(secret_id.as_str()) {
             let what = format!("{name} is no longer synced, but Swarm service {} still uses it", user.service.name);
             findings
-                .add(Severity::Notice, Check::SecretUnused.about(name), what, About::Secret(secret_id.clone()))
+                .add(Severity::Notice, Check::SecretUnused.finding_name(name), what, About::Secret(secret_id.clone()))
                 .command(format!("wardroom secret holders {name}"));
         }
     }
@@ -136,7 +140,7 @@ fn report_unsynced_secrets<'a>(view: &'a ClusterView, states: &States, findings:
 /// Reports values that a rotation should have erased. Returns the ids of their secrets.
 fn report_old_values<'a>(
     view: &'a ClusterView,
-    states: &States,
+    states: &SecretIndex,
     now_ms: i64,
     findings: &mut Findings,
 ) -> BTreeSet<&'a str> {
@@ -148,7 +152,7 @@ fn report_old_values<'a>(
         let what = format!("the old value of {name} still exists");
         let about = About::Rotation { secret_id: rotation.secret_id.clone() };
         findings
-            .add(Severity::Failure, Check::OldValue.about(format!("{name}/v{version}")), what, about)
+            .add(Severity::Failure, Check::OldValue.finding_name(format!("{name}/v{version}")), what, about)
             .why(why)
             .command(old_value_fix_command(view, rotation, version));
         reported_ids.insert(rotation.secret_id.as_str());
@@ -161,7 +165,8 @@ fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) 
     let Rotation { secret_id, secret_name: name, .. } = rotation;
     if view.secrets.get(secret_id).is_some_and(|secret| secret.current == version) {
         format!("wardroom secret rotate --erase-old {name}")
-    } else if credentials::unfinished_in(view, secret_id, version).iter().any(credentials::works) {
+    } else if credentials::pending_withdrawals_of_version(view, secret_id, version).iter().any(credentials::still_works)
+    {
         // Revoking the version would withdraw the credential from the programs that still use it.
         format!("wardroom secret exposure {name}@{version}")
     } else {
@@ -173,7 +178,7 @@ fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) 
 /// they still have time. If the secret has a revoked version, they are reported at once.
 fn report_unconfirmed_erasure(
     view: &ClusterView,
-    states: &States,
+    states: &SecretIndex,
     secret: &Secret,
     now_ms: i64,
     findings: &mut Findings,
@@ -201,7 +206,7 @@ fn report_unconfirmed_erasure(
     let node_names: BTreeSet<String> = nodes.into_iter().map(|node| format::node_name(view, node)).collect();
     let what = format!("the erasure of {name} is not confirmed on {}", Vec::from_iter(node_names).join(", "));
     findings
-        .add(Severity::Failure, Check::Erasure.about(name), what, About::Secret(secret.id.clone()))
+        .add(Severity::Failure, Check::Erasure.finding_name(name), what, About::Secret(secret.id.clone()))
         .command(format!("wardroom secret holders {name}"));
 }
 
@@ -238,23 +243,23 @@ fn report_failed_rotation(view: &ClusterView, secret: &Secret, findings: &mut Fi
         None => (About::Secret(secret.id.clone()), String::new()),
     };
     findings
-        .add(Severity::Warning, Check::RotationFailed.about(name), what, about)
+        .add(Severity::Warning, Check::RotationFailed.finding_name(name), what, about)
         .why(why)
         .command(format!("wardroom rotation inspect {name}"));
 }
 
 /// Reports scheduled rotations that did not start.
-fn report_schedule_errors(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
+fn report_schedule_errors(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
     for secret in states.with_schedule_error.iter().filter_map(|id| view.secrets.get(id)) {
         let name = &secret.name;
         let error_age = time::age(now_ms, secret.schedule_error_at_ms);
-        let what = if sources::followed(secret).is_some() {
+        let what = if sources::follow_settings(secret).is_some() {
             format!("{name} stays at v{}: its source failed {error_age} ago", secret.current)
         } else {
             format!("{name}: the scheduled rotation failed to start {error_age} ago")
         };
         findings
-            .add(Severity::Warning, Check::Schedule.about(name), what, About::Secret(secret.id.clone()))
+            .add(Severity::Warning, Check::Schedule.finding_name(name), what, About::Secret(secret.id.clone()))
             .why(&secret.schedule_error)
             .command(format!("wardroom secret inspect {name}"));
     }
@@ -265,7 +270,7 @@ mod tests {
     use wardroom_api::v1::{FileRecordState, Rotation, Schedule, Task};
 
     use super::*;
-    use crate::attention::{Attention, attention};
+    use crate::attention::{ClusterFinding, visible_findings};
     use crate::testing;
 
     fn view(count: usize) -> ClusterView {
@@ -307,7 +312,7 @@ mod tests {
                 rotations: [("r".to_owned(), rotation)].into(),
                 ..view(1)
             };
-            attention(&view, now_ms).iter().any(|finding| finding.check == Check::Erasure)
+            visible_findings(&view, now_ms).iter().any(|finding| finding.check == Check::Erasure)
         };
         assert!(!fails(TaskState::Running, ROTATED + 500), "the file was delivered long ago, but replaced just now");
         assert!(fails(TaskState::Running, ROTATED + ERASURE_MS));
@@ -320,7 +325,7 @@ mod tests {
             let mut view = view(1);
             let secret = Secret { max_age_ms: 60_000, schedule, ..view.secrets["s0"].clone() };
             view.secrets.insert("s0".to_owned(), secret);
-            attention(&view, now_ms).iter().any(|finding| finding.check == Check::SecretAge)
+            visible_findings(&view, now_ms).iter().any(|finding| finding.check == Check::SecretAge)
         };
         assert!(is_reported(None, 61_000));
         assert!(!is_reported(Some(Schedule::default()), 61_000));
@@ -329,12 +334,12 @@ mod tests {
 
     #[test]
     fn equal_facts_about_many_secrets_are_one_line_that_opens_their_list() {
-        let few = attention(&view(2), 0);
+        let few = visible_findings(&view(2), 0);
         assert_eq!(
-            few.iter().map(Attention::text).collect::<Vec<_>>(),
+            few.iter().map(ClusterFinding::text).collect::<Vec<_>>(),
             ["s0 v1 is not used by any service", "s1 v1 is not used by any service"]
         );
-        let many = attention(&view(2_592), 0);
+        let many = visible_findings(&view(2_592), 0);
         assert_eq!(many.len(), 1);
         assert_eq!(many[0].text(), "2,592 secrets are not used by any service");
         assert_eq!(many[0].about, About::Secrets("state=unused"));

@@ -28,7 +28,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
 
     for file_record in view.unconfirmed_copies.values() {
         let Some(copy) = swarm::copy_of(file_record) else { continue };
-        let Some(sync_service) = swarm::service_of(view, copy) else { continue };
+        let Some(sync_service) = swarm::sync_service_of(view, copy) else { continue };
         if copy.revoked {
             report_revoked_copy(view, file_record, now_ms, findings);
         } else if let Some(secret) = view.secrets.get(&file_record.secret_id) {
@@ -57,15 +57,21 @@ fn report_waiting_rotation(view: &ClusterView, rotation: &Rotation, now_ms: i64,
     };
 
     // The cause mentions only the first service that is behind, so all of them are listed if there are several.
-    let earlier_copies = view.unconfirmed_copies.of(&rotation.secret_id).filter(|copy| copy.version != rotation.to);
+    let earlier_copies =
+        view.unconfirmed_copies.owned_by(&rotation.secret_id).filter(|copy| copy.version != rotation.to);
     let services: BTreeSet<String> = swarm::users(earlier_copies).map(|user| user.service.name.clone()).collect();
     let why = if services.len() > 1 {
-        format!("{cause}; these still have an earlier version: {}", copies::list(&Vec::from_iter(services)))
+        format!("{cause}; these still have an earlier version: {}", copies::abbreviated_list(&Vec::from_iter(services)))
     } else {
         cause.to_owned()
     };
     findings
-        .add(severity, Check::SwarmWaiting.about(name), what, About::Rotation { secret_id: rotation.secret_id.clone() })
+        .add(
+            severity,
+            Check::SwarmWaiting.finding_name(name),
+            what,
+            About::Rotation { secret_id: rotation.secret_id.clone() },
+        )
         .why(why)
         .command(format!("wardroom rotation inspect {}", rotation.id));
 }
@@ -79,18 +85,18 @@ fn report_revoked_copy(view: &ClusterView, file_record: &FileRecord, now_ms: i64
         None => 0,
     };
     // A copy whose erasure nothing can confirm is reported by the check for unconfirmed copies.
-    if now_ms.saturating_sub(revoked_at_ms) < REVOKE_GRACE_MS || !copies::is_watched(view, file_record) {
+    if now_ms.saturating_sub(revoked_at_ms) < REVOKE_GRACE_MS || !copies::can_confirm_erasure(view, file_record) {
         return;
     }
 
-    let what = format!("{name} v{version} is revoked, but still in {}", copies::place(view, file_record));
+    let what = format!("{name} v{version} is revoked, but still in {}", copies::location(view, file_record));
     let problem = swarm::users([file_record]).map(|user| &user.service.problem).find(|problem| !problem.is_empty());
     let about = match secret {
         Some(secret) => About::Secret(secret.id.clone()),
         None => About::Secrets(""),
     };
     findings
-        .add(Severity::Failure, Check::Erasure.about(format!("{name}/swarm/v{version}")), what, about)
+        .add(Severity::Failure, Check::Erasure.finding_name(format!("{name}/swarm/v{version}")), what, about)
         .why(problem.cloned().unwrap_or_default())
         .command(format!("wardroom secret holders {name}"));
 }
@@ -109,7 +115,7 @@ fn report_reverted_service(secret: &Secret, user: &SwarmUser<'_>, now_ms: i64, f
         user.file_record.version,
         time::day_and_minute(reverted_at_ms)
     );
-    let finding_name = Check::SwarmReverted.about(format!("{service}/{name}"));
+    let finding_name = Check::SwarmReverted.finding_name(format!("{service}/{name}"));
     findings
         .add(Severity::Warning, finding_name, what, About::Secret(secret.id.clone()))
         .why(why)
@@ -130,7 +136,7 @@ fn report_stuck_service(
     let granted_versions: Vec<u32> = grants::of_service(sync_service)
         .iter()
         .filter(|grant| grant.secret_id == secret.id)
-        .map(|grant| grants::version(secret, grant))
+        .map(|grant| grants::effective_version(secret, grant))
         .collect();
     if granted_versions.is_empty() || granted_versions.contains(&version) {
         return;
@@ -142,7 +148,7 @@ fn report_stuck_service(
     }
 
     // A service that also has a granted version is being moved to it, or has both on purpose.
-    let also_has_granted_version = swarm::users_of(view, &secret.id, format::service_name(sync_service))
+    let also_has_granted_version = swarm::users_of_secret(view, &secret.id, format::service_name(sync_service))
         .iter()
         .any(|other| other.service.name == *service && granted_versions.contains(&other.file_record.version));
     if also_has_granted_version && user.service.problem.is_empty() {
@@ -151,7 +157,7 @@ fn report_stuck_service(
 
     let name = &secret.name;
     let what = format!("Swarm service {service} uses {name} v{version}, which is not current");
-    let finding_name = Check::EarlierValue.about(format!("{service}/{name}/v{version}"));
+    let finding_name = Check::EarlierValue.finding_name(format!("{service}/{name}/v{version}"));
     findings
         .add(Severity::Failure, finding_name, what, About::Secret(secret.id.clone()))
         .why(&user.service.problem)
@@ -163,7 +169,7 @@ mod tests {
     use wardroom_api::v1::RotationPhase;
 
     use super::*;
-    use crate::attention::attention;
+    use crate::attention::visible_findings;
 
     #[test]
     fn a_wait_for_a_docker_swarm_is_reported_when_it_lasts() {
@@ -171,7 +177,7 @@ mod tests {
             let phase = RotationPhase::Rolling.into();
             let rotation = Rotation { id: "r".into(), phase, message: message.to_string(), ..Rotation::default() };
             let view = ClusterView { rotations: [("r".to_owned(), rotation)].into(), ..ClusterView::default() };
-            let mut findings = attention(&view, minutes * 60_000).into_iter();
+            let mut findings = visible_findings(&view, minutes * 60_000).into_iter();
             findings.find(|finding| finding.check == Check::SwarmWaiting).map(|finding| finding.severity)
         };
         let blocked = RotationMessage::SwarmBlocked { cause: "web has a paused deployment" };

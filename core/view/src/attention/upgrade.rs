@@ -79,7 +79,7 @@ mod tests {
     use wardroom_api::v1::{Cluster, ClusterKeys, ManagerStatus};
 
     use super::*;
-    use crate::attention::attention;
+    use crate::attention::visible_findings;
     use crate::testing;
 
     /// `m` is a manager and `w` a worker. `format` is the one that the cluster uses.
@@ -95,7 +95,7 @@ mod tests {
             managers: [("m".to_owned(), status)].into(),
             ..ClusterView::default()
         };
-        let findings = attention(&view, 0).into_iter().filter(|entry| entry.name == "upgrade");
+        let findings = visible_findings(&view, 0).into_iter().filter(|entry| entry.name == "upgrade");
         findings.map(|entry| (entry.severity, entry.text())).collect()
     }
 

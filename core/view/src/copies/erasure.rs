@@ -11,28 +11,23 @@ use crate::secrets::{self, ALL_VERSIONS};
 
 /// What remains of a value that should be erased.
 #[derive(Debug, Default, PartialEq, Eq)]
-// RENAME: ErasureStatus
-pub struct Erasure {
+pub struct ErasureStatus {
     /// The versions that the managers still store or that still have copies. The erasure is complete if this is empty.
-    // RENAME: remaining_versions
-    pub versions: BTreeSet<u32>,
+    pub remaining_versions: BTreeSet<u32>,
     /// The versions in which the managers still store the value.
-    // RENAME: stored_versions
-    pub stored: BTreeSet<u32>,
+    pub stored_versions: BTreeSet<u32>,
     /// The locations of the copies whose erasure can still be confirmed.
-    // RENAME: pending_locations
-    pub pending: BTreeSet<String>,
+    pub pending_locations: BTreeSet<String>,
     /// The locations of the copies whose erasure nothing can confirm. They count until an admin writes them off.
-    // RENAME: lost_locations
-    pub lost: BTreeSet<String>,
+    pub lost_locations: BTreeSet<String>,
 }
 
-impl Erasure {
+impl ErasureStatus {
     /// Finds what remains after `version` was revoked, or all versions if it is 0. Other versions with the same value,
     /// which a rollback creates, count too.
     pub fn after_revoke(view: &ClusterView, secret_id: &str, version: u32) -> Self {
         let mut erasure = Self::default();
-        erasure.add_copies(view, &Copies::of(view, secret_id, version), version, version);
+        erasure.add_copies(view, &Copies::find(view, secret_id, version), version, version);
 
         if let Some(secret) = view.secrets.get(secret_id) {
             for other_version in versions_with_same_value(secret, version).filter(|number| *number != version) {
@@ -57,7 +52,7 @@ impl Erasure {
             } else if number < rotation.to {
                 // The managers may keep this other value for a rollback. Only its unwanted copies count, and suspect
                 // machines do not.
-                let copies = Copies { machines: Vec::new(), ..unwanted_copies(view, &secret.id, number) };
+                let copies = Copies { suspect_machines: Vec::new(), ..unwanted_copies(view, &secret.id, number) };
                 erasure.add_copies(view, &copies, number, rotation.from);
             }
         }
@@ -81,23 +76,23 @@ impl Erasure {
 
     /// Whether nothing remains of the value, so that it may be reported as erased.
     pub fn is_complete(&self) -> bool {
-        self.versions.is_empty()
+        self.remaining_versions.is_empty()
     }
 
     /// Lists the versions of which something remains, such as `v1 and v3`.
     pub fn version_names(&self) -> String {
-        secrets::version_names(self.versions.iter().copied())
+        secrets::version_names(self.remaining_versions.iter().copied())
     }
 
     /// Adds what remains of version `number`: its stored value, if the managers still have it, and its copies.
     /// `implied_version` is passed on to [`Self::add_copies`].
     fn add_version(&mut self, view: &ClusterView, secret_id: &str, number: u32, implied_version: u32) {
-        let copies = if secrets::is_encrypted(view, secret_id, number) {
-            self.stored.insert(number);
-            self.versions.insert(number);
+        let copies = if secrets::is_value_stored(view, secret_id, number) {
+            self.stored_versions.insert(number);
+            self.remaining_versions.insert(number);
             unwanted_copies(view, secret_id, number)
         } else {
-            Copies::of(view, secret_id, number)
+            Copies::find(view, secret_id, number)
         };
         self.add_copies(view, &copies, number, implied_version);
     }
@@ -108,13 +103,13 @@ impl Erasure {
         if copies.is_empty() {
             return;
         }
-        self.versions.insert(number);
+        self.remaining_versions.insert(number);
 
         for location in copies.pending_locations(view) {
-            self.pending.insert(with_version_suffix(location, copies, number, implied_version));
+            self.pending_locations.insert(with_version_suffix(location, copies, number, implied_version));
         }
         for location in copies.lost_locations(view) {
-            self.lost.insert(with_version_suffix(location, copies, number, implied_version));
+            self.lost_locations.insert(with_version_suffix(location, copies, number, implied_version));
         }
     }
 }
@@ -122,7 +117,7 @@ impl Erasure {
 /// Appends ` (vN)` to the location of one of `copies`, unless the version is implied. A suspect machine gets no suffix
 /// either, so that it is listed only once for all the versions that it may have.
 fn with_version_suffix(location: String, copies: &Copies<'_>, number: u32, implied_version: u32) -> String {
-    if number == implied_version || copies.machines.iter().any(|machine| machine.place == location) {
+    if number == implied_version || copies.suspect_machines.iter().any(|machine| machine.location == location) {
         return location;
     }
     format!("{location} (v{number})")
@@ -130,7 +125,8 @@ fn with_version_suffix(location: String, copies: &Copies<'_>, number: u32, impli
 
 /// The versions whose value was replaced by `rotation`, or by an earlier rotation that should have erased it.
 fn versions_to_erase(view: &ClusterView, secret: &Secret, rotation: &Rotation) -> BTreeSet<u32> {
-    let earlier_rotations = view.rotations.of(&secret.id).filter(|other| other.erases_old && other.to < rotation.to);
+    let earlier_rotations =
+        view.rotations.owned_by(&secret.id).filter(|other| other.erases_old && other.to < rotation.to);
     let replaced_versions = earlier_rotations.map(|earlier| earlier.from).chain([rotation.from]);
     replaced_versions.flat_map(|number| versions_with_same_value(secret, number)).collect()
 }
@@ -138,10 +134,10 @@ fn versions_to_erase(view: &ClusterView, secret: &Secret, rotation: &Rotation) -
 /// Finds the copies of a version that should not exist. As long as the managers store the version, this leaves out the
 /// files that nobody was asked to erase: those that tasks still use, rendered files, and copies in Docker Swarms.
 fn unwanted_copies<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> Copies<'a> {
-    let mut copies = Copies::of(view, secret_id, number);
-    if secrets::is_encrypted(view, secret_id, number) {
-        copies.awaited.retain(|file| file.erasure_pending);
-        copies.lost.retain(|copy| !super::is_intended(copy));
+    let mut copies = Copies::find(view, secret_id, number);
+    if secrets::is_value_stored(view, secret_id, number) {
+        copies.pending.retain(|file| file.erasure_pending);
+        copies.lost.retain(|copy| !super::is_intentional(copy));
     }
     copies
 }

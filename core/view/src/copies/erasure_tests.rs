@@ -4,7 +4,7 @@ use wardroom_api::v1::{Cluster, Rotation, Secret, SecretValues, Task, VersionSta
 
 use super::tests::unconfirmed_copy;
 use super::*;
-use crate::attention::attention;
+use crate::attention::visible_findings;
 use crate::testing;
 
 const REMOVED_AT: i64 = 25;
@@ -49,8 +49,11 @@ const CURRENT: (VersionState, u32) = (VersionState::Current, 0);
 fn a_value_is_left_while_another_version_has_it() {
     let mut view = view(&[SUPERSEDED, SUPERSEDED, (VersionState::Destroyed, 1), CURRENT]);
     add(&mut view, file(1, FileRecordState::Present, false));
-    for erasure in [Erasure::after_revoke(&view, "s", 3), Erasure::after_rotation(&view, &erasing_rotation(3))] {
-        let expected = Erasure { versions: [1].into(), stored: [1].into(), ..Erasure::default() };
+    for erasure in
+        [ErasureStatus::after_revoke(&view, "s", 3), ErasureStatus::after_rotation(&view, &erasing_rotation(3))]
+    {
+        let expected =
+            ErasureStatus { remaining_versions: [1].into(), stored_versions: [1].into(), ..ErasureStatus::default() };
         assert_eq!(erasure, expected, "no receipt will come for a pinned file");
     }
 }
@@ -58,12 +61,15 @@ fn a_value_is_left_while_another_version_has_it() {
 #[test]
 fn a_rotation_answers_for_what_earlier_ones_have_left() {
     let mut view = view(&[SUPERSEDED, DESTROYED, CURRENT]);
-    assert!(Erasure::after_rotation(&view, &erasing_rotation(2)).is_complete(), "v1 is kept for a rollback");
+    assert!(ErasureStatus::after_rotation(&view, &erasing_rotation(2)).is_complete(), "v1 is kept for a rollback");
     add(&mut view, file(1, FileRecordState::Present, true));
-    assert_eq!(Erasure::after_rotation(&view, &erasing_rotation(2)).pending, ["web.1 on w1 (v1)".to_owned()].into());
+    assert_eq!(
+        ErasureStatus::after_rotation(&view, &erasing_rotation(2)).pending_locations,
+        ["web.1 on w1 (v1)".to_owned()].into()
+    );
     add(&mut view, file(1, FileRecordState::Erased, false));
     view.rotations.insert("r1".into(), erasing_rotation(1));
-    assert_eq!(Erasure::after_rotation(&view, &erasing_rotation(2)).stored, [1].into());
+    assert_eq!(ErasureStatus::after_rotation(&view, &erasing_rotation(2)).stored_versions, [1].into());
 }
 
 #[test]
@@ -85,8 +91,12 @@ fn a_suspect_machine_may_have_the_values_of_its_time() {
         };
         let mut view = view(&[DESTROYED; 3]);
         view.cluster = Some(Cluster { suspect_machines: vec![machine], ..Cluster::default() });
-        let erasure = Erasure::after_revoke(&view, "s", version);
-        assert_eq!((erasure.pending.len(), erasure.lost.len()), (pending, lost), "{node_id} v{version}");
+        let erasure = ErasureStatus::after_revoke(&view, "s", version);
+        assert_eq!(
+            (erasure.pending_locations.len(), erasure.lost_locations.len()),
+            (pending, lost),
+            "{node_id} v{version}"
+        );
         assert_eq!(erasure.is_complete(), pending + lost == 0);
     }
 }
@@ -101,9 +111,9 @@ fn a_worker_of_an_earlier_release_may_keep_the_value_in_a_template() {
         &mut view,
         FileRecord { secret_id: "u".into(), target: "url".into(), ..file(1, FileRecordState::Present, false) },
     );
-    assert!(Erasure::after_revoke(&view, "s", 0).is_complete());
+    assert!(ErasureStatus::after_revoke(&view, "s", 0).is_complete());
     view.nodes.values_mut().for_each(|node| node.version = "0.4.0".into());
     let location = "the template url of web.1 on w1, until that node is upgraded".to_owned();
-    assert_eq!(Erasure::after_revoke(&view, "s", 0).pending, [location].into());
-    assert!(attention(&view, 0).iter().any(|finding| finding.why == "web.1 on w1"));
+    assert_eq!(ErasureStatus::after_revoke(&view, "s", 0).pending_locations, [location].into());
+    assert!(visible_findings(&view, 0).iter().any(|finding| finding.why == "web.1 on w1"));
 }

@@ -48,7 +48,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, FileRecordState, Kind, Node, Secret, SuspectMachine, Version};
 
-pub use self::erasure::Erasure;
+pub use self::erasure::ErasureStatus;
 use crate::secrets::{ALL_VERSIONS, matches_version};
 use crate::{format, members, secrets};
 
@@ -62,22 +62,19 @@ const MAX_LISTED_ITEMS: usize = 5;
 #[derive(Debug, Default)]
 pub struct Copies<'a> {
     /// The copies whose holder can still confirm their erasure. This includes files that are still in use.
-    // RENAME: pending
-    pub awaited: Vec<&'a FileRecord>,
+    pub pending: Vec<&'a FileRecord>,
     /// The copies whose erasure nothing can confirm. They count until an admin writes them off.
     pub lost: Vec<&'a FileRecord>,
     /// The expanded templates that may still contain the value, because their worker runs release 0.4 or earlier.
     pub old_templates: Vec<&'a FileRecord>,
     /// The machines that may have the value although no file record says so, such as former managers.
-    // RENAME: suspect_machines
-    pub machines: Vec<&'a SuspectMachine>,
+    pub suspect_machines: Vec<&'a SuspectMachine>,
 }
 
 impl<'a> Copies<'a> {
     /// Finds the copies of one version of a secret, or of all its versions if `version` is 0. Suspect machines are
     /// found only if the view still contains the secret and the version.
-    // RENAME: find
-    pub fn of(view: &'a ClusterView, secret_id: &str, version: u32) -> Self {
+    pub fn find(view: &'a ClusterView, secret_id: &str, version: u32) -> Self {
         let listed_versions: &[Version] = match view.secrets.get(secret_id) {
             Some(secret) => &secret.versions,
             None => &[],
@@ -86,8 +83,7 @@ impl<'a> Copies<'a> {
     }
 
     /// Finds the copies of all versions of `secret`. This also works after the secret was removed from the view.
-    // RENAME: find_for_all_versions
-    pub fn of_secret(view: &'a ClusterView, secret: &Secret) -> Self {
+    pub fn find_for_all_versions(view: &'a ClusterView, secret: &Secret) -> Self {
         Self::collect(view, &secret.id, &secret.versions, ALL_VERSIONS)
     }
 
@@ -96,19 +92,19 @@ impl<'a> Copies<'a> {
     fn collect(view: &'a ClusterView, secret_id: &str, listed_versions: &[Version], requested: u32) -> Self {
         let mut copies = Self::default();
 
-        let unconfirmed_copies = view.unconfirmed_copies.of(secret_id);
+        let unconfirmed_copies = view.unconfirmed_copies.owned_by(secret_id);
         for copy in unconfirmed_copies.filter(|copy| matches_version(requested, copy.version)) {
-            if is_watched(view, copy) {
-                copies.awaited.push(copy);
+            if can_confirm_erasure(view, copy) {
+                copies.pending.push(copy);
             } else {
                 copies.lost.push(copy);
             }
         }
 
-        let files = view.file_records_of_secret(secret_id).chain(view.insertions.of(secret_id));
+        let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
         for file in files.filter(|file| matches_version(requested, file.version)) {
             if file.erasure_pending || file.state() != FileRecordState::Erased {
-                copies.awaited.push(file);
+                copies.pending.push(file);
             } else {
                 copies.old_templates.extend(templates_left_behind(view, file));
             }
@@ -117,39 +113,42 @@ impl<'a> Copies<'a> {
         for machine in suspect_machines(view) {
             let mut versions = listed_versions.iter().filter(|version| matches_version(requested, version.number));
             if versions.any(|version| may_have_value(machine, secret_id, version)) {
-                copies.machines.push(machine);
+                copies.suspect_machines.push(machine);
             }
         }
         copies
     }
 
     pub fn is_empty(&self) -> bool {
-        self.awaited.is_empty() && self.lost.is_empty() && self.old_templates.is_empty() && self.machines.is_empty()
+        self.pending.is_empty()
+            && self.lost.is_empty()
+            && self.old_templates.is_empty()
+            && self.suspect_machines.is_empty()
     }
 
     /// Describes the locations of the copies whose erasure can still be confirmed.
     pub fn pending_locations(&self, view: &ClusterView) -> Vec<String> {
-        let mut locations = places(view, self.awaited.iter().copied());
+        let mut locations = locations(view, self.pending.iter().copied());
         for template in &self.old_templates {
             let target = &template.target;
-            locations.push(format!("the template {target} of {}, until that node is upgraded", place(view, template)));
+            locations
+                .push(format!("the template {target} of {}, until that node is upgraded", location(view, template)));
         }
-        let machines_in_cluster = self.machines.iter().filter(|machine| !is_removed(view, machine));
-        locations.extend(machines_in_cluster.map(|machine| machine.place.clone()));
+        let machines_in_cluster = self.suspect_machines.iter().filter(|machine| !is_machine_removed(view, machine));
+        locations.extend(machines_in_cluster.map(|machine| machine.location.clone()));
         locations
     }
 
     /// Describes the locations of all copies: first the pending ones, then the lost ones.
-    // RENAME: all_locations
-    pub fn all_places(&self, view: &ClusterView) -> Vec<String> {
+    pub fn all_locations(&self, view: &ClusterView) -> Vec<String> {
         [self.pending_locations(view), self.lost_locations(view)].concat()
     }
 
     /// Describes the locations of the copies whose erasure nothing can confirm.
     pub fn lost_locations(&self, view: &ClusterView) -> Vec<String> {
-        let mut locations = places(view, self.lost.iter().copied());
-        let removed_machines = self.machines.iter().filter(|machine| is_removed(view, machine));
-        locations.extend(removed_machines.map(|machine| machine.place.clone()));
+        let mut locations = locations(view, self.lost.iter().copied());
+        let removed_machines = self.suspect_machines.iter().filter(|machine| is_machine_removed(view, machine));
+        locations.extend(removed_machines.map(|machine| machine.location.clone()));
         locations
     }
 }
@@ -164,8 +163,7 @@ pub fn suspect_machines(view: &ClusterView) -> impl Iterator<Item = &SuspectMach
 }
 
 /// Whether the machine's node was removed from the cluster, so that it can no longer confirm an erasure.
-// RENAME: is_machine_removed
-pub fn is_removed(view: &ClusterView, machine: &SuspectMachine) -> bool {
+pub fn is_machine_removed(view: &ClusterView, machine: &SuspectMachine) -> bool {
     !view.nodes.contains_key(&machine.node_id)
 }
 
@@ -193,7 +191,9 @@ fn templates_left_behind<'a>(view: &'a ClusterView, erased_file: &FileRecord) ->
     if !view.nodes.get(&erased_file.node_id).is_some_and(keeps_templates) {
         return Vec::new();
     }
-    secrets::file_records_of(view, task).filter(|file| secrets::is_in_memory(file) && is_template(view, file)).collect()
+    secrets::file_records_of_task(view, task)
+        .filter(|file| secrets::may_be_in_memory(file) && is_template(view, file))
+        .collect()
 }
 
 fn is_template(view: &ClusterView, file: &FileRecord) -> bool {
@@ -203,10 +203,9 @@ fn is_template(view: &ClusterView, file: &FileRecord) -> bool {
 /// Whether something can still confirm the erasure of an unconfirmed copy. For a copy in a Docker Swarm, that is the
 /// service that syncs it. For a rendered file, it is the program that rendered the file, as long as that program runs
 /// and can reach the managers.
-// RENAME: can_confirm_erasure
-pub fn is_watched(view: &ClusterView, copy: &FileRecord) -> bool {
+pub fn can_confirm_erasure(view: &ClusterView, copy: &FileRecord) -> bool {
     if let Some(swarm_copy) = swarm::copy_of(copy) {
-        return swarm::service_of(view, swarm_copy).is_some() && !swarm::is_out_of_reach(swarm_copy);
+        return swarm::sync_service_of(view, swarm_copy).is_some() && !swarm::is_only_on_unreachable_nodes(swarm_copy);
     }
     let is_task_active = view.tasks.get(&copy.task_id).is_some_and(format::is_active);
     let can_node_report = view.nodes.get(&copy.node_id).is_some_and(|node| !node.runner && !members::is_down(node));
@@ -220,8 +219,7 @@ pub fn is_rendered(file_record: &FileRecord) -> bool {
 
 /// Whether an operator has asked for this copy, by rendering a file or by syncing a Docker Swarm. Such a copy is not a
 /// problem as long as the managers store its value.
-// RENAME: is_intentional
-pub fn is_intended(file_record: &FileRecord) -> bool {
+pub fn is_intentional(file_record: &FileRecord) -> bool {
     is_rendered(file_record) || swarm::copy_of(file_record).is_some()
 }
 
@@ -234,25 +232,22 @@ pub fn hostname<'a>(view: &'a ClusterView, file_record: &'a FileRecord) -> &'a s
 }
 
 /// Describes where a copy is, such as `web.1 on worker-1`.
-// RENAME: location
-pub fn place(view: &ClusterView, file_record: &FileRecord) -> String {
+pub fn location(view: &ClusterView, file_record: &FileRecord) -> String {
     if let Some(copy) = &file_record.copy {
-        return copy.place.clone();
+        return copy.location.clone();
     }
     let task = if file_record.task_name.is_empty() { &file_record.task_id } else { &file_record.task_name };
     format!("{task} on {}", view.hostname(&file_record.node_id))
 }
 
 /// Describes where the copies are. The locations are sorted and have no duplicates.
-// RENAME: locations
-pub fn places<'a>(view: &ClusterView, file_records: impl IntoIterator<Item = &'a FileRecord>) -> Vec<String> {
-    let unique: BTreeSet<String> = file_records.into_iter().map(|file_record| place(view, file_record)).collect();
+pub fn locations<'a>(view: &ClusterView, file_records: impl IntoIterator<Item = &'a FileRecord>) -> Vec<String> {
+    let unique: BTreeSet<String> = file_records.into_iter().map(|file_record| location(view, file_record)).collect();
     unique.into_iter().collect()
 }
 
 /// Joins the first five items with commas and counts the remaining ones: `a, b, c, d, e, and 3 more`.
-// RENAME: abbreviated_list
-pub fn list(items: &[String]) -> String {
+pub fn abbreviated_list(items: &[String]) -> String {
     let (listed, omitted) = items.split_at(items.len().min(MAX_LISTED_ITEMS));
     if omitted.is_empty() {
         return listed.join(", ");
@@ -271,7 +266,7 @@ pub(crate) mod tests {
         let place = if rendered_files.is_empty() { "web.1 on the removed node w2" } else { rendered_files };
         let copy = UnconfirmedCopy {
             hostname: "w2".into(),
-            place: place.into(),
+            location: place.into(),
             rendered_files: rendered_files.into(),
             swarm: None,
         };
@@ -304,9 +299,9 @@ pub(crate) mod tests {
                 unconfirmed_copies: [("c".to_owned(), unconfirmed_copy(1, files))].into(),
                 ..ClusterView::default()
             };
-            let copies = Copies::of(&view, "s", 0);
-            assert_eq!((copies.awaited.len(), copies.lost.len()), if is_awaited { (1, 0) } else { (0, 1) });
-            assert!(Copies::of(&view, "s", 2).is_empty());
+            let copies = Copies::find(&view, "s", 0);
+            assert_eq!((copies.pending.len(), copies.lost.len()), if is_awaited { (1, 0) } else { (0, 1) });
+            assert!(Copies::find(&view, "s", 2).is_empty());
         }
     }
 }

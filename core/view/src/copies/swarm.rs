@@ -17,11 +17,12 @@ pub struct SwarmUser<'a> {
 
 impl SwarmUser<'_> {
     /// Describes the service's tasks that have the value, such as `2 tasks on m1, m2`.
-    // RENAME: describe_tasks
-    pub fn tasks(&self) -> String {
+    pub fn describe_tasks(&self) -> String {
         match self.service.tasks {
             0 => "no running task".to_owned(),
-            tasks => format!("{} on {}", format::count(tasks, "task"), super::list(&self.service.hostnames)),
+            tasks => {
+                format!("{} on {}", format::count(tasks, "task"), super::abbreviated_list(&self.service.hostnames))
+            }
         }
     }
 }
@@ -32,20 +33,17 @@ pub fn copy_of(file_record: &FileRecord) -> Option<&SwarmCopy> {
 }
 
 /// Whether the service syncs its secrets into a Docker Swarm.
-// RENAME: is_sync_service
-pub fn syncs(service: &Service) -> bool {
+pub fn is_sync_service(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.executor() == Executor::Swarm)
 }
 
 /// The sync service that manages the copy, or `None` if that service was removed.
-// RENAME: sync_service_of
-pub fn service_of<'a>(view: &'a ClusterView, copy: &SwarmCopy) -> Option<&'a Service> {
-    view.services.values().find(|service| syncs(service) && format::service_name(service) == copy.service)
+pub fn sync_service_of<'a>(view: &'a ClusterView, copy: &SwarmCopy) -> Option<&'a Service> {
+    view.services.values().find(|service| is_sync_service(service) && format::service_name(service) == copy.service)
 }
 
 /// Whether the value is gone from Docker's store and from all Swarm services, but may remain on unreachable nodes.
-// RENAME: is_only_on_unreachable_nodes
-pub fn is_out_of_reach(copy: &SwarmCopy) -> bool {
+pub fn is_only_on_unreachable_nodes(copy: &SwarmCopy) -> bool {
     copy.names.is_empty() && copy.services.is_empty() && !copy.unreachable.is_empty()
 }
 
@@ -58,7 +56,6 @@ pub fn users<'a>(copies: impl IntoIterator<Item = &'a FileRecord>) -> impl Itera
 }
 
 /// The Swarm services that use any version of the secret, and got it from the sync service named `synced_by`.
-// RENAME: users_of_secret
-pub fn users_of<'a>(view: &'a ClusterView, secret_id: &str, synced_by: &str) -> Vec<SwarmUser<'a>> {
-    users(view.unconfirmed_copies.of(secret_id)).filter(|user| user.copy.service == synced_by).collect()
+pub fn users_of_secret<'a>(view: &'a ClusterView, secret_id: &str, synced_by: &str) -> Vec<SwarmUser<'a>> {
+    users(view.unconfirmed_copies.owned_by(secret_id)).filter(|user| user.copy.service == synced_by).collect()
 }

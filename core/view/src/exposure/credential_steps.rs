@@ -39,8 +39,8 @@ fn is_written_off(credential: &Credential) -> bool {
 
 fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
     let goal = Goal::Disabled;
-    if let Some(enabled_account) = accounts.iter().rfind(|account| credentials::works(account)) {
-        let sql = join_manual_sql(accounts.iter().copied().filter(|account| credentials::works(account)));
+    if let Some(enabled_account) = accounts.iter().rfind(|account| credentials::still_works(account)) {
+        let sql = join_manual_sql(accounts.iter().copied().filter(|account| credentials::still_works(account)));
         return Step { sql, ..unfinished_step(goal, view, secret, enabled_account) };
     }
     let names: BTreeSet<&str> = accounts.iter().flat_map(|account| &account.accounts).map(String::as_str).collect();
@@ -49,7 +49,7 @@ fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Crede
 
 fn end_sessions_step(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
     let goal = Goal::Disconnected;
-    if accounts.iter().any(|account| credentials::works(account)) {
+    if accounts.iter().any(|account| credentials::still_works(account)) {
         return Step::pending(goal, "after the step above".to_owned());
     }
     if let Some(open_account) = accounts.iter().rfind(|account| credentials::is_open(account)) {
@@ -66,7 +66,7 @@ fn unfinished_step(goal: Goal, view: &ClusterView, secret: &Secret, credential: 
         return Step::pending(goal, "once the value is replaced and unused".to_owned());
     }
 
-    let mut detail = credentials::reason(credential);
+    let mut detail = credentials::delay_reason(credential);
     if let Some(failure) = &credential.failure
         && failure.retry_at_ms > 0
         && credential.uses.is_empty()
@@ -74,14 +74,15 @@ fn unfinished_step(goal: Goal, view: &ClusterView, secret: &Secret, credential: 
         detail = format!("{detail}; next attempt at {}", time::clock(failure.retry_at_ms));
     }
     // Commands refer to a secret by its name, which does not work once the secret is removed.
-    let command = if view.secrets.contains_key(&secret.id) { credentials::command(credential) } else { String::new() };
+    let command =
+        if view.secrets.contains_key(&secret.id) { credentials::fix_command(credential) } else { String::new() };
     let is_rotation = credential.uses.first().is_some_and(|usage| usage.end() == CredentialUseEnd::NextRotation);
     Step { has_failed: credential.failure.is_some(), command, is_rotation, ..Step::pending(goal, detail) }
 }
 
 /// Joins the SQL statements with which an admin can do the failed steps of these accounts by hand.
 fn join_manual_sql<'a>(accounts: impl Iterator<Item = &'a Credential>) -> String {
-    let statements: BTreeSet<&str> = accounts.map(credentials::sql).filter(|sql| !sql.is_empty()).collect();
+    let statements: BTreeSet<&str> = accounts.map(credentials::manual_sql).filter(|sql| !sql.is_empty()).collect();
     Vec::from_iter(statements).join(" ")
 }
 

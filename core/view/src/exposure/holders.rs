@@ -26,16 +26,14 @@ pub struct Holder {
     /// The time of the last report about one of the holder's files.
     last_report_ms: i64,
     /// The hostname of each file whose erasure is not confirmed. A machine with several files appears several times.
-    // RENAME: remaining_file_hosts
-    pub remaining: Vec<String>,
+    pub remaining_file_hosts: Vec<String>,
     /// Whether a file was on a machine that was removed before it confirmed the erasure.
     has_lost_file: bool,
 }
 
 impl Holder {
     /// Describes the holder, such as `api, 11 tasks` or `runner ci, 212 jobs`.
-    // RENAME: title
-    pub fn who(&self) -> String {
+    pub fn title(&self) -> String {
         if self.is_in_swarm() {
             return if self.name == Receipt::SWARM_STORE { "Docker's store".to_owned() } else { self.name.clone() };
         }
@@ -49,40 +47,38 @@ impl Holder {
     }
 
     /// Lists the machines on which the holder had the value, or counts them if there are many.
-    // RENAME: describe_machines
-    pub fn machines(&self) -> String {
+    pub fn describe_machines(&self) -> String {
         list_or_count_machines(&self.hostnames.iter().collect())
     }
 
     /// When the holder last had the value, or `None` if it may still have it.
     pub fn until_ms(&self) -> Option<i64> {
-        if self.remaining.is_empty() { Some(self.last_report_ms) } else { None }
+        if self.remaining_file_hosts.is_empty() { Some(self.last_report_ms) } else { None }
     }
 
     /// Describes when the holder had the value, such as `3 Nov 09:12 until now`.
-    // RENAME: describe_period
-    pub fn period(&self) -> String {
+    pub fn describe_period(&self) -> String {
         super::format_period(self.from_ms, self.until_ms())
     }
 
     /// Whether the erasure of all the holder's files is confirmed.
     pub fn is_erased(&self) -> bool {
-        self.remaining.is_empty() && !self.has_lost_file
+        self.remaining_file_hosts.is_empty() && !self.has_lost_file
     }
 
     /// Describes whether the holder still has the value, such as `erased` or `2 files on worker-9`.
-    // RENAME: describe_state
-    pub fn state(&self) -> String {
+    pub fn describe_state(&self) -> String {
         if self.is_in_swarm() {
-            let state = if self.remaining.is_empty() { "removed, according to Docker" } else { "still present" };
+            let state =
+                if self.remaining_file_hosts.is_empty() { "removed, according to Docker" } else { "still present" };
             return state.to_owned();
         }
-        if self.remaining.is_empty() {
+        if self.remaining_file_hosts.is_empty() {
             let state = if self.has_lost_file { "an erasure was not confirmed" } else { "erased" };
             return state.to_owned();
         }
-        let machines = list_or_count_machines(&self.remaining.iter().collect());
-        format!("{} on {machines}", format::count(self.remaining.len(), "file"))
+        let machines = list_or_count_machines(&self.remaining_file_hosts.iter().collect());
+        format!("{} on {machines}", format::count(self.remaining_file_hosts.len(), "file"))
     }
 }
 
@@ -165,12 +161,12 @@ pub(super) fn find_holders(
 
     // The remaining copies show who may still have it.
     for version in versions {
-        let remaining = Copies::of(view, &secret.id, *version);
-        for file in remaining.awaited.into_iter().chain(remaining.lost).chain(remaining.old_templates) {
+        let remaining = Copies::find(view, &secret.id, *version);
+        for file in remaining.pending.into_iter().chain(remaining.lost).chain(remaining.old_templates) {
             let hostname = copies::hostname(view, file);
             for task in task_names(file) {
                 let holder = collector.add_file(hostname, task, file.since_ms);
-                holder.remaining.push(hostname.to_owned());
+                holder.remaining_file_hosts.push(hostname.to_owned());
             }
         }
     }

@@ -3,7 +3,7 @@
 use wardroom_api::CONFIG;
 use wardroom_api::v1::{AccessHistory, AccessPeriod, FormerOperator, Secret, Version};
 
-use crate::access::history::{Shares, Span, could_read};
+use crate::access::history::{Shares, TimeSpan, could_read};
 
 /// How an operator may know a value. The stronger evidence sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,8 +13,7 @@ pub enum Knowledge {
 }
 
 impl Knowledge {
-    // RENAME: text
-    pub fn words(self) -> &'static str {
+    pub fn text(self) -> &'static str {
         match self {
             Self::HasSet => "set the value",
             Self::CouldRead => "could read it",
@@ -26,14 +25,18 @@ impl Knowledge {
 pub struct PastAccess<'a> {
     departures: Vec<&'a FormerOperator>,
     /// Each period of access, with the time during which it was really in effect.
-    periods: Vec<(&'a AccessPeriod, Span)>,
+    periods: Vec<(&'a AccessPeriod, TimeSpan)>,
     shares: Shares<'a>,
 }
 
 impl<'a> PastAccess<'a> {
     /// Collects the records about the operator `name` from the access history and the list of former operators.
-    // RENAME: for_operator
-    pub fn of(name: &str, history: Option<&'a AccessHistory>, former: &'a [FormerOperator], now_ms: i64) -> Self {
+    pub fn for_operator(
+        name: &str,
+        history: Option<&'a AccessHistory>,
+        former: &'a [FormerOperator],
+        now_ms: i64,
+    ) -> Self {
         let all_periods: &[AccessPeriod] = match history {
             Some(history) => &history.operators,
             None => &[],
@@ -41,8 +44,8 @@ impl<'a> PastAccess<'a> {
         let periods = all_periods.iter().filter(|period| period.name.eq_ignore_ascii_case(name));
         Self {
             departures: former.iter().filter(|operator| operator.name.eq_ignore_ascii_case(name)).collect(),
-            periods: periods.map(|period| (period, Span::of_period(period, now_ms))).collect(),
-            shares: Shares::of(history),
+            periods: periods.map(|period| (period, TimeSpan::of_period(period, now_ms))).collect(),
+            shares: Shares::from_history(history),
         }
     }
 
@@ -52,15 +55,13 @@ impl<'a> PastAccess<'a> {
     }
 
     /// How the operator may know the secret's current value from its past access, if at all.
-    // RENAME: knowledge_of_current
-    pub fn of_current(&self, secret: &Secret) -> Option<Knowledge> {
-        self.of_version(secret, secret.current_version()?)
+    pub fn knowledge_of_current(&self, secret: &Secret) -> Option<Knowledge> {
+        self.knowledge_of_version(secret, secret.current_version()?)
     }
 
     /// How the operator may know the value of `version` from its past access, if at all. Configs are not sensitive, so
     /// the result for them is always `None`.
-    // RENAME: knowledge_of_version
-    pub fn of_version(&self, secret: &Secret, version: &Version) -> Option<Knowledge> {
+    pub fn knowledge_of_version(&self, secret: &Secret, version: &Version) -> Option<Knowledge> {
         if secret.name.starts_with(CONFIG) {
             return None;
         }
@@ -74,7 +75,7 @@ impl<'a> PastAccess<'a> {
     /// What the access history says about the value that `original` introduced. Returns `None` if the operator can
     /// still read the secret, because it is then entitled to know the value.
     fn knowledge_from_history(&self, secret: &Secret, original: &Version) -> Option<Knowledge> {
-        let lifetime = Span::since(original.created_at_ms);
+        let lifetime = TimeSpan::since(original.created_at_ms);
         let author = match original.created_by.split_once(':') {
             Some((_role, name)) if !original.generated => Some(name),
             _ => None,

@@ -16,10 +16,10 @@ use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{AuditRecord, Credential, Kind, Secret, SuspectMachine, Version, VersionState};
 
 pub use self::holders::Holder;
-pub use self::recorded::Leaked;
+pub use self::recorded::LeakedVersion;
 pub use self::steps::{Goal, Step};
-use crate::access::history::{self as access_history, Reader, Span};
-use crate::backups::{self, Containing};
+use crate::access::history::{self as access_history, Reader, TimeSpan};
+use crate::backups::{self, BackupWithValue};
 use crate::{Capabilities, copies, credentials, format, history, secrets, time};
 
 /// The kinds of objects that a view must contain to describe an exposure. The audit records are needed too.
@@ -39,13 +39,11 @@ pub const KINDS: &[Kind] = &[
 /// Everything that is known about a leaked value.
 #[derive(Debug, Default)]
 pub struct Exposure {
-    // RENAME: secret_name
-    pub secret: String,
+    pub secret_name: String,
     /// All versions that have the value, oldest first. After a rollback there are several.
     pub versions: Vec<u32>,
     /// Whether `versions` are all versions of a revoked secret, even if their values differ.
-    // RENAME: covers_all_versions
-    pub is_whole: bool,
+    pub covers_all_versions: bool,
     /// When the value was first stored, or 0 if that is no longer recorded.
     pub created_at_ms: i64,
     /// When the managers deleted the last of the versions, or 0 if that is no longer recorded. `None` while they still
@@ -54,35 +52,31 @@ pub struct Exposure {
     pub holders: Vec<Holder>,
     /// The operators who could read the value at any time during its lifetime.
     pub readers: Vec<Reader>,
-    pub backups: Vec<Containing>,
+    pub backups: Vec<BackupWithValue>,
     /// The machines that may still have the value, although no file record says so.
-    // RENAME: suspect_machines
-    pub machines: Vec<SuspectMachine>,
+    pub suspect_machines: Vec<SuspectMachine>,
     /// Sentences about who else may have the value, besides the holders.
-    // RENAME: other_exposure
-    pub others: Vec<String>,
+    pub other_exposure: Vec<String>,
     /// The database accounts or keys in these versions, if wardroom withdraws them.
     pub credentials: Vec<Credential>,
     pub steps: Vec<Step>,
     /// Sentences about what wardroom cannot know or do.
-    // RENAME: limitations
-    pub limits: Vec<String>,
+    pub limitations: Vec<String>,
     capabilities: Capabilities,
 }
 
 impl Exposure {
     /// Analyzes the exposure of a leaked value. `records` must be all audit records of the cluster, oldest first.
-    // RENAME: analyze
-    pub fn of(view: &ClusterView, leaked: &Leaked<'_>, records: &[&AuditRecord], now_ms: i64) -> Self {
+    pub fn analyze(view: &ClusterView, leaked: &LeakedVersion<'_>, records: &[&AuditRecord], now_ms: i64) -> Self {
         let secret = &*leaked.secret;
-        let versions: Vec<&Version> = if leaked.is_whole {
+        let versions: Vec<&Version> = if leaked.covers_all_versions {
             secret.versions.iter().collect()
         } else {
             secret.versions_with_value_of(&leaked.version).collect()
         };
         let mut exposure = Self {
-            secret: secret.name.clone(),
-            is_whole: leaked.is_whole,
+            secret_name: secret.name.clone(),
+            covers_all_versions: leaked.covers_all_versions,
             versions: versions.iter().map(|version| version.number).collect(),
             created_at_ms: versions.iter().map(|version| version.created_at_ms).min().unwrap_or(0),
             destroyed_at_ms: destroyed_at_ms(view, secret, &versions),
@@ -94,17 +88,18 @@ impl Exposure {
         let secret_records = records_during_lifetime(leaked, exposure.created_at_ms, records);
         exposure.holders = holders::find_holders(view, secret, &exposure.versions, secret_records, records);
         if exposure.capabilities.keeps_access_history {
-            exposure.readers = access_history::readers(view, secret, exposure.readable_period(&versions), now_ms);
+            exposure.readers =
+                access_history::readers_during(view, secret, exposure.readable_period(&versions), now_ms);
         }
-        exposure.backups = backups::containing(view, secret, &exposure.versions, records);
-        exposure.machines = find_suspect_machines(view, secret, &versions, secret_records);
-        exposure.others = exposure.describe_other_exposure(view, secret, versions[0]);
+        exposure.backups = backups::containing_versions(view, secret, &exposure.versions, records);
+        exposure.suspect_machines = find_suspect_machines(view, secret, &versions, secret_records);
+        exposure.other_exposure = exposure.describe_other_exposure(view, secret, versions[0]);
 
         // Find out what remains to be done. These parts read the fields that were set above.
-        exposure.credentials = credentials::of(secret);
+        exposure.credentials = credentials::of_secret(secret);
         exposure.credentials.retain(|credential| exposure.versions.contains(&credential.version));
         exposure.steps = steps::steps_to_close(view, secret, &exposure);
-        exposure.limits = exposure.describe_limitations(view, records);
+        exposure.limitations = exposure.describe_limitations(view, records);
         exposure
     }
 
@@ -114,14 +109,12 @@ impl Exposure {
     }
 
     /// Describes when the managers stored the value, such as `3 Nov 09:12 until now`.
-    // RENAME: describe_period
-    pub fn period(&self) -> String {
+    pub fn describe_period(&self) -> String {
         format_period(self.created_at_ms, self.destroyed_at_ms)
     }
 
     /// The text to show in place of an empty list of holders.
-    // RENAME: no_holders_text
-    pub fn without_holders(&self) -> &'static str {
+    pub fn no_holders_text(&self) -> &'static str {
         if self.capabilities.keeps_access_history {
             "No delivery was recorded."
         } else {
@@ -139,18 +132,16 @@ impl Exposure {
     }
 
     /// The backups that contain the value and that no schedule has removed.
-    // RENAME: remaining_backups
-    pub fn backups_left(&self) -> Vec<Containing> {
+    pub fn remaining_backups(&self) -> Vec<BackupWithValue> {
         self.backups.iter().filter(|backup| !backup.is_removed).cloned().collect()
     }
 
     /// Describes the leak as `not closed`, `closed`, or `closed, except for 1 backup`.
-    // RENAME: describe_state
-    pub fn state(&self) -> String {
+    pub fn describe_state(&self) -> String {
         if !self.is_closed() {
             return "not closed".to_owned();
         }
-        match self.backups_left().len() {
+        match self.remaining_backups().len() {
             0 => "closed".to_owned(),
             backups => format!("closed, except for {}", format::count(backups, "backup")),
         }
@@ -176,11 +167,11 @@ impl Exposure {
 
     /// The period during which operators could read the value. It ends only when all `versions` are destroyed, because
     /// a revoked value can still be read through a service whose file is not erased yet.
-    fn readable_period(&self, versions: &[&Version]) -> Span {
+    fn readable_period(&self, versions: &[&Version]) -> TimeSpan {
         let are_all_destroyed = versions.iter().all(|version| version.state() == VersionState::Destroyed);
         match self.destroyed_at_ms {
-            Some(until_ms) if are_all_destroyed && until_ms != 0 => Span { from_ms: self.created_at_ms, until_ms },
-            _ => Span::since(self.created_at_ms),
+            Some(until_ms) if are_all_destroyed && until_ms != 0 => TimeSpan { from_ms: self.created_at_ms, until_ms },
+            _ => TimeSpan::since(self.created_at_ms),
         }
     }
 
@@ -194,7 +185,8 @@ impl Exposure {
 
         // A Docker Swarm records no deliveries, but each rotation lists the services that it has changed.
         if !self.capabilities.keeps_access_history {
-            let rotations = view.rotations.of(&secret.id).filter(|rotation| self.versions.contains(&rotation.from));
+            let rotations =
+                view.rotations.owned_by(&secret.id).filter(|rotation| self.versions.contains(&rotation.from));
             let services: Vec<&str> = rotations
                 .flat_map(|rotation| &rotation.services)
                 .map(|service| service.service_name.as_str())
@@ -204,8 +196,10 @@ impl Exposure {
             }
         }
 
-        sentences.extend(self.machines.iter().map(|machine| format!("The value may still be in {}.", machine.place)));
-        if let Some(sentence) = backups::sentence(&self.backups) {
+        sentences.extend(
+            self.suspect_machines.iter().map(|machine| format!("The value may still be in {}.", machine.location)),
+        );
+        if let Some(sentence) = backups::describe_backups_with_value(&self.backups) {
             sentences.push(sentence + ".");
         }
         sentences
@@ -225,7 +219,7 @@ impl Exposure {
                 "A Docker Swarm does not record deliveries or erasures, so only current tasks are listed.".to_owned(),
             );
         } else if view.cluster.is_some()
-            && let Some(warning) = access_history::gap(view, self.created_at_ms)
+            && let Some(warning) = access_history::incomplete_history_warning(view, self.created_at_ms)
         {
             sentences.push(warning);
         }
@@ -264,14 +258,15 @@ impl Exposure {
     /// Whether the audit record reports that an admin wrote off a copy of one of the leaked versions.
     fn is_written_off_by(&self, record: &AuditRecord) -> bool {
         let Some(Event::WrittenOff { versions, .. }) = record.event() else { return false };
-        let is_leaked_version = self.versions.iter().any(|number| versions == Versions::one(&self.secret, *number));
+        let is_leaked_version =
+            self.versions.iter().any(|number| versions == Versions::one(&self.secret_name, *number));
         is_leaked_version && record.at_ms >= self.created_at_ms
     }
 }
 
 /// When the last of the `versions` was destroyed, or `None` if the managers still store one of them.
 fn destroyed_at_ms(view: &ClusterView, secret: &Secret, versions: &[&Version]) -> Option<i64> {
-    if versions.iter().any(|version| secrets::is_encrypted(view, &secret.id, version.number)) {
+    if versions.iter().any(|version| secrets::is_value_stored(view, &secret.id, version.number)) {
         return None;
     }
     versions.iter().map(|version| version.state_since_ms).max()
@@ -286,7 +281,7 @@ fn describe_author(view: &ClusterView, version: &Version) -> String {
     if version.generated {
         return format!("The managers generated the value on {created_at}, without showing it to anyone.");
     }
-    match history::who(view, &version.created_by) {
+    match history::actor_name(view, &version.created_by) {
         "" => format!("The value was set on {created_at}."),
         author => format!("{author} set the value on {created_at}."),
     }
@@ -302,7 +297,7 @@ fn audit_log_complete_since_ms(records: &[&AuditRecord]) -> Option<i64> {
 
 /// The audit records from the creation of the value until another secret was created with the same name.
 fn records_during_lifetime<'a, 'b>(
-    leaked: &Leaked<'_>,
+    leaked: &LeakedVersion<'_>,
     created_at_ms: i64,
     records: &'a [&'b AuditRecord],
 ) -> &'a [&'b AuditRecord] {
@@ -339,8 +334,8 @@ fn find_suspect_machines(
 /// Whether the audit log shows that an admin wrote off this version for the machine.
 fn has_write_off(records: &[&AuditRecord], machine: &SuspectMachine, secret: &Secret, version: &Version) -> bool {
     records.iter().any(|record| {
-        let Some(Event::WrittenOff { versions, place: location, .. }) = record.event() else { return false };
-        location == machine.place && versions.includes(&secret.name, version.number)
+        let Some(Event::WrittenOff { versions, location, .. }) = record.event() else { return false };
+        location == machine.location && versions.includes(&secret.name, version.number)
     })
 }
 

@@ -10,18 +10,16 @@ use wardroom_api::v1::{AuditRecord, Credential, CredentialStage, Secret, Version
 use crate::credentials;
 
 /// A secret and its leaked version. Either may have been reconstructed, in which case unknown times are 0.
-// RENAME: LeakedVersion
-pub struct Leaked<'a> {
+pub struct LeakedVersion<'a> {
     pub secret: Cow<'a, Secret>,
     pub version: Version,
     /// When the whole secret was removed, if it was.
     pub removed_at_ms: Option<i64>,
     /// Whether the leak covers all versions, because the user named none and they were revoked together.
-    // RENAME: covers_all_versions
-    pub is_whole: bool,
+    pub covers_all_versions: bool,
 }
 
-impl<'a> Leaked<'a> {
+impl<'a> LeakedVersion<'a> {
     /// Finds version `number` in the newest secret with this name that has had such a version. A `number` of 0 selects
     /// the current version, or else the last one. `records` must be sorted oldest first.
     pub fn find(view: &'a ClusterView, name: &str, number: u32, records: &[&AuditRecord]) -> Option<Self> {
@@ -45,7 +43,12 @@ impl<'a> Leaked<'a> {
             if number == 0 { secret.current_version().or(secret.versions.last())? } else { secret.version(number)? };
         let are_all_revoked = !secret.versions.iter().any(Version::has_value);
         let is_whole = number == 0 && secret.current == 0 && (are_all_revoked || !secret.credentials.is_empty());
-        Some(Self { secret: Cow::Borrowed(secret), version: version.clone(), removed_at_ms: None, is_whole })
+        Some(Self {
+            secret: Cow::Borrowed(secret),
+            version: version.clone(),
+            removed_at_ms: None,
+            covers_all_versions: is_whole,
+        })
     }
 
     /// Inserts a reconstructed version into a copy of the existing secret.
@@ -53,7 +56,7 @@ impl<'a> Leaked<'a> {
         let mut secret = secret.clone();
         let position = secret.versions.partition_point(|listed| listed.number < version.number);
         secret.versions.insert(position, version.clone());
-        Self { secret: Cow::Owned(secret), version, removed_at_ms: None, is_whole: false }
+        Self { secret: Cow::Owned(secret), version, removed_at_ms: None, covers_all_versions: false }
     }
 
     /// Selects a version of a secret that only the audit log knows. A `number` of 0 selects the last version.
@@ -68,7 +71,7 @@ impl<'a> Leaked<'a> {
         secret.credentials.extend(open_credentials.cloned());
 
         let is_whole = number == 0 && !secret.credentials.is_empty();
-        Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, is_whole })
+        Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, covers_all_versions: is_whole })
     }
 }
 
@@ -87,7 +90,7 @@ fn reconstruct_version(
     number: u32,
     reconstructed: Option<&ReconstructedSecret>,
 ) -> Option<Version> {
-    let rotation = view.rotations.of(&secret.id).find(|rotation| rotation.from == number);
+    let rotation = view.rotations.owned_by(&secret.id).find(|rotation| rotation.from == number);
     let mut version = match reconstructed.and_then(|reconstructed| reconstructed.secret.version(number)) {
         Some(version) => version.clone(),
         None if rotation.is_some() => destroyed_version(number),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::v1::{AuditRecord, FileRecord, Secret, TaskState};
 use wardroom_api::{ClusterView, service_of};
 
-use crate::backups::{self, Containing};
+use crate::backups::{self, BackupWithValue};
 use crate::secrets::matches_version;
 use crate::{format, reads, time};
 
@@ -19,11 +19,10 @@ pub struct Remainder {
 
 /// Predicts what will still have the value after `version` is revoked, or all versions if it is 0. `records` must be
 /// all audit records, oldest first.
-// RENAME: after_revocation
-pub fn of_revocation(view: &ClusterView, secret: &Secret, version: u32, records: &[&AuditRecord]) -> Vec<Remainder> {
+pub fn after_revocation(view: &ClusterView, secret: &Secret, version: u32, records: &[&AuditRecord]) -> Vec<Remainder> {
     let mut remainders = Vec::new();
 
-    let files = readers(view, &secret.id, |number| matches_version(version, number));
+    let files = files_in_use(view, &secret.id, |number| matches_version(version, number));
     let task_ids: BTreeSet<&String> = files.iter().map(|file| &file.task_id).collect();
     if !task_ids.is_empty() {
         let services: BTreeSet<String> = files.iter().map(|file| service_of(&file.task_name).to_owned()).collect();
@@ -34,13 +33,13 @@ pub fn of_revocation(view: &ClusterView, secret: &Secret, version: u32, records:
         });
     }
 
-    let mut backups = backups::containing(view, secret, &with_value_of(secret, version), records);
+    let mut backups = backups::containing_versions(view, secret, &versions_with_same_value(secret, version), records);
     backups.retain(|backup| !backup.is_removed);
     if !backups.is_empty() {
         let verb = if backups.len() == 1 { "contains" } else { "contain" };
         remainders.push(Remainder {
             what: format!("{} {verb} it", format::count(backups.len(), "backup")),
-            advice: end_of_backups(view, &backups),
+            advice: describe_backup_retention(view, &backups),
         });
     }
     remainders
@@ -56,13 +55,12 @@ pub(super) fn list_or_count(names: BTreeSet<String>, noun: &str) -> String {
 
 /// The files of a secret that running programs are using, limited to the versions that `includes_version` accepts. A
 /// program uses the version of a file that it has read most recently.
-// RENAME: files_in_use
-pub fn readers<'a>(
+pub fn files_in_use<'a>(
     view: &'a ClusterView,
     secret_id: &str,
     includes_version: impl Fn(u32) -> bool,
 ) -> Vec<&'a FileRecord> {
-    let files = view.file_records.of(secret_id).chain(view.insertions.of(secret_id));
+    let files = view.file_records.owned_by(secret_id).chain(view.insertions.owned_by(secret_id));
     let task_ids: BTreeSet<&String> = files.map(|file| &file.task_id).collect();
     task_ids
         .into_iter()
@@ -75,8 +73,7 @@ pub fn readers<'a>(
 
 /// The numbers of the versions that have the same value as version `number`. If the secret has no such version, as for
 /// the number 0, all its versions are returned.
-// RENAME: versions_with_same_value
-pub fn with_value_of(secret: &Secret, number: u32) -> Vec<u32> {
+pub fn versions_with_same_value(secret: &Secret, number: u32) -> Vec<u32> {
     match secret.version(number) {
         Some(version) => secret.versions_with_value_of(version).map(|other| other.number).collect(),
         None => secret.versions.iter().map(|version| version.number).collect(),
@@ -85,8 +82,7 @@ pub fn with_value_of(secret: &Secret, number: u32) -> Vec<u32> {
 
 /// Describes when the schedule will have deleted all these backups. If it never will, the text points to the newest
 /// backup that will remain. `backups` must be sorted oldest first.
-// RENAME: describe_backup_retention
-pub fn end_of_backups(view: &ClusterView, backups: &[Containing]) -> String {
+pub fn describe_backup_retention(view: &ClusterView, backups: &[BackupWithValue]) -> String {
     let Some(newest) = backups.last() else { return String::new() };
     let newest_manual = backups.iter().rfind(|backup| !backup.is_scheduled);
     if newest_manual.is_none()

@@ -5,19 +5,27 @@ use crate::time;
 
 impl Exposure {
     /// Renders the whole exposure as a Markdown document.
-    // RENAME: to_markdown
-    pub fn markdown(&self, cluster_name: &str, now_ms: i64) -> String {
+    pub fn to_markdown(&self, cluster_name: &str, now_ms: i64) -> String {
         let mut lines = vec![
-            format!("# Leak of {} {}: {}", escape_markdown(&self.secret), self.version_names(), self.state()),
+            format!(
+                "# Leak of {} {}: {}",
+                escape_markdown(&self.secret_name),
+                self.version_names(),
+                self.describe_state()
+            ),
             String::new(),
-            format!("Cluster {}, {} UTC. All times are UTC.", escape_markdown(cluster_name), time::date(now_ms)),
+            format!(
+                "Cluster {}, {} UTC. All times are UTC.",
+                escape_markdown(cluster_name),
+                time::date_and_time(now_ms)
+            ),
             String::new(),
-            format!("## Who had the value, {}", self.period()),
+            format!("## Who had the value, {}", self.describe_period()),
             String::new(),
         ];
         self.write_holders_table(&mut lines);
         lines.push(String::new());
-        lines.extend(self.others.iter().map(|sentence| list_item(sentence)));
+        lines.extend(self.other_exposure.iter().map(|sentence| list_item(sentence)));
 
         if !self.backups.is_empty() {
             lines.push("\n## Backups that contain the value\n".to_owned());
@@ -28,19 +36,19 @@ impl Exposure {
         self.write_checklist(&mut lines);
 
         lines.push("\n## What wardroom cannot know or do\n".to_owned());
-        lines.extend(self.limits.iter().map(|sentence| list_item(sentence)));
+        lines.extend(self.limitations.iter().map(|sentence| list_item(sentence)));
         lines.join("\n") + "\n"
     }
 
     fn write_holders_table(&self, lines: &mut Vec<String>) {
         if self.holders.is_empty() {
-            lines.push(self.without_holders().to_owned());
+            lines.push(self.no_holders_text().to_owned());
             return;
         }
         lines.push("| who | where | when | now |".to_owned());
         lines.push("|---|---|---|---|".to_owned());
         for holder in &self.holders {
-            let cells = [holder.who(), holder.machines(), holder.period(), holder.state()];
+            let cells = [holder.title(), holder.describe_machines(), holder.describe_period(), holder.describe_state()];
             lines.push(format!("| {} |", cells.map(|cell| escape_markdown(&cell)).join(" | ")));
         }
     }
@@ -48,7 +56,7 @@ impl Exposure {
     fn write_checklist(&self, lines: &mut Vec<String>) {
         for step in &self.steps {
             let mark = if step.is_done { 'x' } else { ' ' };
-            lines.push(format!("- [{mark}] {}: {}", step.goal.text(), escape_markdown(&step.proof)));
+            lines.push(format!("- [{mark}] {}: {}", step.goal.text(), escape_markdown(&step.detail)));
             if !step.sql.is_empty() {
                 lines.push(format!("  - To do it yourself: {}", escape_markdown(&step.sql)));
             }

@@ -72,13 +72,11 @@ pub struct Step {
     /// Whether the last attempt at a database or a provider has failed.
     pub has_failed: bool,
     /// The evidence that the step is done, or what is still missing.
-    // RENAME: detail
-    pub proof: String,
+    pub detail: String,
     /// A shorter form of the detail, if that lists many locations.
     pub summary: Option<String>,
     /// The services that must be restarted. `command` restarts the first of them.
-    // RENAME: services_to_restart
-    pub restarts: Vec<String>,
+    pub services_to_restart: Vec<String>,
     /// The command that does the step. Empty if the cluster does it by itself, or if an earlier step does it.
     pub command: String,
     /// Whether `command` rotates the secret, so that it needs a new value.
@@ -98,9 +96,9 @@ impl Step {
             goal,
             is_done: false,
             has_failed: false,
-            proof: detail,
+            detail,
             summary: None,
-            restarts: Vec::new(),
+            services_to_restart: Vec::new(),
             command: String::new(),
             is_rotation: false,
             sql: String::new(),
@@ -124,10 +122,10 @@ fn is_leaked_value_current(secret: &Secret, leak: &Exposure) -> bool {
     leak.versions.contains(&secret.current)
 }
 
-/// Whether the secret has a rotation that is running and not paused. Steps suggest no command during such a rotation,
-/// because a command would only disturb the tasks that still have the old value.
+/// Whether the secret has a rotation that is running and not paused. Restarting the readers of the old value or
+/// revoking it would then only disturb the tasks that still have it.
 fn has_active_rotation(view: &ClusterView, secret: &Secret) -> bool {
-    view.rotations.of(&secret.id).any(|rotation| rotations::is_running(rotation) && !rotation.paused)
+    view.rotations.owned_by(&secret.id).any(|rotation| rotations::is_running(rotation) && !rotation.paused)
 }
 
 /// Checks that the leaked value is no longer the secret's current value.
@@ -145,7 +143,7 @@ fn replace_value_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> S
     }
 
     let created_at = format_time(current.created_at_ms);
-    let author = history::who(view, &current.created_by);
+    let author = history::actor_name(view, &current.created_by);
     let by_author = if author.is_empty() { String::new() } else { format!(" by {author}") };
     Step::done(goal, format!("v{} was created on {created_at}{by_author}", current.number))
 }
@@ -171,20 +169,21 @@ fn deliver_new_value_step(view: &ClusterView, secret: &Secret, leak: &Exposure) 
     let detail = if total_files == 0 {
         "no running task holds the secret".to_owned()
     } else {
-        format!("{replaced_files} of {} {}", format::count(total_files, "file"), secrets::verified(view))
+        format!("{replaced_files} of {} {}", format::count(total_files, "file"), secrets::verified_label(view))
     };
     if replaced_files == total_files { Step::done(goal, detail) } else { Step::pending(goal, detail) }
 }
 
 /// Names the services of a synced Docker Swarm whose containers have the value. Returns `None` if there are none.
 fn describe_use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<String> {
-    let leaked_copies = view.unconfirmed_copies.of(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
+    let leaked_copies =
+        view.unconfirmed_copies.owned_by(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
     let users = copies::swarm::users(leaked_copies).filter(|user| user.service.tasks > 0);
     let names: Vec<String> = users.map(|user| user.service.name.clone()).collect();
     if names.is_empty() {
         return None;
     }
-    Some(format!("still used by {} in the Docker Swarm", copies::list(&names)))
+    Some(format!("still used by {} in the Docker Swarm", copies::abbreviated_list(&names)))
 }
 
 /// Checks that no running program still uses the leaked value, which it may have read into its memory.
@@ -200,7 +199,7 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
         return Step { command: usage.command.clone(), ..Step::pending(goal, usage.text.clone()) };
     }
 
-    let files = remains::readers(view, &secret.id, |number| leak.versions.contains(&number));
+    let files = remains::files_in_use(view, &secret.id, |number| leak.versions.contains(&number));
     let services: BTreeSet<&str> = files.iter().map(|file| service_of(&file.task_name)).collect();
     let Some(first_service) = services.first() else {
         return match describe_use_in_swarm(view, secret, leak) {
@@ -209,13 +208,13 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
         };
     };
 
-    let locations = copies::list(&copies::places(view, files.iter().copied()));
+    let locations = copies::abbreviated_list(&copies::locations(view, files.iter().copied()));
     let mut step = Step::pending(goal, format!("still used by {}", format::with_hostnames(view, &locations)));
     let task_names = files.iter().map(|file| format::with_hostnames(view, &file.task_name)).collect();
     step.summary = Some(format!("still used by {}", list_or_count(task_names, "running program")));
     if !is_leaked_value_current(secret, leak) && !has_active_rotation(view, secret) {
         step.command = format!("wardroom service update --force {first_service}");
-        step.restarts = services.iter().map(|name| (*name).to_owned()).collect();
+        step.services_to_restart = services.iter().map(|name| (*name).to_owned()).collect();
     }
     step
 }
@@ -227,7 +226,8 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
     if let Some(credential) = leak.credentials.iter().find(|credential| credential.value_kept) {
         return Step::pending(goal, format!("v{} is kept until its retire hook has run", credential.version));
     }
-    let stored_version = leak.versions.iter().copied().find(|number| secrets::is_encrypted(view, &secret.id, *number));
+    let stored_version =
+        leak.versions.iter().copied().find(|number| secrets::is_value_stored(view, &secret.id, *number));
     let Some(number) = stored_version else {
         return match leak.destroyed_at_ms {
             None | Some(0) => Step::done(goal, "it is no longer listed".to_owned()),
@@ -240,7 +240,7 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
             return Step::pending(goal, format!("v{number} is still stored; wait for the rotation"));
         }
         // Revoking the version would withdraw the credential from the programs that still use it.
-        if leak.credentials.iter().any(credentials::works) {
+        if leak.credentials.iter().any(credentials::still_works) {
             return Step::pending(goal, format!("v{number} is kept for as long as it works"));
         }
     }
@@ -264,7 +264,10 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
     let mut lost = BTreeSet::new();
     for number in &leak.versions {
         // The leak's own list of suspect machines also covers versions that the view no longer contains.
-        let copies = Copies { machines: leak.machines.iter().collect(), ..Copies::of(view, &secret.id, *number) };
+        let copies = Copies {
+            suspect_machines: leak.suspect_machines.iter().collect(),
+            ..Copies::find(view, &secret.id, *number)
+        };
         pending.extend(copies.pending_locations(view));
         lost.extend(copies.lost_locations(view));
     }
@@ -288,5 +291,5 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
 }
 
 fn list_locations(view: &ClusterView, locations: BTreeSet<String>) -> String {
-    format::with_hostnames(view, &copies::list(&Vec::from_iter(locations)))
+    format::with_hostnames(view, &copies::abbreviated_list(&Vec::from_iter(locations)))
 }

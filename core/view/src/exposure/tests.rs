@@ -20,11 +20,11 @@ fn view(versions: Vec<Version>) -> ClusterView {
 
 fn exposure(view: &ClusterView, number: u32, records: &[AuditRecord]) -> Exposure {
     let records: Vec<&AuditRecord> = records.iter().collect();
-    let leaked = Leaked::find(view, "db", number, &records).expect("the test has made it");
+    let leaked = LeakedVersion::find(view, "db", number, &records).expect("the test has made it");
     // Each record is an entry of its own.
     let indexed: Vec<_> =
         records.iter().map(|record| AuditRecord { index: record.sequence, ..(*record).clone() }).collect();
-    Exposure::of(view, &leaked, &indexed.iter().collect::<Vec<_>>(), 0)
+    Exposure::analyze(view, &leaked, &indexed.iter().collect::<Vec<_>>(), 0)
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn the_report_names_holders_backups_and_the_file_that_is_left() {
         (22, receipt(Erasure, "db", 1, "w1", "web.1")),
         (200, change("backup.read", "prod")),
     ]);
-    insta::assert_snapshot!(exposure(&view, 1, &records).markdown("prod", 86_400_000));
+    insta::assert_snapshot!(exposure(&view, 1, &records).to_markdown("prod", 86_400_000));
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn records_that_are_no_longer_kept_are_a_limit() {
     let view = view(vec![version(1, VersionState::Current, 0)]);
     let mut records = records(&[(10, change("secret.create", "db")), (90, receipt(Read, "db", 1, "w1", "web.1"))]);
     let says_so =
-        |records: &[AuditRecord]| exposure(&view, 1, records).limits.concat().contains("only since 1 Jan 01:30");
+        |records: &[AuditRecord]| exposure(&view, 1, records).limitations.concat().contains("only since 1 Jan 01:30");
     assert!(!says_so(&records));
     records[1].sequence = 20_000;
     assert!(says_so(&records));

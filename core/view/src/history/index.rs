@@ -85,14 +85,11 @@ pub struct AuditIndex {
     /// The receipts that each change has caused, by the sequence number of the change.
     pub effects: HashMap<u64, Effects>,
     /// The sequence number of each actor's newest record.
-    // RENAME: last_record_by_actor
-    pub last_of_actor: HashMap<String, u64>,
+    pub last_record_by_actor: HashMap<String, u64>,
     /// When an operator was last added under each name, or 0 if that is not recorded. A renewal does not count.
-    // RENAME: operator_added_at_ms
-    pub operator_since_ms: HashMap<String, i64>,
+    pub operator_added_at_ms: HashMap<String, i64>,
     /// The number of records on each day, by the start of the day. Routine records are not counted.
-    // RENAME: records_per_day
-    pub per_day: BTreeMap<i64, u32>,
+    pub records_per_day: BTreeMap<i64, u32>,
 }
 
 /// The latest change of each object, by the object's kind and name, such as `("secret", "db")`.
@@ -100,8 +97,7 @@ type LatestChanges<'a> = HashMap<(&'a str, &'a str), &'a AuditRecord>;
 
 impl AuditIndex {
     /// Builds the index from audit records that are sorted oldest first.
-    // RENAME: build
-    pub fn of<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Self {
+    pub fn build<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Self {
         let mut index = Self::default();
         // This map borrows its keys, so that each actor's name is copied only once, at the end.
         let mut last_by_actor: HashMap<&str, u64> = HashMap::new();
@@ -122,20 +118,21 @@ impl AuditIndex {
                     index.effects.entry(cause).or_default().add(record.sequence, receipt.kind);
                 }
             } else if !is_routine(record) {
-                *index.per_day.entry(time::midnight(record.at_ms)).or_default() += 1;
+                *index.records_per_day.entry(time::start_of_day(record.at_ms)).or_default() += 1;
                 if let Some(object) = changed_object(record) {
                     latest_changes.insert(object, record);
                 }
             }
         }
 
-        index.last_of_actor = last_by_actor.into_iter().map(|(actor, sequence)| (actor.to_owned(), sequence)).collect();
+        index.last_record_by_actor =
+            last_by_actor.into_iter().map(|(actor, sequence)| (actor.to_owned(), sequence)).collect();
         index
     }
 
     /// Remembers when `record` added an operator, unless it only completes a renewal that `previous_record` began.
     fn add_operator(&mut self, record: &AuditRecord, previous_record: Option<&AuditRecord>) {
-        let added_at_ms = self.operator_since_ms.entry(record.object.clone()).or_default();
+        let added_at_ms = self.operator_added_at_ms.entry(record.object.clone()).or_default();
         if !previous_record.is_some_and(|previous| is_renewal(previous, record)) {
             *added_at_ms = record.at_ms;
         }
@@ -208,10 +205,10 @@ pub(crate) mod tests {
             (2, receipt(Erasure, "db", 1, "w1", "web.1")),
             (60, receipt(Delivery, "db", 2, "w2", "web.1")),
         ]);
-        let index = AuditIndex::of(records.iter());
+        let index = AuditIndex::build(records.iter());
         assert_eq!((&index.effects[&1].records, index.effects[&1].text().as_str()), (&vec![2, 6], "2 deliveries"));
         assert_eq!(index.effects[&3].text(), "1 delivery, 1 read, 1 erasure");
         assert_eq!(index.effects.len(), 2);
-        assert_eq!(index.per_day, [(0, 3)].into());
+        assert_eq!(index.records_per_day, [(0, 3)].into());
     }
 }

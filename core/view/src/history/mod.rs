@@ -105,19 +105,17 @@ pub struct Sentence {
     pub verb: String,
     pub object: String,
     /// The text after the object, including its leading space or colon. May be empty.
-    // RENAME: suffix
-    pub rest: String,
+    pub suffix: String,
 }
 
 impl Sentence {
     pub fn text(&self) -> String {
-        format!("{} {}{}", self.verb, self.object, self.rest)
+        format!("{} {}{}", self.verb, self.object, self.suffix)
     }
 }
 
 /// Converts an audit record to a sentence, with hostnames instead of node ids.
-// RENAME: describe_record
-pub fn sentence(view: &ClusterView, record: &AuditRecord) -> Sentence {
+pub fn describe_record(view: &ClusterView, record: &AuditRecord) -> Sentence {
     let mut sentence = basic_sentence(record);
     if let Some(event) = record.event() {
         add_event_details(view, &mut sentence, &event);
@@ -133,9 +131,9 @@ pub fn sentence(view: &ClusterView, record: &AuditRecord) -> Sentence {
     if record.action == "cluster.autolock"
         && let Some(AutolockTurnedOn { epoch, dek_order }) = AutolockTurnedOn::parse(&record.detail)
     {
-        sentence.rest = format!(": off -> on: unlock key generation {epoch}");
+        sentence.suffix = format!(": off -> on: unlock key generation {epoch}");
         if let Some(dek_order) = dek_order {
-            sentence.rest = format!("{}, DEK order {dek_order}", sentence.rest);
+            sentence.suffix = format!("{}, DEK order {dek_order}", sentence.suffix);
         }
     }
     sentence
@@ -165,7 +163,7 @@ fn basic_sentence(record: &AuditRecord) -> Sentence {
         }
         _ => {}
     }
-    Sentence { verb, object: object.to_owned(), rest: suffix }
+    Sentence { verb, object: object.to_owned(), suffix }
 }
 
 /// Splits a stored name such as `config/web_conf` into the noun and the name that users know. Configs and the
@@ -184,7 +182,7 @@ fn noun_and_name(stored_name: &str) -> (&'static str, &str) {
 fn add_event_details(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
     if let Some(versions) = event.versions() {
         versions.secret.clone_into(&mut sentence.object);
-        sentence.rest = versions.number.map(|number| format!(" v{number}")).unwrap_or_default();
+        sentence.suffix = versions.number.map(|number| format!(" v{number}")).unwrap_or_default();
     }
     match event {
         Event::Receipt(receipt) if receipt.hostname == DOCKER_SWARM => {
@@ -194,29 +192,30 @@ fn add_event_details(view: &ClusterView, sentence: &mut Sentence, event: &Event<
             };
             let preposition = if receipt.kind == ReceiptKind::Erasure { "removed from" } else { "in" };
             "reported".clone_into(&mut sentence.verb);
-            sentence.rest = format!("{} {preposition} {location}", sentence.rest);
+            sentence.suffix = format!("{} {preposition} {location}", sentence.suffix);
         }
         Event::Receipt(receipt) => {
             let preposition = if receipt.kind == ReceiptKind::Read { "in" } else { "for" };
             receipt_verb(receipt).clone_into(&mut sentence.verb);
-            sentence.rest = format!("{} {preposition} {}", sentence.rest, format::with_hostnames(view, receipt.task));
+            sentence.suffix =
+                format!("{} {preposition} {}", sentence.suffix, format::with_hostnames(view, receipt.task));
         }
         Event::Rotated { to, same_as: Some(earlier), .. } => {
             "rolled back".clone_into(&mut sentence.verb);
-            sentence.rest = format!(" to the value of v{earlier}, as v{to}");
+            sentence.suffix = format!(" to the value of v{earlier}, as v{to}");
         }
-        Event::Rotated { to, .. } => sentence.rest = format!(" to v{to}"),
-        Event::RotatedOnSwarm { to, .. } => sentence.rest = format!(" to {to}"),
-        Event::CopyErased { place: location, .. } | Event::WrittenOff { place: location, .. } => {
-            sentence.rest = format!("{} in {location}", sentence.rest);
+        Event::Rotated { to, .. } => sentence.suffix = format!(" to v{to}"),
+        Event::RotatedOnSwarm { to, .. } => sentence.suffix = format!(" to {to}"),
+        Event::CopyErased { location, .. } | Event::WrittenOff { location, .. } => {
+            sentence.suffix = format!("{} in {location}", sentence.suffix);
         }
         Event::OperatorAdded { role, .. } | Event::OperatorRemoved { role, .. } => {
-            sentence.rest = format!(" as {role}");
+            sentence.suffix = format!(" as {role}");
         }
         Event::ServiceUpdated { changes, .. } => {
             if let Some((verb, suffix)) = describe_single_change(changes) {
                 verb.clone_into(&mut sentence.verb);
-                sentence.rest = suffix;
+                sentence.suffix = suffix;
             }
         }
         Event::Denied { method, call } => {
@@ -253,8 +252,7 @@ fn describe_single_change(changes: &[ServiceChange]) -> Option<(&'static str, St
 }
 
 /// The name to show for an actor: `ada` for `admin:ada`, and the hostname for a node.
-// RENAME: actor_name
-pub fn who<'a>(view: &'a ClusterView, actor: &'a str) -> &'a str {
+pub fn actor_name<'a>(view: &'a ClusterView, actor: &'a str) -> &'a str {
     let name = match actor.split_once(':') {
         Some((_role, name)) => name,
         None => actor,
@@ -263,15 +261,13 @@ pub fn who<'a>(view: &'a ClusterView, actor: &'a str) -> &'a str {
 }
 
 /// A suffix such as ` by ada`. Empty if the actor is not known, as on a Docker Swarm.
-// RENAME: by_actor
-pub fn by(view: &ClusterView, actor: &str) -> String {
-    if actor.is_empty() { String::new() } else { format!(" by {}", who(view, actor)) }
+pub fn by_actor(view: &ClusterView, actor: &str) -> String {
+    if actor.is_empty() { String::new() } else { format!(" by {}", actor_name(view, actor)) }
 }
 
 /// Checks that the view's audit records are consecutive, and that each contains the hash of the previous one. Returns
 /// the number of records, or as the error the sequence number of the first record that breaks the chain.
-// RENAME: verify_audit_chain
-pub fn chain(view: &ClusterView) -> Result<usize, u64> {
+pub fn verify_audit_chain(view: &ClusterView) -> Result<usize, u64> {
     for (earlier, later) in view.audit.values().zip(view.audit.values().skip(1)) {
         let is_consecutive = earlier.sequence.checked_add(1) == Some(later.sequence);
         if !is_consecutive || later.previous != earlier.hash {
@@ -361,9 +357,8 @@ fn was_handed_over(view: &ClusterView, election: &Election) -> bool {
 }
 
 /// Describes the time before an election, such as `400ms without a leader`. Empty if `gap_ms` is 0.
-// RENAME: describe_leaderless_time
-pub fn gap(gap_ms: u64) -> String {
-    if gap_ms == 0 { String::new() } else { format!("{} without a leader", time::precise(gap_ms)) }
+pub fn describe_leaderless_time(gap_ms: u64) -> String {
+    if gap_ms == 0 { String::new() } else { format!("{} without a leader", time::precise_duration(gap_ms)) }
 }
 
 #[cfg(test)]
@@ -375,7 +370,7 @@ mod tests {
     use super::*;
 
     fn described(record: impl Into<AuditRecord>) -> String {
-        sentence(&ClusterView::default(), &record.into()).text()
+        describe_record(&ClusterView::default(), &record.into()).text()
     }
 
     #[test]
@@ -412,7 +407,7 @@ mod tests {
 
     #[test]
     fn an_erasure_names_its_place_and_a_failed_one_is_not_called_erased() {
-        let rendered = Event::CopyErased { versions: Versions::one("db", 1), place: "/dev/shm/a on ember" };
+        let rendered = Event::CopyErased { versions: Versions::one("db", 1), location: "/dev/shm/a on ember" };
         assert_eq!(described(rendered), "erased db v1 in /dev/shm/a on ember");
         let failed =
             AuditRecord { outcome: "failed".into(), ..receipt(ReceiptKind::Erasure, "db", 1, "ember", "web.1") };
@@ -431,9 +426,9 @@ mod tests {
             };
             view.audit.insert(sequence, record);
         }
-        assert_eq!(chain(&view), Ok(4));
+        assert_eq!(verify_audit_chain(&view), Ok(4));
         view.audit.remove(&6);
-        assert_eq!(chain(&view), Err(7));
+        assert_eq!(verify_audit_chain(&view), Err(7));
     }
 
     #[test]

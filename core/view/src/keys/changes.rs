@@ -14,22 +14,17 @@ const PRECISE_DURATION_LIMIT_MS: i64 = 3_600_000;
 /// How far one node has applied a change of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeProgress {
-    // RENAME: hostname
-    pub name: String,
-    // RENAME: steps_done
-    pub done: u64,
-    // RENAME: total_steps
-    pub total: u64,
-    // RENAME: is_unreachable
-    pub away: bool,
+    pub hostname: String,
+    pub steps_done: u64,
+    pub total_steps: u64,
+    pub is_unreachable: bool,
     /// The node's state as it is shown to the user, such as `not started`.
-    // RENAME: status_text
-    pub words: String,
+    pub status_text: String,
 }
 
 impl NodeProgress {
     pub fn is_done(&self) -> bool {
-        self.done >= self.total
+        self.steps_done >= self.total_steps
     }
 }
 
@@ -38,48 +33,42 @@ impl NodeProgress {
 pub struct KeyChange {
     /// Identifies the change: `root` for the root rotation, or `order/7` for DEK rotation 7.
     pub key: String,
-    // RENAME: description
-    pub what: String,
+    pub description: String,
     pub at_ms: i64,
     /// The actor who started a DEK rotation. Empty for a root rotation.
-    // RENAME: started_by
-    pub by: String,
+    pub started_by: String,
     /// The Raft index at which a DEK rotation was started. 0 for a root rotation.
     pub index: u64,
     /// The progress of each node. The nodes that are not done come first.
-    // RENAME: nodes
-    pub parts: Vec<NodeProgress>,
+    pub nodes: Vec<NodeProgress>,
 }
 
 impl KeyChange {
     /// The number of nodes that have applied the change.
-    // RENAME: done_count
-    pub fn done(&self) -> usize {
-        self.parts.iter().filter(|node| node.is_done()).count()
+    pub fn done_count(&self) -> usize {
+        self.nodes.iter().filter(|node| node.is_done()).count()
     }
 
     pub fn is_done(&self) -> bool {
-        self.done() == self.parts.len()
+        self.done_count() == self.nodes.len()
     }
 
     /// Returns the hostnames of the nodes that are not done, and separately those of them that are unreachable.
-    // RENAME: pending_hostnames
-    pub fn owing(&self) -> (Vec<&str>, Vec<&str>) {
+    pub fn pending_hostnames(&self) -> (Vec<&str>, Vec<&str>) {
         let mut pending = Vec::new();
         let mut unreachable = Vec::new();
-        for node in self.parts.iter().filter(|node| !node.is_done()) {
-            pending.push(node.name.as_str());
-            if node.away {
-                unreachable.push(node.name.as_str());
+        for node in self.nodes.iter().filter(|node| !node.is_done()) {
+            pending.push(node.hostname.as_str());
+            if node.is_unreachable {
+                unreachable.push(node.hostname.as_str());
             }
         }
         (pending, unreachable)
     }
 
     /// Returns the number of nodes that are done and the number of all nodes.
-    // RENAME: done_and_total
-    pub fn share(&self) -> (u64, u64) {
-        (self.done() as u64, self.parts.len() as u64)
+    pub fn done_and_total(&self) -> (u64, u64) {
+        (self.done_count() as u64, self.nodes.len() as u64)
     }
 }
 
@@ -87,7 +76,7 @@ impl KeyChange {
 pub fn key_changes(view: &ClusterView) -> Vec<KeyChange> {
     let mut changes = Vec::new();
     if view.cluster.as_ref().is_some_and(|cluster| !cluster.retiring.is_empty()) {
-        changes.push(root(view));
+        changes.push(root_rotation(view));
     }
     changes.extend(dek_rotations(view));
     changes
@@ -107,15 +96,13 @@ fn dek_orders(view: &ClusterView) -> &[DekOrder] {
 }
 
 /// Finds a DEK rotation by its number. The managers forget the oldest completed rotations, so it may be missing.
-// RENAME: find_dek_rotation
-pub fn numbered(view: &ClusterView, number: u64) -> Option<KeyChange> {
+pub fn find_dek_rotation(view: &ClusterView, number: u64) -> Option<KeyChange> {
     let dek_order = dek_orders(view).iter().find(|dek_order| dek_order.number == number)?;
     Some(dek_rotation(view, dek_order))
 }
 
 /// The number of the latest DEK rotation that was caused by a new unlock key.
-// RENAME: latest_unlock_key_rotation
-pub fn of_unlock_key(view: &ClusterView) -> Option<u64> {
+pub fn latest_unlock_key_rotation(view: &ClusterView) -> Option<u64> {
     let latest = dek_orders(view)
         .iter()
         .rfind(|dek_order| matches!(dek_order.reason(), DekReason::Autolock | DekReason::UnlockKey))?;
@@ -123,17 +110,15 @@ pub fn of_unlock_key(view: &ClusterView) -> Option<u64> {
 }
 
 /// Finds the change with this [`KeyChange::key`].
-// RENAME: find_by_key
-pub fn with_key(view: &ClusterView, key: &str) -> Option<KeyChange> {
+pub fn find_by_key(view: &ClusterView, key: &str) -> Option<KeyChange> {
     match key.strip_prefix("order/") {
-        Some(number) => numbered(view, number.parse().ok()?),
-        None => Some(root(view)),
+        Some(number) => find_dek_rotation(view, number.parse().ok()?),
+        None => Some(root_rotation(view)),
     }
 }
 
 /// The progress of the root rotation. A node is done once its certificate is from the current root.
-// RENAME: root_rotation
-pub fn root(view: &ClusterView) -> KeyChange {
+pub fn root_rotation(view: &ClusterView) -> KeyChange {
     let started_at_ms = match &view.cluster {
         Some(cluster) => cluster.retiring.iter().map(|root| root.since_ms).min().unwrap_or(0),
         None => 0,
@@ -141,28 +126,34 @@ pub fn root(view: &ClusterView) -> KeyChange {
     let nodes = view.nodes.values().map(|node| root_rotation_progress(view, node)).collect();
     KeyChange {
         key: "root".into(),
-        what: "new root CA".into(),
+        description: "new root CA".into(),
         at_ms: started_at_ms,
-        by: String::new(),
+        started_by: String::new(),
         index: 0,
-        parts: sort_pending_first(nodes),
+        nodes: sort_pending_first(nodes),
     }
 }
 
 fn root_rotation_progress(view: &ClusterView, node: &Node) -> NodeProgress {
     let is_down = members::is_down(node);
-    let (steps_done, status) = if !members::is_under_older_root(view, &node.certificate_issuer) {
+    let (steps_done, status) = if !members::is_old_root(view, &node.certificate_issuer) {
         (1, "has a certificate from the new root")
     } else if is_down {
         (0, "DOWN ! renews when it is back")
     } else {
         (0, "still uses the old root CA")
     };
-    NodeProgress { name: node.hostname.clone(), done: steps_done, total: 1, away: is_down, words: status.to_owned() }
+    NodeProgress {
+        hostname: node.hostname.clone(),
+        steps_done,
+        total_steps: 1,
+        is_unreachable: is_down,
+        status_text: status.to_owned(),
+    }
 }
 
 fn sort_pending_first(mut nodes: Vec<NodeProgress>) -> Vec<NodeProgress> {
-    nodes.sort_by(|a, b| (a.is_done(), &a.name).cmp(&(b.is_done(), &b.name)));
+    nodes.sort_by(|a, b| (a.is_done(), &a.hostname).cmp(&(b.is_done(), &b.hostname)));
     nodes
 }
 
@@ -188,7 +179,7 @@ fn versions_suffix(numbers: &[u32]) -> String {
 /// The progress of all managers with one order to rotate their DEKs.
 fn dek_rotation(view: &ClusterView, dek_order: &DekOrder) -> KeyChange {
     // Managers switch only to the latest unlock key, so the rotations for earlier unlock keys do not have that step.
-    let changes_unlock_key = of_unlock_key(view) == Some(dek_order.number);
+    let changes_unlock_key = latest_unlock_key_rotation(view) == Some(dek_order.number);
 
     let mut managers = Vec::with_capacity(dek_order.done.len() + dek_order.owing.len());
     for completion in &dek_order.done {
@@ -201,26 +192,26 @@ fn dek_rotation(view: &ClusterView, dek_order: &DekOrder) -> KeyChange {
 
     KeyChange {
         key: format!("order/{}", dek_order.number),
-        what: describe_reason(dek_order),
+        description: describe_reason(dek_order),
         at_ms: dek_order.at_ms,
-        by: dek_order.by.clone(),
+        started_by: dek_order.by.clone(),
         index: dek_order.index,
-        parts: sort_pending_first(managers),
+        nodes: sort_pending_first(managers),
     }
 }
 
 fn finished_manager_progress(view: &ClusterView, node_id: &str, duration_ms: i64) -> NodeProgress {
     let duration = if duration_ms < PRECISE_DURATION_LIMIT_MS {
-        time::precise(duration_ms.unsigned_abs())
+        time::precise_duration(duration_ms.unsigned_abs())
     } else {
-        time::span(duration_ms)
+        time::short_duration(duration_ms)
     };
     NodeProgress {
-        name: view.hostname(node_id).to_owned(),
-        done: 1,
-        total: 1,
-        away: false,
-        words: format!("done after {duration}"),
+        hostname: view.hostname(node_id).to_owned(),
+        steps_done: 1,
+        total_steps: 1,
+        is_unreachable: false,
+        status_text: format!("done after {duration}"),
     }
 }
 
@@ -233,38 +224,43 @@ fn pending_manager_progress(
 ) -> NodeProgress {
     let unlock_key_steps = if changes_unlock_key { UNLOCK_KEY_STEPS } else { 0 };
     let mut progress = NodeProgress {
-        name: view.hostname(node_id).to_owned(),
-        done: 0,
-        total: u64::try_from(keys::STEPS.len()).unwrap_or(1) + unlock_key_steps,
-        away: view.lost_managers.contains_key(node_id) || view.nodes.get(node_id).is_some_and(members::is_down),
-        words: "not started".to_owned(),
+        hostname: view.hostname(node_id).to_owned(),
+        steps_done: 0,
+        total_steps: u64::try_from(keys::DEK_ROTATION_STEPS.len()).unwrap_or(1) + unlock_key_steps,
+        is_unreachable: view.unreachable_managers.contains_key(node_id)
+            || view.nodes.get(node_id).is_some_and(members::is_down),
+        status_text: "not started".to_owned(),
     };
-    if progress.away {
-        progress.words = "DOWN ! continues when it is back".into();
+    if progress.is_unreachable {
+        progress.status_text = "DOWN ! continues when it is back".into();
         return progress;
     }
     let Some(manager) = keys::of_manager(view, node_id) else { return progress };
 
     if changes_unlock_key && manager.unlock_epoch() < keys::unlock_epoch(view) {
-        progress.words = format!("still uses unlock key {}", manager.unlock_epoch());
+        progress.status_text = format!("still uses unlock key {}", manager.unlock_epoch());
     } else {
-        progress.done = unlock_key_steps;
+        progress.steps_done = unlock_key_steps;
     }
 
-    if let Some(status) = manager.pending()
+    if let Some(status) = manager.dek_rotation_status()
         && status.pending_dek_order >= order_number
     {
         let step = keys::step_number(&status.step);
-        progress.done += step.saturating_sub(1);
-        progress.words =
-            format!("disk key {}, step {step} of {}: {}", status.pending_dek_epoch, keys::STEPS.len(), status.step);
-    } else if manager.live().is_some_and(|status| status.dek_order >= order_number) {
-        progress.done = progress.total - 1;
-        progress.words = "finishing".into();
+        progress.steps_done += step.saturating_sub(1);
+        progress.status_text = format!(
+            "disk key {}, step {step} of {}: {}",
+            status.pending_dek_epoch,
+            keys::DEK_ROTATION_STEPS.len(),
+            status.step
+        );
+    } else if manager.live_status().is_some_and(|status| status.dek_order >= order_number) {
+        progress.steps_done = progress.total_steps - 1;
+        progress.status_text = "finishing".into();
     }
 
-    if let Some(problem) = manager.trouble() {
-        progress.words = format!("{problem} !");
+    if let Some(problem) = manager.problem() {
+        progress.status_text = format!("{problem} !");
     }
     progress
 }
@@ -291,21 +287,21 @@ mod tests {
     #[test]
     fn unfinished_nodes_come_first() {
         let part = |name: &str, done| NodeProgress {
-            name: name.into(),
-            done,
-            total: 1,
-            away: name == "c",
-            words: String::new(),
+            hostname: name.into(),
+            steps_done: done,
+            total_steps: 1,
+            is_unreachable: name == "c",
+            status_text: String::new(),
         };
         let change = KeyChange {
             key: "root".into(),
-            what: String::new(),
+            description: String::new(),
             at_ms: 0,
-            by: String::new(),
+            started_by: String::new(),
             index: 0,
-            parts: sort_pending_first(vec![part("a", 1), part("c", 0), part("b", 0)]),
+            nodes: sort_pending_first(vec![part("a", 1), part("c", 0), part("b", 0)]),
         };
-        assert_eq!(change.owing(), (vec!["b", "c"], vec!["c"]));
-        assert_eq!((change.share(), change.is_done()), ((1, 3), false));
+        assert_eq!(change.pending_hostnames(), (vec!["b", "c"], vec!["c"]));
+        assert_eq!((change.done_and_total(), change.is_done()), ((1, 3), false));
     }
 }

@@ -7,17 +7,16 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Cluster, ClusterKeys, KeyStatus, ManagerKeys, Node, Secret};
 
 use crate::managers::managers;
-use crate::time::DAY;
+use crate::time::DAY_MS;
 
 /// The age at which a manager replaces its DEK automatically.
-pub const DEK_LIFETIME_MS: i64 = 90 * DAY;
+pub const DEK_LIFETIME_MS: i64 = 90 * DAY_MS;
 /// The steps of a DEK rotation on one manager, in order.
-// RENAME: DEK_ROTATION_STEPS
-pub const STEPS: [&str; 6] = ["begin", "roll", "snapshot", "purge", "node key", "finish"];
+pub const DEK_ROTATION_STEPS: [&str; 6] = ["begin", "roll", "snapshot", "purge", "node key", "finish"];
 
 /// The position of a step in a DEK rotation, counted from 1. An unknown step counts as the first.
 pub fn step_number(step: &str) -> u64 {
-    let index = STEPS.iter().position(|name| *name == step).unwrap_or(0);
+    let index = DEK_ROTATION_STEPS.iter().position(|name| *name == step).unwrap_or(0);
     u64::try_from(index + 1).unwrap_or(1)
 }
 
@@ -26,8 +25,7 @@ pub fn step_number(step: &str) -> u64 {
 pub struct ManagerKeyInfo<'a> {
     pub node: &'a Node,
     /// Whether the manager is unreachable. If so, the methods use what it reported last.
-    // RENAME: is_unreachable
-    pub unreachable: bool,
+    pub is_unreachable: bool,
     /// The last status that the manager sent to this client.
     last_status: Option<&'a KeyStatus>,
     /// What the manager last reported to the replicated state.
@@ -36,14 +34,12 @@ pub struct ManagerKeyInfo<'a> {
 
 impl<'a> ManagerKeyInfo<'a> {
     /// The current status of the manager's keys, or `None` while the manager is unreachable.
-    // RENAME: live_status
-    pub fn live(&self) -> Option<&'a KeyStatus> {
-        if self.unreachable { None } else { self.last_status }
+    pub fn live_status(&self) -> Option<&'a KeyStatus> {
+        if self.is_unreachable { None } else { self.last_status }
     }
 
     /// Whether the manager has ever sent a status or a report about its keys.
-    // RENAME: has_reported
-    pub fn is_known(&self) -> bool {
+    pub fn has_reported(&self) -> bool {
         self.last_status.is_some() || self.last_report.is_some()
     }
 
@@ -53,7 +49,7 @@ impl<'a> ManagerKeyInfo<'a> {
         from_status: impl Fn(&'a KeyStatus) -> T,
         from_report: impl Fn(&'a ManagerKeys) -> T,
     ) -> Option<T> {
-        if let Some(status) = self.live() {
+        if let Some(status) = self.live_status() {
             return Some(from_status(status));
         }
         if let Some(report) = self.last_report {
@@ -68,8 +64,7 @@ impl<'a> ManagerKeyInfo<'a> {
     }
 
     /// Whether the manager needs the unlock key to read its disk.
-    // RENAME: needs_unlock_key
-    pub fn locks(&self) -> bool {
+    pub fn needs_unlock_key(&self) -> bool {
         self.read_field(|status| status.autolock, |report| report.locks).unwrap_or(false)
     }
 
@@ -79,35 +74,32 @@ impl<'a> ManagerKeyInfo<'a> {
     }
 
     /// When the manager's DEK was created, or 0 if that is unknown.
-    // RENAME: dek_created_at_ms
-    pub fn dek_since_ms(&self) -> i64 {
+    pub fn dek_created_at_ms(&self) -> i64 {
         self.read_field(|status| status.dek_created_at_ms, |report| report.dek_created_at_ms).unwrap_or(0)
     }
 
     /// When the manager's DEK is old enough to be replaced, or 0 if that is unknown.
     pub fn dek_due_ms(&self) -> i64 {
-        if let Some(status) = self.live()
+        if let Some(status) = self.live_status()
             && status.dek_due_ms != 0
         {
             return status.dek_due_ms;
         }
-        match self.dek_since_ms() {
+        match self.dek_created_at_ms() {
             0 => 0,
             created_at_ms => created_at_ms.saturating_add(DEK_LIFETIME_MS),
         }
     }
 
     /// The manager's live status if it is in the middle of a DEK rotation, and otherwise `None`.
-    // RENAME: dek_rotation_status
-    pub fn pending(&self) -> Option<&'a KeyStatus> {
-        let status = self.live()?;
+    pub fn dek_rotation_status(&self) -> Option<&'a KeyStatus> {
+        let status = self.live_status()?;
         if status.pending_dek_epoch > 0 { Some(status) } else { None }
     }
 
     /// The problem with its keys that the manager currently reports, if any.
-    // RENAME: problem
-    pub fn trouble(&self) -> Option<&'a str> {
-        let problem = &self.live()?.trouble;
+    pub fn problem(&self) -> Option<&'a str> {
+        let problem = &self.live_status()?.trouble;
         if problem.is_empty() { None } else { Some(problem) }
     }
 
@@ -116,7 +108,11 @@ impl<'a> ManagerKeyInfo<'a> {
         let manager_epoch = self.unlock_epoch();
         let cluster_epoch = confirmed_unlock_epoch(view);
         let are_both_known = manager_epoch > 0 && cluster_epoch > 0;
-        if self.locks() && are_both_known && manager_epoch != cluster_epoch { Some(manager_epoch) } else { None }
+        if self.needs_unlock_key() && are_both_known && manager_epoch != cluster_epoch {
+            Some(manager_epoch)
+        } else {
+            None
+        }
     }
 }
 
@@ -126,7 +122,7 @@ pub fn of_managers(view: &ClusterView) -> Vec<ManagerKeyInfo<'_>> {
         .into_iter()
         .map(|manager| ManagerKeyInfo {
             node: manager.node,
-            unreachable: !manager.answers(),
+            is_unreachable: !manager.is_reachable(),
             last_status: manager.status.and_then(|status| status.keys.as_ref()),
             last_report: last_report(view, &manager.node.id),
         })
@@ -147,8 +143,7 @@ pub fn of_cluster(view: &ClusterView) -> Option<&ClusterKeys> {
     view.cluster.as_ref()?.keys.as_ref()
 }
 
-// RENAME: is_autolock_on
-pub fn autolock(view: &ClusterView) -> bool {
+pub fn is_autolock_on(view: &ClusterView) -> bool {
     view.cluster.as_ref().is_some_and(|cluster| cluster.autolock)
 }
 
@@ -192,8 +187,7 @@ pub fn memory_protection(status: &KeyStatus) -> &str {
 }
 
 /// The number of the secret's data keys. Each version whose encrypted value is still stored has one.
-// RENAME: data_key_count
-pub fn data_keys(secret: &Secret) -> usize {
+pub fn data_key_count(secret: &Secret) -> usize {
     secret.versions.iter().filter(|version| !version.key_check.is_empty()).count()
 }
 
@@ -201,7 +195,7 @@ pub fn data_keys(secret: &Secret) -> usize {
 pub fn mismatched_master_keys<'a>(view: &'a ClusterView, cluster: &Cluster) -> Vec<&'a str> {
     let mut hostnames = Vec::new();
     for manager in of_managers(view) {
-        let Some(status) = manager.live() else { continue };
+        let Some(status) = manager.live_status() else { continue };
         if !status.master_key_check.is_empty() && status.master_key_check != cluster.master_key_check {
             hostnames.push(manager.node.hostname.as_str());
         }
@@ -210,8 +204,7 @@ pub fn mismatched_master_keys<'a>(view: &'a ClusterView, cluster: &Cluster) -> V
 }
 
 /// Returns the number of node and operator certificates, and the time at which the first of them expires.
-// RENAME: certificate_count_and_first_expiry
-pub fn certificates(view: &ClusterView) -> (usize, i64) {
+pub fn certificate_count_and_first_expiry(view: &ClusterView) -> (usize, i64) {
     let nodes = view.nodes.values().map(|node| node.certificate_not_after_ms);
     let operators = view.operators.values().map(|operator| operator.certificate_not_after_ms);
     let expiry_times: Vec<i64> = nodes.chain(operators).filter(|at_ms| *at_ms > 0).collect();

@@ -16,8 +16,7 @@ pub struct GrantEdit {
     pub grant: Grant,
     pub is_added: bool,
     /// The subject of the step that describes this edit in the leader's plan.
-    // RENAME: step_subject
-    pub step: String,
+    pub step_subject: String,
 }
 
 impl GrantEdit {
@@ -32,7 +31,7 @@ impl GrantEdit {
     }
 
     pub fn new(service: &str, grant: Grant, is_added: bool) -> Self {
-        Self { service: service.to_owned(), step: format!("secret {}", grant.secret_name), grant, is_added }
+        Self { service: service.to_owned(), step_subject: format!("secret {}", grant.secret_name), grant, is_added }
     }
 }
 
@@ -60,10 +59,8 @@ pub struct Route {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RouteChange {
-    // RENAME: Unchanged
-    Stays,
-    // RENAME: Removed
-    TakenAway,
+    Unchanged,
+    Removed,
     Added,
 }
 
@@ -72,7 +69,7 @@ pub enum RouteChange {
 pub fn routes(edits: &[GrantEdit], view: &ClusterView) -> Vec<Route> {
     let mut routes = Vec::new();
     for edit in edits {
-        let change = if edit.is_added { RouteChange::Added } else { RouteChange::TakenAway };
+        let change = if edit.is_added { RouteChange::Added } else { RouteChange::Removed };
         routes.push(build_route(view, &edit.service, &edit.grant, change));
     }
 
@@ -94,7 +91,7 @@ fn unchanged_routes(view: &ClusterView, secret: &Secret, edits: &[GrantEdit]) ->
         for grant in grants::of_service(service).iter().filter(|grant| grant.secret_id == secret.id) {
             let is_edited = edits.iter().any(|edit| edit.service == name && edit.grant.target == grant.target);
             if !is_edited {
-                routes.push(build_route(view, name, grant, RouteChange::Stays));
+                routes.push(build_route(view, name, grant, RouteChange::Unchanged));
             }
         }
     }
@@ -140,7 +137,7 @@ fn worker_hostnames(view: &ClusterView, service: &Service) -> BTreeSet<String> {
 /// Removes the steps for these edits from the plan, and returns a few lines that summarize them: which services lose
 /// files, which get files, and who gains access.
 pub fn condense(plan: &mut Plan, edits: &[GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
-    let subjects: BTreeSet<&String> = edits.iter().map(|edit| &edit.step).collect();
+    let subjects: BTreeSet<&String> = edits.iter().map(|edit| &edit.step_subject).collect();
     plan.steps.retain(|step| step.action() == PlanAction::Keep || !subjects.contains(&step.subject));
     let changes_only_files = plan.steps.iter().all(|step| step.action() == PlanAction::Keep);
 
@@ -199,7 +196,7 @@ fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     }
     if !services_by_operator.is_empty() {
         let services: BTreeSet<String> = services_by_operator.values().flatten().cloned().collect();
-        let text = format!("can then read {pronoun}, through {}", copies::list(&Vec::from_iter(services)));
+        let text = format!("can then read {pronoun}, through {}", copies::abbreviated_list(&Vec::from_iter(services)));
         lines.push(PlanLine::for_names(Verb::Reaches, services_by_operator.into_keys().collect(), "operator", text));
     }
     lines
@@ -207,7 +204,7 @@ fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
 
 /// The hostnames of the service's workers that do not have any file of the secret yet.
 fn workers_without_secret(view: &ClusterView, service: &Service, secret: &Secret) -> BTreeSet<String> {
-    let files = view.file_records_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
+    let files = view.file_records_of_secret(&secret.id).filter(|file| secrets::may_be_in_memory(file));
     let hostnames_with_secret: BTreeSet<&str> = files.map(|file| view.hostname(&file.node_id)).collect();
     let mut hostnames = worker_hostnames(view, service);
     hostnames.retain(|hostname| !hostnames_with_secret.contains(hostname.as_str()));

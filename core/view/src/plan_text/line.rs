@@ -23,14 +23,12 @@ pub struct PlanLine {
     /// The names of the objects, if the subject only counts them.
     pub names: Vec<String>,
     /// The number of files, if the subject counts files.
-    // RENAME: file_count
-    pub files: usize,
+    pub file_count: usize,
     /// How many tasks are affected, such as `3 tasks` or `0 of 2 running`. May be empty.
     pub amount: String,
     pub text: String,
     /// If this line was merged from several lines that differ only in their subject, the text that each of them had.
-    // RENAME: text_before_merge
-    pub joined_text: Option<String>,
+    pub text_before_merge: Option<String>,
 }
 
 impl PlanLine {
@@ -41,10 +39,10 @@ impl PlanLine {
             verb,
             subject: subject.into(),
             names: Vec::new(),
-            files: 0,
+            file_count: 0,
             amount: String::new(),
             text: text.into(),
-            joined_text: None,
+            text_before_merge: None,
         }
     }
 
@@ -88,7 +86,7 @@ pub(super) fn merge_similar_lines(lines: Vec<PlanLine>) -> Vec<PlanLine> {
         let names = subjects_by_key.remove(&key).unwrap_or_default();
         let subject = format!("{} and {} more", line.subject, format::number(names.len() - 1));
         let text = if line.verb == Verb::None { line.text.clone() } else { format!("each: {}", line.text) };
-        result.push(PlanLine { subject, names, text, joined_text: Some(line.text), ..line });
+        result.push(PlanLine { subject, names, text, text_before_merge: Some(line.text), ..line });
     }
     result
 }

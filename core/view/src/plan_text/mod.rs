@@ -13,8 +13,8 @@ use wardroom_api::{ClusterView, ValueCheck};
 pub use self::grants::{GrantEdit, Route, RouteChange};
 use self::line::merge_similar_lines;
 pub use self::line::{PlanLine, Verb};
-pub use self::revocation::Revoked;
-pub use self::rotation::Rotated;
+pub use self::revocation::PlannedRevocation;
+pub use self::rotation::PlannedRotation;
 use crate::{Capabilities, format};
 
 /// A plan as it is shown to the user.
@@ -29,7 +29,7 @@ pub struct PlanText {
 impl PlanText {
     /// Describes a plan. If the change rotates secrets, `rotated` says which, and the lines then describe the effect on
     /// each service instead of the plan's steps.
-    pub fn new(plan: &Plan, rotated: Option<&Rotated>, view: &ClusterView, now_ms: i64) -> Self {
+    pub fn new(plan: &Plan, rotated: Option<&PlannedRotation>, view: &ClusterView, now_ms: i64) -> Self {
         let (erasure_delay, mut lines) = match rotated {
             // A rotation on a Docker Swarm replaces all tasks, which the steps of its plan already describe.
             Some(rotated) if Capabilities::of(view).changes_files_in_place => {

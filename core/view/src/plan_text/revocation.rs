@@ -15,8 +15,7 @@ const MAX_NAMES: usize = 3;
 
 /// A secret that a change revokes, or one version of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: PlannedRevocation
-pub struct Revoked {
+pub struct PlannedRevocation {
     pub secret_id: String,
     /// The version to revoke, or 0 for all versions.
     pub version: u32,
@@ -31,7 +30,7 @@ struct Target<'a> {
 
 /// Removes the steps of the revocations from the plan, and returns lines that summarize them. Steps that are not
 /// summarized stay in the plan, so nothing is hidden. If the view lacks one of the secrets, the plan is left unchanged.
-pub fn condense(plan: &mut Plan, revocations: &[Revoked], view: &ClusterView) -> Vec<PlanLine> {
+pub fn condense(plan: &mut Plan, revocations: &[PlannedRevocation], view: &ClusterView) -> Vec<PlanLine> {
     let mut targets = Vec::new();
     for revocation in revocations {
         let Some(secret) = view.secrets.get(&revocation.secret_id) else { return Vec::new() };
@@ -110,7 +109,7 @@ fn condense_erased_files(plan: &mut Plan, targets: &[Target<'_>], view: &Cluster
     for target in targets {
         files += view
             .file_records_of_secret(&target.secret.id)
-            .filter(|file| secrets::is_in_memory(file) && matches_version(target.version, file.version))
+            .filter(|file| secrets::may_be_in_memory(file) && matches_version(target.version, file.version))
             .filter(|file| hostnames.contains(view.hostname(&file.node_id)))
             .count();
     }
@@ -118,7 +117,10 @@ fn condense_erased_files(plan: &mut Plan, targets: &[Target<'_>], view: &Cluster
         ..=MAX_NAMES => Vec::from_iter(hostnames).join(", "),
         count => format::count(count, "worker"),
     };
-    Some(PlanLine { files, ..PlanLine::new(Verb::Erases, format::count(files, "file"), format!("on {workers}")) })
+    Some(PlanLine {
+        file_count: files,
+        ..PlanLine::new(Verb::Erases, format::count(files, "file"), format!("on {workers}"))
+    })
 }
 
 /// Removes the steps that take the secrets away from services, and returns one line for them. Returns `None` if the
@@ -127,7 +129,7 @@ fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &Cl
     let mut names: BTreeSet<&str> = targets
         .iter()
         .flat_map(|target| view.services_granted(&target.secret.id))
-        .filter(|service| !swarm::syncs(service))
+        .filter(|service| !swarm::is_sync_service(service))
         .map(format::service_name)
         .collect();
     let subjects = names.iter().map(|name| format!("service {name}")).collect();
@@ -149,7 +151,7 @@ fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &Cl
 fn credential_step_subjects(targets: &[Target<'_>]) -> BTreeSet<String> {
     let mut subjects = BTreeSet::new();
     for Target { secret, .. } in targets {
-        if let Some(follow) = sources::followed(secret) {
+        if let Some(follow) = sources::follow_settings(secret) {
             subjects.insert(follow.from.clone());
         }
         if let Some(hook) = &secret.retire_hook {

@@ -17,31 +17,28 @@ const MAX_NAMES: usize = 8;
 
 /// The secrets that a change rotates, and how.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: PlannedRotation
-pub struct Rotated {
-    // RENAME: secret_ids
-    pub secrets: Vec<String>,
+pub struct PlannedRotation {
+    pub secret_ids: Vec<String>,
     pub erases_old: bool,
     /// For a rollback, the version whose value becomes current again.
-    // RENAME: restored_version
-    pub value_of: Option<u32>,
+    pub restored_version: Option<u32>,
 }
 
 /// Describes a planned rotation. Returns what will delay the erasure of the old values, if anything, and the lines.
 pub(super) fn describe(
     plan: &Plan,
-    rotated: &Rotated,
+    rotated: &PlannedRotation,
     view: &ClusterView,
     now_ms: i64,
 ) -> (Option<String>, Vec<PlanLine>) {
-    let rotated_secrets: Vec<&Secret> = rotated.secrets.iter().filter_map(|id| view.secrets.get(id)).collect();
+    let rotated_secrets: Vec<&Secret> = rotated.secret_ids.iter().filter_map(|id| view.secrets.get(id)).collect();
     let services = affected_services(view, &rotated_secrets, now_ms);
     let erasure_delay =
         if rotated.erases_old { old_values::predict_erasure_delay(view, &rotated_secrets, now_ms) } else { None };
 
     let mut lines = Vec::new();
     if let [secret] = rotated_secrets.as_slice() {
-        if let Some(restored_version) = rotated.value_of {
+        if let Some(restored_version) = rotated.restored_version {
             let new_version = format!("v{}", secrets::next_version(view, secret));
             lines.push(PlanLine::sentence(new_version, format!("gets the value of v{restored_version}")));
         }
@@ -160,8 +157,8 @@ fn templates_containing<'a>(
 ) -> BTreeSet<&'a str> {
     tasks
         .iter()
-        .flat_map(|task| secrets::insertions_of(view, task))
-        .filter(|file_record| secrets::is_proof(file_record))
+        .flat_map(|task| secrets::insertions_of_task(view, task))
+        .filter(|file_record| secrets::is_verified_delivery(file_record))
         .filter_map(FileRecord::insertion)
         .filter(|insertion| input_targets.contains(insertion.input))
         .map(|insertion| insertion.template)
@@ -207,13 +204,13 @@ fn effect_on_tasks(
 fn describe_swarm_sync(view: &ClusterView, sync_service_name: &str, grants: &[&Grant]) -> String {
     let swarm_services: BTreeSet<String> = grants
         .iter()
-        .flat_map(|grant| swarm::users_of(view, &grant.secret_id, sync_service_name))
+        .flat_map(|grant| swarm::users_of_secret(view, &grant.secret_id, sync_service_name))
         .filter(|user| user.service.tasks > 0)
         .map(|user| user.service.name.clone())
         .collect();
     let consequence = match Vec::from_iter(swarm_services).as_slice() {
         [] => "where no task runs with it".to_owned(),
-        names => format!("which restarts {}", copies::list(names)),
+        names => format!("which restarts {}", copies::abbreviated_list(names)),
     };
     format!("it into the Docker Swarm, {consequence}")
 }
@@ -237,7 +234,7 @@ fn format_seconds(length_ms: u64) -> String {
     if length_ms < 60_000 && length_ms.is_multiple_of(1_000) {
         format!("{} s", length_ms / 1_000)
     } else {
-        time::precise(length_ms)
+        time::precise_duration(length_ms)
     }
 }
 
@@ -246,7 +243,8 @@ fn format_seconds(length_ms: u64) -> String {
 fn tasks_that_may_restart<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[&Grant]) -> Vec<&'a str> {
     let mut names = Vec::new();
     for task in tasks {
-        let mut files = secrets::file_records_of(view, task).filter(|file| has_on_change_auto(grants, &file.target));
+        let mut files =
+            secrets::file_records_of_task(view, task).filter(|file| has_on_change_auto(grants, &file.target));
         if files.any(|file| file.reading() != Reading::Watched) {
             names.push(task.name.as_str());
         }
@@ -324,7 +322,7 @@ fn describe_old_value(
     plan: &Plan,
     view: &ClusterView,
     secret: &Secret,
-    rotated: &Rotated,
+    rotated: &PlannedRotation,
     is_erasure_delayed: bool,
 ) -> String {
     if let Some(hook) = &secret.retire_hook {

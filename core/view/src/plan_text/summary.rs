@@ -15,26 +15,23 @@ const EXAMPLE_NAMES: usize = 2;
 
 /// The steps of a plan after long groups of them were summarized.
 #[derive(Default)]
-// RENAME: SummarizedSteps
-pub struct Steps {
+pub struct SummarizedSteps {
     /// The lines to show: the summaries, and the steps that were not summarized.
-    // RENAME: lines
-    pub shown: Vec<PlanLine>,
+    pub lines: Vec<PlanLine>,
     /// One line for each object that a summary stands for.
     pub details: Vec<PlanLine>,
     /// The steps that were not summarized here, but that already count their objects instead of naming them.
-    // RENAME: counting_lines
-    pub counted: Vec<PlanLine>,
+    pub counting_lines: Vec<PlanLine>,
 }
 
-impl Steps {
+impl SummarizedSteps {
     /// Adds steps without summarizing them.
     fn add_each(&mut self, steps: &[&PlanLine]) {
         for step in steps.iter().copied().map(with_counting_subject) {
             if !step.names.is_empty() {
-                self.counted.push(step.clone());
+                self.counting_lines.push(step.clone());
             }
-            self.shown.push(step);
+            self.lines.push(step);
         }
     }
 
@@ -42,11 +39,11 @@ impl Steps {
     fn add_summary(&mut self, steps: &[&PlanLine], names: Vec<String>) {
         let common_text = common_trailing_clauses(steps);
         self.details.extend(detail_lines(steps, common_prefix(&names), common_text.as_deref()));
-        self.shown.push(PlanLine {
+        self.lines.push(PlanLine {
             subject: counting_subject(&names),
             amount: String::new(),
             text: common_text.unwrap_or_else(|| example_names(&names)),
-            joined_text: None,
+            text_before_merge: None,
             names,
             ..steps[0].clone()
         });
@@ -55,12 +52,11 @@ impl Steps {
 
 /// Groups the steps by verb, and replaces each long group with one line. A step with a warning always keeps its line.
 /// If `exceeds_screen` is set, smaller groups are summarized too.
-// RENAME: summarize
-pub fn of(steps: &[&PlanLine], exceeds_screen: bool) -> Steps {
+pub fn summarize(steps: &[&PlanLine], exceeds_screen: bool) -> SummarizedSteps {
     let mut steps = steps.to_vec();
     steps.sort_by_key(|step| step.verb);
 
-    let mut result = Steps::default();
+    let mut result = SummarizedSteps::default();
     for group in steps.chunk_by(|a, b| a.verb == b.verb) {
         let (ordinary_steps, warnings): (Vec<&PlanLine>, Vec<&PlanLine>) =
             group.iter().partition(|step| step.level == CheckLevel::Ok);
@@ -98,7 +94,7 @@ fn detail_lines(steps: &[&PlanLine], prefix: &str, common_text: Option<&str>) ->
 
 /// The text that applies to each single object of the step, even if the step was merged from several lines.
 fn text_per_object(step: &PlanLine) -> &str {
-    step.joined_text.as_deref().unwrap_or(&step.text)
+    step.text_before_merge.as_deref().unwrap_or(&step.text)
 }
 
 fn object_names(step: &PlanLine) -> &[String] {
@@ -108,7 +104,7 @@ fn object_names(step: &PlanLine) -> &[String] {
 /// Copies a step. If it was merged from objects with a common prefix, a subject such as `service a and 24 more` is
 /// replaced with one such as `25 services`.
 fn with_counting_subject(step: &PlanLine) -> PlanLine {
-    if step.joined_text.is_some() && !common_prefix(&step.names).is_empty() {
+    if step.text_before_merge.is_some() && !common_prefix(&step.names).is_empty() {
         return PlanLine { subject: counting_subject(&step.names), ..step.clone() };
     }
     step.clone()
@@ -116,7 +112,7 @@ fn with_counting_subject(step: &PlanLine) -> PlanLine {
 
 /// The noun or the prefix that all names begin with, such as `service ` or `shop_`. `names` must not be empty.
 fn common_prefix(names: &[String]) -> &str {
-    let prefix = &names[0][..format::common_start(names.iter().map(String::as_str))];
+    let prefix = &names[0][..format::common_prefix_len(names.iter().map(String::as_str))];
     match prefix.find(' ') {
         Some(space) => &prefix[..=space],
         None => prefix,
@@ -174,8 +170,8 @@ mod tests {
     }
 
     fn summary_lines(steps: &[PlanLine], is_too_long: bool) -> Vec<String> {
-        let summary = of(&steps.iter().collect::<Vec<_>>(), is_too_long);
-        summary.shown.iter().map(|line| format!("{}: {}", line.subject, line.text)).collect()
+        let summary = summarize(&steps.iter().collect::<Vec<_>>(), is_too_long);
+        summary.lines.iter().map(|line| format!("{}: {}", line.subject, line.text)).collect()
     }
 
     #[test]
@@ -183,7 +179,7 @@ mod tests {
         let steps: Vec<_> =
             (1..=9).map(|at| step(&format!("service shop_{at}"), &format!("{at} replaced, 1 at a time"))).collect();
         assert_eq!(summary_lines(&steps, false), ["9 services: 1 at a time"]);
-        assert_eq!(of(&steps.iter().collect::<Vec<_>>(), false).details[8], step("shop_9", "9 replaced"));
+        assert_eq!(summarize(&steps.iter().collect::<Vec<_>>(), false).details[8], step("shop_9", "9 replaced"));
     }
 
     #[test]

@@ -46,7 +46,8 @@ fn view(secrets: &[&str]) -> ClusterView {
 }
 
 fn described(view: &ClusterView, erases_old: bool) -> (String, Vec<String>) {
-    let rotated = Rotated { secrets: view.secrets.keys().cloned().collect(), erases_old, value_of: None };
+    let rotated =
+        PlannedRotation { secret_ids: view.secrets.keys().cloned().collect(), erases_old, restored_version: None };
     let plan = Plan { leaves: vec!["worker-1".into()], runnable: true, ..Plan::default() };
     let text = PlanText::new(&plan, Some(&rotated), view, NOW);
     let line = |line: PlanLine| format!("{}|{}|{}", line.subject, line.amount, line.text);

@@ -37,8 +37,7 @@ pub struct Wait {
     /// The time, by the cluster's clock, until which waiting is normal.
     pub until_ms: i64,
     /// Why the previous task failed, if the wait is for its replacement.
-    // RENAME: previous_failure
-    pub failed_before: Option<Failure>,
+    pub previous_failure: Option<Failure>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,17 +56,14 @@ pub struct Failure {
     /// What went wrong, such as `1 of 2 tasks running; web.1: exit code 3`.
     pub reason: String,
     /// What the user can do, including the command for it.
-    // RENAME: advice
-    pub next: String,
+    pub advice: String,
     /// Whether the only problem is that a step took too long.
-    // RENAME: is_timeout
-    pub is_late: bool,
+    pub is_timeout: bool,
 }
 
 impl ServiceStatus {
     /// The name of the status in lists of services.
-    // RENAME: label
-    pub fn word(&self) -> &'static str {
+    pub fn label(&self) -> &'static str {
         match self {
             Self::Settled => "running",
             Self::Done => "done",
@@ -88,7 +84,7 @@ impl ServiceStatus {
     pub fn failure(&self) -> Option<&Failure> {
         match self {
             Self::Settled | Self::Done => None,
-            Self::Waiting(wait) => wait.failed_before.as_ref(),
+            Self::Waiting(wait) => wait.previous_failure.as_ref(),
             Self::Failed(failure) | Self::Paused(failure) | Self::RolledBack(failure) => Some(failure),
         }
     }
@@ -106,14 +102,13 @@ pub fn tasks_by_service(view: &ClusterView) -> BTreeMap<&str, Vec<&Task>> {
 /// The status of a service, including the outcome of its last update.
 pub fn of_service(view: &ClusterView, service: &Service, now_ms: i64) -> ServiceStatus {
     let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
-    verdict(view, service, &tasks, None, now_ms)
+    evaluate(view, service, &tasks, None, now_ms)
 }
 
 /// The status of a service that has these tasks. If the service's update status equals `ignored_update`, only the tasks
 /// are considered. A caller that waits for a change passes the update status from before that change, so that the
 /// outcome of an earlier update is not mistaken for its own.
-// RENAME: evaluate
-pub fn verdict(
+pub fn evaluate(
     view: &ClusterView,
     service: &Service,
     tasks: &[&Task],
@@ -188,7 +183,7 @@ fn version_ids(task: &Task) -> BTreeSet<&str> {
 /// failing while a failed task is being replaced, and while it fails repeatedly.
 pub fn current_failure_reason(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms: i64) -> Option<String> {
     // The outcome of an earlier update says nothing about the tasks, so it is ignored.
-    let status = verdict(view, service, tasks, service.update_status.as_ref(), now_ms);
+    let status = evaluate(view, service, tasks, service.update_status.as_ref(), now_ms);
     let last_failed_task = match repeated_failures(service, tasks, now_ms) {
         Some((_, task)) => Some(task),
         None if status.failure().is_none() => return None,
@@ -224,7 +219,7 @@ pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
         None => 0,
     };
     let reload_ms = match &run.reload {
-        Some(reload) => reload.longest_ms(),
+        Some(reload) => reload.timeout_ms(),
         // For a one-off service, the worker waits for the outcome of `run` or `render` as it would for a reload hook.
         None if spec.one_off => wardroom_api::host_files::RELOAD_TIMEOUT_MS,
         None => 0,
@@ -248,7 +243,7 @@ fn status_during_update(context: &ServiceContext<'_>, phase: Phase, status_of_ta
     if context.now_ms >= until_ms {
         return status_of_tasks;
     }
-    ServiceStatus::Waiting(Wait { phase, what, until_ms, failed_before: status_of_tasks.failure().cloned() })
+    ServiceStatus::Waiting(Wait { phase, what, until_ms, previous_failure: status_of_tasks.failure().cloned() })
 }
 
 /// The failure for an update that has stopped: `summary`, followed by the problem of the task that caused it.
@@ -348,7 +343,7 @@ fn wait_or_time_out(context: &ServiceContext<'_>, phase: Phase, what: String, ti
     if context.now_ms >= until_ms {
         return ServiceStatus::Failed(context.timeout_failure(what));
     }
-    ServiceStatus::Waiting(Wait { phase, what, until_ms, failed_before: None })
+    ServiceStatus::Waiting(Wait { phase, what, until_ms, previous_failure: None })
 }
 
 /// The status of a global service that has no tasks, because no node can run them.
@@ -388,7 +383,7 @@ fn is_being_stopped(context: &ServiceContext<'_>, task: &Task) -> bool {
 
 /// Whether the task has a file whose erasure is pending, on a node that is not down.
 fn is_erasing_files(context: &ServiceContext<'_>, task: &Task) -> bool {
-    context.is_on_live_node(task) && secrets::file_records_of(context.view, task).any(|file| file.erasure_pending)
+    context.is_on_live_node(task) && secrets::file_records_of_task(context.view, task).any(|file| file.erasure_pending)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use wardroom_api::v1::{
     Availability, Executor, FileRecordState, NodeState, RestartCondition, SecretFile, Service, ServiceSpec, Task,
     TaskState, UpdateState, UpdateStatus,
 };
-use wardroom_api::{ClusterView, Word, v1};
+use wardroom_api::{ClusterView, Labeled, v1};
 
 use crate::service_status::{Failure, Phase, Wait};
 use crate::{format, members, rotations, secrets};
@@ -139,7 +139,7 @@ impl ServiceContext<'_> {
         }
         for &task in self.tasks {
             // A node that accepts no new tasks may still keep the task that it has.
-            let is_still_active = format::is_active(task) && !members::is_unreachable(self.view, task);
+            let is_still_active = format::is_active(task) && !members::is_task_unreachable(self.view, task);
             if is_still_active || tasks_by_node.contains_key(&(0, task.node_id.as_str())) {
                 tasks_by_node.entry((task.slot, &task.node_id)).or_default().push(task);
             }
@@ -166,7 +166,12 @@ impl ServiceContext<'_> {
             // This wait has no deadline. A rotation stops a task without changing its service, so nothing records when
             // the wait began.
             let what = format!("{}: stopping the old task", self.task_name(last_task));
-            return SlotState::Waiting(Wait { phase: Phase::Starting, what, until_ms: i64::MAX, failed_before: None });
+            return SlotState::Waiting(Wait {
+                phase: Phase::Starting,
+                what,
+                until_ms: i64::MAX,
+                previous_failure: None,
+            });
         }
         if ended_by_itself(last_task) && last_task.desired() <= TaskState::Running {
             return self.ended_task_state(last_task, slot_tasks);
@@ -199,7 +204,7 @@ impl ServiceContext<'_> {
         }
 
         let previous_failure = self.previous_failure(task, slot_tasks);
-        let phase = if members::is_running(self.view, task) {
+        let phase = if members::is_task_running(self.view, task) {
             // The task is only waiting for a new file, or may become healthy again.
             Phase::Running
         } else if previous_failure.is_some() {
@@ -207,7 +212,7 @@ impl ServiceContext<'_> {
         } else {
             Phase::Starting
         };
-        SlotState::Waiting(Wait { phase, what, until_ms, failed_before: previous_failure })
+        SlotState::Waiting(Wait { phase, what, until_ms, previous_failure })
     }
 
     /// Finds out why an active task is not ready. Returns `None` if it runs, has its files and is healthy.
@@ -217,7 +222,7 @@ impl ServiceContext<'_> {
             let since_ms = task.created_at_ms.max(self.service.updated_at_ms);
             return Some(Delay { what, until_ms: deadline(since_ms, PLACING_MS), advice: Advice::CheckNodes });
         }
-        if members::is_unreachable(self.view, task)
+        if members::is_task_unreachable(self.view, task)
             && let Some(node) = self.view.nodes.get(&task.node_id)
         {
             let what = format!("{} is down; the task may still be running there", self.view.hostname(&task.node_id));
@@ -246,7 +251,7 @@ impl ServiceContext<'_> {
             return Delay::unlimited("stopping the old task".to_owned());
         }
 
-        let what = format!("{} on {}", task.state().word(), self.view.hostname(&task.node_id));
+        let what = format!("{} on {}", task.state().label(), self.view.hostname(&task.node_id));
         let timeout_ms = match (self.spec.executor(), task.state()) {
             (Executor::Container, TaskState::Preparing) => PULL_MS,
             (Executor::Container, TaskState::Starting) => CONTAINER_START_MS,
@@ -281,7 +286,7 @@ impl ServiceContext<'_> {
             return Some(Delay { what: task.error.clone(), until_ms, advice: Advice::FixAndUpdate });
         }
 
-        if format::is_well(&task.health) {
+        if format::is_health_ok(&task.health) {
             return None;
         }
         // The task is unhealthy. Its worker replaces it after enough failed health checks.
@@ -291,7 +296,8 @@ impl ServiceContext<'_> {
 
     /// Whether the task has the file. On a Docker Swarm this includes revoked files, because a container keeps them.
     fn is_delivered(&self, task: &Task, file: &SecretFile) -> bool {
-        secrets::file_record(self.view, task, file).is_some_and(|record| record.told || secrets::is_proof(record))
+        secrets::file_record(self.view, task, file)
+            .is_some_and(|record| record.assumed || secrets::is_verified_delivery(record))
     }
 
     /// The delay of a running task that is missing a file.
@@ -331,12 +337,7 @@ impl ServiceContext<'_> {
             ("every task is running and being monitored", until_ms)
         };
         let previous_failure = self.previous_failure(task, slot_tasks);
-        SlotState::Waiting(Wait {
-            phase: Phase::Running,
-            what: what.to_owned(),
-            until_ms,
-            failed_before: previous_failure,
-        })
+        SlotState::Waiting(Wait { phase: Phase::Running, what: what.to_owned(), until_ms, previous_failure })
     }
 
     /// The failure of the task that `task` has replaced, if that task had the same spec and failed.
@@ -392,7 +393,7 @@ impl ServiceContext<'_> {
             phase: Phase::Restarting,
             what: format!("{}; it is being restarted", failure.reason),
             until_ms,
-            failed_before: Some(failure),
+            previous_failure: Some(failure),
         })
     }
 
@@ -409,7 +410,7 @@ impl ServiceContext<'_> {
 
     /// The failure for a step that has only taken too long.
     pub(super) fn timeout_failure(&self, reason: String) -> Failure {
-        Failure { is_late: true, ..self.failure(reason, Advice::ListTasks) }
+        Failure { is_timeout: true, ..self.failure(reason, Advice::ListTasks) }
     }
 
     /// Builds a failure, with the advice spelled out for this service.
@@ -441,7 +442,7 @@ impl ServiceContext<'_> {
                  then update the service again"
             ),
         };
-        Failure { reason, next: advice, is_late: false }
+        Failure { reason, advice, is_timeout: false }
     }
 }
 
@@ -478,7 +479,7 @@ fn node_attribute<'a>(node: &'a v1::Node, key: &str) -> Option<&'a str> {
     match key {
         "node.id" => Some(&node.id),
         "node.hostname" => Some(&node.hostname),
-        "node.role" => Some(node.role().word()),
+        "node.role" => Some(node.role().label()),
         _ => {
             let label = key.strip_prefix("node.labels.")?;
             Some(node.labels.get(label).map(String::as_str).unwrap_or_default())

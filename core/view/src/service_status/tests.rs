@@ -86,7 +86,7 @@ impl Cluster {
             ServiceStatus::Waiting(wait) => wait.what.clone(),
             other => other.failure().map(|failure| failure.reason.clone()).unwrap_or_default(),
         };
-        format!("{}: {why}", verdict.word())
+        format!("{}: {why}", verdict.label())
     }
 }
 
@@ -216,7 +216,7 @@ fn a_worker_that_does_not_accept_its_task_is_late() {
     let cluster = Cluster::job(RestartCondition::Any).task(1, TaskState::Assigned, 0, |_| {});
     assert_eq!(cluster.says(9_999), "starting: 0 of 1 task running; web.1: assigned on worker-1");
     let ServiceStatus::Failed(failure) = cluster.verdict(10_000) else { panic!("the task was not accepted") };
-    assert!(failure.is_late);
+    assert!(failure.is_timeout);
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn the_result_of_the_previous_update_is_ignored() {
     let cluster = Cluster::new(|_| {}).runs(1).runs(2).updating(UpdateState::Paused, "x");
     let tasks: Vec<&Task> = cluster.view.tasks.values().collect();
     let before = cluster.service.update_status.as_ref();
-    let judged = |before| verdict(&cluster.view, &cluster.service, &tasks, before, CHANGED + 6_000);
+    let judged = |before| evaluate(&cluster.view, &cluster.service, &tasks, before, CHANGED + 6_000);
     assert_eq!(judged(before), ServiceStatus::Settled);
     assert!(matches!(judged(None), ServiceStatus::Paused(_)));
 }
@@ -356,7 +356,7 @@ fn a_container_may_start_slowly_on_a_busy_engine() {
     let run = RunSpec { executor: Executor::Container.into(), ..RunSpec::default() };
     let cluster = Cluster::new(|spec| spec.run = Some(run)).task(1, TaskState::Starting, 0, |_| {});
     let cluster = cluster.task(2, TaskState::Starting, 0, |_| {});
-    let word = |after_ms| of_service(&cluster.view, &cluster.service, CHANGED + after_ms).word();
+    let word = |after_ms| of_service(&cluster.view, &cluster.service, CHANGED + after_ms).label();
     assert_eq!([word(13_000), word(200_000)], ["starting", "failed"]);
 }
 

@@ -28,7 +28,7 @@ impl ViewBuilder {
     }
 
     pub fn build(self) -> ClusterView {
-        ClusterView::of(Snapshot { objects: self.objects, ..Snapshot::default() })
+        ClusterView::from_snapshot(Snapshot { objects: self.objects, ..Snapshot::default() })
     }
 }
 

@@ -48,26 +48,22 @@ impl Step {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepResult {
-    // RENAME: Passed
-    Yes,
+    Passed,
     /// The step is in progress and will complete by itself.
-    // RENAME: Waiting
-    NotYet,
+    Waiting,
     /// The step failed, and an operator must act.
-    // RENAME: Failed
-    No,
+    Failed,
     /// The step is optional or cannot be checked, such as whether a program has read its file.
-    // RENAME: Inconclusive
-    Open,
+    Inconclusive,
 }
 
 impl StepResult {
     pub fn name(self) -> &'static str {
         match self {
-            Self::Yes => "ok",
-            Self::NotYet => "waiting",
-            Self::No => "broken",
-            Self::Open => "open",
+            Self::Passed => "ok",
+            Self::Waiting => "waiting",
+            Self::Failed => "broken",
+            Self::Inconclusive => "open",
         }
     }
 }
@@ -77,17 +73,14 @@ impl StepResult {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
     pub step: Step,
-    // RENAME: result
-    pub holds: StepResult,
+    pub result: StepResult,
     pub text: String,
     /// Whether the step fails because the program has ended.
     has_program_ended: bool,
     /// The result in a few words, such as `v2` or `verified`. Empty if the step failed or is waiting.
-    // RENAME: short_text
-    pub short: String,
+    pub short_text: String,
     /// What the user should do next. Empty if the step succeeded.
-    // RENAME: advice
-    pub next: String,
+    pub advice: String,
     /// The command line within the advice, if there is one. It never includes a value, because the command asks for it.
     pub command: String,
     /// Since when the step has had this result, in Unix milliseconds, or 0 if that is unknown.
@@ -98,45 +91,45 @@ impl Link {
     fn new(step: Step, result: StepResult, text: impl Into<String>) -> Self {
         Self {
             step,
-            holds: result,
+            result,
             text: text.into(),
             has_program_ended: false,
-            short: String::new(),
-            next: String::new(),
+            short_text: String::new(),
+            advice: String::new(),
             command: String::new(),
             since_ms: 0,
         }
     }
 
     fn passed(step: Step, text: impl Into<String>) -> Self {
-        Self::new(step, StepResult::Yes, text)
+        Self::new(step, StepResult::Passed, text)
     }
 
     fn waiting(step: Step, text: impl Into<String>) -> Self {
-        Self::new(step, StepResult::NotYet, text)
+        Self::new(step, StepResult::Waiting, text)
     }
 
     fn failed(step: Step, text: impl Into<String>) -> Self {
-        Self::new(step, StepResult::No, text)
+        Self::new(step, StepResult::Failed, text)
     }
 
     fn inconclusive(step: Step, text: impl Into<String>) -> Self {
-        Self::new(step, StepResult::Open, text)
+        Self::new(step, StepResult::Inconclusive, text)
     }
 
     fn with_short_text(self, short_text: impl Into<String>) -> Self {
-        Self { short: short_text.into(), ..self }
+        Self { short_text: short_text.into(), ..self }
     }
 
     fn with_advice(self, advice: impl Into<String>) -> Self {
-        Self { next: advice.into(), ..self }
+        Self { advice: advice.into(), ..self }
     }
 
     /// Sets the command. If the link has no advice yet, the command also becomes its advice.
     fn with_command(mut self, command: impl Into<String>) -> Self {
         self.command = command.into();
-        if self.next.is_empty() {
-            self.next.clone_from(&self.command);
+        if self.advice.is_empty() {
+            self.advice.clone_from(&self.command);
         }
         self
     }
@@ -147,8 +140,7 @@ impl Link {
 
     /// Whether this link reports a running program that still uses an earlier version. That is the only case in which
     /// the read step of a running program has a command.
-    // RENAME: uses_earlier_version
-    pub fn uses_old(&self) -> bool {
+    pub fn uses_earlier_version(&self) -> bool {
         self.step == Step::Read && !self.command.is_empty() && !self.has_program_ended
     }
 }
@@ -169,15 +161,12 @@ pub struct TaskChain {
     /// Empty if the chain is about a service of a Docker Swarm, which has one chain for all its tasks.
     pub task_id: String,
     /// The name of the task, such as `web.1`, or of the Swarm service.
-    // RENAME: task_name
-    pub task: String,
+    pub task_name: String,
     /// The hostname of the task's node, or the id of a removed node. Empty if the task has no node.
-    // RENAME: hostname
-    pub node: String,
+    pub hostname: String,
     pub target: String,
     /// The index of the grant's link in [`Why::links`]. The link for the grant's version comes right after it.
-    // RENAME: grant_link_index
-    pub grant: usize,
+    pub grant_link_index: usize,
     /// The results of the steps, up to the first one that fails.
     pub links: Vec<Link>,
 }
@@ -198,18 +187,17 @@ pub struct Why {
 
 impl Why {
     /// Whether no step has failed or is waiting.
-    // RENAME: has_no_problem
-    pub fn is_whole(&self) -> bool {
+    pub fn has_no_problem(&self) -> bool {
         self.first_problem().is_none()
     }
 
     /// The link that the user should look at, with its task's chain if it has one. This is the first link that failed,
     /// or else the first that is waiting.
     pub fn first_problem(&self) -> Option<(Option<&TaskChain>, &Link)> {
-        if let Some(failed) = self.all_links().find(|(_, link)| link.holds == StepResult::No) {
+        if let Some(failed) = self.all_links().find(|(_, link)| link.result == StepResult::Failed) {
             return Some(failed);
         }
-        self.all_links().find(|(_, link)| link.holds == StepResult::NotYet)
+        self.all_links().find(|(_, link)| link.result == StepResult::Waiting)
     }
 
     /// The links of the service, followed by the links of each task together with that task's chain.
@@ -221,24 +209,22 @@ impl Why {
 }
 
 /// Explains why a service can or cannot read a secret. If `task_id` is given, only that task is checked.
-// RENAME: explain
-pub fn why(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
+pub fn explain(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
     service::check_service(view, service_id, secret_id, task_id)
 }
 
 /// Explains why the Docker Swarm service `name` can or cannot read a synced secret. Returns `None` if no Swarm service
 /// with this name has any synced secret, because the managers do not learn about the other services of a Swarm.
-// RENAME: explain_swarm_service
-pub fn why_in_swarm(view: &ClusterView, name: &str, secret_id: &str) -> Option<Why> {
-    let mut users = copies::swarm::users(view.unconfirmed_copies.of(secret_id));
+pub fn explain_swarm_service(view: &ClusterView, name: &str, secret_id: &str) -> Option<Why> {
+    let mut users = copies::swarm::users(view.unconfirmed_copies.owned_by(secret_id));
     let Some(user) = users.find(|user| user.service.name == name) else {
         return swarm::explain_missing_secret(view, name, view.secrets.get(secret_id)?);
     };
 
-    let sync_service = copies::swarm::service_of(view, user.copy)?;
-    let mut explanation = why(view, &sync_service.id, secret_id, None);
+    let sync_service = copies::swarm::sync_service_of(view, user.copy)?;
+    let mut explanation = explain(view, &sync_service.id, secret_id, None);
     // Keep the chains of the sync service's own tasks, and drop those of the other Swarm services.
-    explanation.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task == name);
+    explanation.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task_name == name);
     Some(explanation)
 }
 

@@ -44,13 +44,13 @@ pub(super) fn check_service(view: &ClusterView, service_id: &str, secret_id: &st
         let link_index = why.links.len();
         why.links.push(grant_link(grant, service_name, secret_name));
         let version_link = check_version(view, secret, grant, service_name);
-        let has_version = version_link.holds != StepResult::No;
+        let has_version = version_link.result != StepResult::Failed;
         why.links.push(version_link);
         if !has_version {
             continue;
         }
 
-        let checked = CheckedGrant { grant, version: grants::version(secret, grant), link_index };
+        let checked = CheckedGrant { grant, version: grants::effective_version(secret, grant), link_index };
         why.tasks.extend(tasks.iter().map(|task| task::check_task(view, spec, task, checked)));
         if spec.executor() == v1::Executor::Swarm {
             why.tasks.extend(swarm::check_swarm_services(view, service_name, secret, checked));
@@ -91,7 +91,7 @@ fn grant_link(grant: &v1::Grant, service: &str, secret: &str) -> Link {
 /// Checks that the version which the grant refers to exists and still has its value.
 fn check_version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, service: &str) -> Link {
     let name = &secret.name;
-    let number = grants::version(secret, grant);
+    let number = grants::effective_version(secret, grant);
     let Some(version) = secret.version(number) else {
         let text = match grant.pinned {
             0 => format!("{name} has no current version"),

@@ -17,7 +17,7 @@ pub(super) fn check_docker_store(view: &ClusterView, task: &Task, file: &FileRec
     let sync_service = wardroom_api::service_of(&task.name);
     let docker_names: Vec<String> = view
         .unconfirmed_copies
-        .of(&file.secret_id)
+        .owned_by(&file.secret_id)
         .filter(|copy| copy.version == version)
         .filter_map(swarm::copy_of)
         .filter(|copy| copy.service == sync_service)
@@ -44,7 +44,7 @@ pub(super) fn check_swarm_services(
     checked: CheckedGrant<'_>,
 ) -> Vec<TaskChain> {
     let mut users_by_service: BTreeMap<&str, Vec<SwarmUser<'_>>> = BTreeMap::new();
-    for user in swarm::users_of(view, &secret.id, synced_by) {
+    for user in swarm::users_of_secret(view, &secret.id, synced_by) {
         users_by_service.entry(&user.service.name).or_default().push(user);
     }
 
@@ -53,10 +53,10 @@ pub(super) fn check_swarm_services(
         .into_iter()
         .map(|(name, users)| TaskChain {
             task_id: String::new(),
-            task: name.to_owned(),
-            node: DOCKER_SWARM.to_owned(),
+            task_name: name.to_owned(),
+            hostname: DOCKER_SWARM.to_owned(),
             target: checked.grant.target.clone(),
-            grant: checked.link_index,
+            grant_link_index: checked.link_index,
             links: check_swarm_service(name, &users, checked.version, is_rotating),
         })
         .collect()
@@ -66,7 +66,7 @@ pub(super) fn check_swarm_services(
 /// service has.
 fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rotating: bool) -> Vec<Link> {
     let versions: Vec<String> =
-        users.iter().map(|user| format!("v{} ({})", user.file_record.version, user.tasks())).collect();
+        users.iter().map(|user| format!("v{} ({})", user.file_record.version, user.describe_tasks())).collect();
     let text = format!("Swarm service {name} has {}", versions.join(" and "));
     let stuck_user = users.iter().find(|user| user.file_record.version != version && !user.service.problem.is_empty());
 
@@ -81,7 +81,7 @@ fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rot
         ];
     }
 
-    let result = if is_rotating { StepResult::NotYet } else { StepResult::No };
+    let result = if is_rotating { StepResult::Waiting } else { StepResult::Failed };
     let advice = match stuck_user {
         Some(user) => user.service.problem.clone(),
         None => format!("`docker service ps --no-trunc {name}` shows its tasks"),
@@ -94,7 +94,7 @@ fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rot
 pub(super) fn explain_missing_secret(view: &ClusterView, name: &str, secret: &Secret) -> Option<Why> {
     let sync_spec = swarm::users(view.unconfirmed_copies.values())
         .filter(|user| user.service.name == name)
-        .filter_map(|user| swarm::service_of(view, user.copy))
+        .filter_map(|user| swarm::sync_service_of(view, user.copy))
         .find_map(|sync_service| sync_service.spec.as_ref())?;
 
     let secret_name = &secret.name;

@@ -1,7 +1,7 @@
 //! Checks one file of one task: its assignment, its delivery, its digest, and whether the program has read it.
 
 use wardroom_api::v1::{self, Executor, FileRecordState, NodeState, Reading, TaskState};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 
 use super::{CheckedGrant, Link, Step, StepResult, TaskChain};
 use crate::{grants, reads, secrets, time};
@@ -22,17 +22,17 @@ pub(super) fn check_task(
     } else {
         vec![check_assignment(view, task, grant, version)]
     };
-    if links.iter().all(|link| link.holds == StepResult::Yes) {
+    if links.iter().all(|link| link.result == StepResult::Passed) {
         links.extend(check_delivery(view, spec, task, grant, version));
     }
 
     let hostname = if task.node_id.is_empty() { "" } else { view.hostname(&task.node_id) };
     TaskChain {
         task_id: task.id.clone(),
-        task: task.name.clone(),
-        node: hostname.to_owned(),
+        task_name: task.name.clone(),
+        hostname: hostname.to_owned(),
         target: grant.target.clone(),
-        grant: link_index,
+        grant_link_index: link_index,
         links,
     }
 }
@@ -140,7 +140,7 @@ fn check_delivery(
     version: u32,
 ) -> Vec<Link> {
     let host = view.hostname(&task.node_id);
-    let file_record = secrets::file_records_of(view, task)
+    let file_record = secrets::file_records_of_task(view, task)
         .find(|file| file.secret_id == grant.secret_id && file.version == version && file.target == grant.target);
     let Some(file_record) = file_record else {
         let link = Link::waiting(Step::Delivery, format!("v{version} not yet sent to {host}"))
@@ -203,7 +203,7 @@ fn delivery_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, fi
 
 /// Whether the template at `target` contained the value of a file that the task no longer has.
 fn template_lost_input(view: &ClusterView, task: &v1::Task, target: &str) -> bool {
-    secrets::insertions_of(view, task)
+    secrets::insertions_of_task(view, task)
         .filter_map(v1::FileRecord::insertion)
         .filter(|insertion| insertion.template == target)
         .any(|insertion| task.files.iter().all(|file| file.target != insertion.input))
@@ -216,7 +216,7 @@ fn describe_file_path(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Tas
     if spec.executor() == Executor::Container {
         return format!("{program_path} in the container");
     }
-    let host_directory = secrets::service_path(view, task).unwrap_or_else(|| task.secrets_dir.clone());
+    let host_directory = secrets::service_directory(view, task).unwrap_or_else(|| task.secrets_dir.clone());
     if host_directory.is_empty() {
         return program_path;
     }
@@ -235,7 +235,7 @@ fn check_digest(task: &v1::Task, file_record: &v1::FileRecord, host: &str) -> Li
     if file_record.verified {
         return Link::passed(Step::Digest, "the file matches the stored value").with_short_text("verified");
     }
-    if file_record.told {
+    if file_record.assumed {
         let text = "a Docker Swarm does not send receipts; the container is running, so it has the file";
         return Link::inconclusive(Step::Digest, text).with_short_text("present");
     }
@@ -301,7 +301,7 @@ fn message_suffix(file_record: &v1::FileRecord) -> String {
 
 /// Describes the task's state and its health, such as `running` or `running (healthy)`.
 fn describe_state(task: &v1::Task) -> String {
-    let state = task.state().word();
+    let state = task.state().label();
     match task.health.as_str() {
         "" => state.to_owned(),
         health => format!("{state} ({health})"),

@@ -57,12 +57,12 @@ fn version(number: u32, state: VersionState) -> v1::Version {
 fn broken(harm: impl FnOnce(&mut ClusterView)) -> (Step, StepResult, String, String) {
     let mut view = whole();
     harm(&mut view);
-    let why = why(&view, "w", "s", None);
-    assert!(!why.is_whole());
+    let why = explain(&view, "w", "s", None);
+    assert!(!why.has_no_problem());
     let (_, link) = why.first_problem().unwrap();
-    assert!(!link.next.is_empty(), "no advice for: {}", link.text);
-    assert!(link.next.contains(&link.command), "{} lacks {}", link.next, link.command);
-    (link.step, link.holds, link.text.clone(), link.next.clone())
+    assert!(!link.advice.is_empty(), "no advice for: {}", link.text);
+    assert!(link.advice.contains(&link.command), "{} lacks {}", link.advice, link.command);
+    (link.step, link.result, link.text.clone(), link.advice.clone())
 }
 
 fn spec(view: &mut ClusterView) -> &mut v1::ServiceSpec {
@@ -79,8 +79,8 @@ fn file_record(view: &mut ClusterView) -> &mut v1::FileRecord {
 
 #[test]
 fn a_successful_check_lists_every_step() {
-    let why = why(&whole(), "w", "s", None);
-    assert!(why.is_whole());
+    let why = explain(&whole(), "w", "s", None);
+    assert!(why.has_no_problem());
     assert_eq!(why.first_problem(), None);
     let texts: Vec<String> = why.all_links().map(|(_, link)| format!("{}: {}", link.step.name(), link.text)).collect();
     assert_eq!(
@@ -95,34 +95,34 @@ fn a_successful_check_lists_every_step() {
             "read: it is unknown whether its program has read v1",
         ]
     );
-    assert_eq!((why.tasks[0].node.as_str(), why.tasks[0].target.as_str()), ("host", "pw"));
+    assert_eq!((why.tasks[0].hostname.as_str(), why.tasks[0].target.as_str()), ("host", "pw"));
     assert_eq!(why.tasks[0].links[1].since_ms, 42);
 }
 
 #[test]
 fn a_delivered_file_may_be_unread() {
     let last = |view: &ClusterView| {
-        let why = why(view, "w", "s", None);
-        assert!(why.is_whole(), "a program may read its file later");
+        let why = explain(view, "w", "s", None);
+        assert!(why.has_no_problem(), "a program may read its file later");
         let link = why.tasks[0].links.last().unwrap().clone();
-        (link.holds, link.text, link.since_ms)
+        (link.result, link.text, link.since_ms)
     };
     let mut view = whole();
     file_record(&mut view).set_reading(Reading::Watched);
-    let unread = (StepResult::Open, "its program has not read v1".to_owned(), 0);
+    let unread = (StepResult::Inconclusive, "its program has not read v1".to_owned(), 0);
     assert_eq!(last(&view), unread);
     let before = v1::FileRecord { version: 9, reading: Reading::Read.into(), ..file_record(&mut view).clone() };
     view.file_records.insert(before.id(), before);
     assert_eq!(last(&view).1, "its program has not read v1 and still uses v9");
     file_record(&mut view).set_reading(Reading::Read);
     file_record(&mut view).read_at_ms = 77;
-    assert_eq!(last(&view), (StepResult::Yes, "its program has read v1".to_owned(), 77));
+    assert_eq!(last(&view), (StepResult::Passed, "its program has read v1".to_owned(), 77));
 }
 
 #[test]
 fn a_missing_grant_comes_with_the_command_to_add_it() {
     let (step, holds, text, next) = broken(|view| spec(view).grants.clear());
-    assert_eq!((step, holds), (Step::Grant, StepResult::No));
+    assert_eq!((step, holds), (Step::Grant, StepResult::Failed));
     assert_eq!(text, "web was not granted db");
     assert_eq!(next, "wardroom service update --secret-add db web");
     let (step, _, text, _) = broken(|view| view.secrets.remove("s"));
@@ -160,10 +160,10 @@ fn a_running_rotation_is_awaited() {
             ..v1::Rotation::default()
         };
         view.rotations.insert("r".into(), rotation);
-        let why = why(view, "w", "s", None);
+        let why = explain(view, "w", "s", None);
         assert_eq!(why.links[1].text, "the grant uses the current version: v2, and a rotation to v2 is in progress");
     });
-    assert_eq!((step, holds), (Step::Assignment, StepResult::NotYet));
+    assert_eq!((step, holds), (Step::Assignment, StepResult::Waiting));
     assert_eq!(text, "web.1 is running on host with v1 instead of v2");
     assert_eq!(next, "wardroom rotation ls db");
 }
@@ -176,14 +176,14 @@ fn tasks_that_do_not_run_have_a_reason() {
         task.set_state(TaskState::Pending);
         task.error = "no suitable node (node.role==x)".into();
     });
-    assert_eq!((step, holds), (Step::Assignment, StepResult::NotYet));
+    assert_eq!((step, holds), (Step::Assignment, StepResult::Waiting));
     assert_eq!(text, "web.1 is waiting for a node: no suitable node (node.role==x)");
     let (_, holds, text, next) = broken(|view| {
         task(view).set_state(TaskState::Failed);
         task(view).set_desired(TaskState::Shutdown);
         task(view).error = "exit 1".into();
     });
-    assert_eq!(holds, StepResult::No);
+    assert_eq!(holds, StepResult::Failed);
     assert_eq!(text, "web has no active task; its last task, web.1, failed: exit 1");
     assert_eq!(next, "wardroom service logs web");
     let (_, _, text, next) = broken(|view| {
@@ -199,26 +199,26 @@ fn tasks_that_do_not_run_have_a_reason() {
 fn a_single_task_can_be_checked() {
     let mut view = whole();
     task(&mut view).set_state(TaskState::Shutdown);
-    let of_task = why(&view, "w", "s", Some("t"));
+    let of_task = explain(&view, "w", "s", Some("t"));
     let (chain, link) = of_task.first_problem().unwrap();
-    assert_eq!(chain.unwrap().task, "web.1");
+    assert_eq!(chain.unwrap().task_name, "web.1");
     assert_eq!(link.text, "web.1 was stopped");
-    let none = why(&view, "w", "s", Some("gone"));
+    let none = explain(&view, "w", "s", Some("gone"));
     assert_eq!(none.first_problem().unwrap().1.text, "task gone no longer exists");
 }
 
 #[test]
 fn the_check_stops_at_the_workers_report() {
     let (step, holds, text, _) = broken(|view| view.file_records.clear());
-    assert_eq!((step, holds), (Step::Delivery, StepResult::NotYet));
+    assert_eq!((step, holds), (Step::Delivery, StepResult::Waiting));
     assert_eq!(text, "v1 not yet sent to host");
     let (_, holds, _, _) = broken(|view| file_record(view).set_state(FileRecordState::Pending));
-    assert_eq!(holds, StepResult::NotYet);
+    assert_eq!(holds, StepResult::Waiting);
     let (step, holds, text, _) = broken(|view| {
         file_record(view).set_state(FileRecordState::Failed);
         file_record(view).message = "no space left".into();
     });
-    assert_eq!((step, holds), (Step::Delivery, StepResult::No));
+    assert_eq!((step, holds), (Step::Delivery, StepResult::Failed));
     assert_eq!(text, "host could not write the file: no space left");
     let (step, _, text, next) = broken(|view| file_record(view).verified = false);
     assert_eq!(step, Step::Digest);
@@ -240,10 +240,10 @@ fn failed_steps_come_before_waiting_ones() {
     };
     view.tasks.insert("a".into(), waiting);
     file_record(&mut view).verified = false;
-    let why = why(&view, "w", "s", None);
+    let why = explain(&view, "w", "s", None);
     assert_eq!(why.tasks.len(), 2);
     let (chain, link) = why.first_problem().unwrap();
-    assert_eq!((chain.unwrap().task.as_str(), link.step), ("web.1", Step::Digest));
+    assert_eq!((chain.unwrap().task_name.as_str(), link.step), ("web.1", Step::Digest));
 }
 
 #[test]
@@ -252,9 +252,9 @@ fn a_task_that_was_replaced_after_its_node_was_down_is_left_out() {
     let running = view.tasks.get("t").unwrap().clone();
     let lost = v1::Task { id: "old".into(), state: TaskState::Orphaned.into(), created_at_ms: -1, ..running };
     view.tasks.insert("old".into(), lost.clone());
-    assert!(why(&view, "w", "s", None).is_whole());
+    assert!(explain(&view, "w", "s", None).has_no_problem());
     view.tasks.insert("old".into(), v1::Task { name: "web.2".into(), slot: 2, ..lost });
-    assert!(why(&view, "w", "s", None).is_whole(), "so is one whose slot is no longer needed");
+    assert!(explain(&view, "w", "s", None).has_no_problem(), "so is one whose slot is no longer needed");
 }
 
 #[test]
@@ -269,8 +269,9 @@ fn a_service_of_a_synced_swarm_that_lacks_the_secret_is_told_how_to_get_it() {
     copy.copy.get_or_insert_default().swarm = swarm;
     view.unconfirmed_copies.insert(copy.id(), copy);
 
-    let command = |secret| why_in_swarm(&view, "shop_app", secret).unwrap().first_problem().unwrap().1.command.clone();
+    let command =
+        |secret| explain_swarm_service(&view, "shop_app", secret).unwrap().first_problem().unwrap().1.command.clone();
     assert_eq!(command("s"), "docker service update --secret-add pw shop_app");
     assert_eq!(command("o"), "wardroom service update --secret-add other web");
-    assert_eq!(why_in_swarm(&view, "shop_ap", "s"), None);
+    assert_eq!(explain_swarm_service(&view, "shop_ap", "s"), None);
 }

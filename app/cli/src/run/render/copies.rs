@@ -116,12 +116,12 @@ impl<'a> RenderedCopies<'a> {
         let mut backoff = BACKOFF;
         loop {
             // While copies are outdated, the files must be checked again even if nothing changes in the cluster.
-            let pause = if self.outdated.is_empty() { IDLE_TIMEOUT } else { backoff.fail() };
+            let pause = if self.outdated.is_empty() { IDLE_TIMEOUT } else { backoff.record_failure() };
             if let Ok(is_connected) = timeout(pause, self.update_outdated(Stage::Running)).await {
                 if is_connected {
                     backoff.reset();
                 } else {
-                    sleep(backoff.fail()).await;
+                    sleep(backoff.record_failure()).await;
                 }
             }
             self.confirm_erased(Stage::Running).await;
@@ -212,7 +212,7 @@ fn find_outdated_copies(view: &ClusterView, node_id: &str, paths: &str) -> Vec<O
 /// Whether the task that received the copy still has a secret file with the same version.
 fn task_still_has_version(view: &ClusterView, copy: &v1::FileRecord) -> bool {
     let Some(task) = view.tasks.get(&copy.task_id) else { return false };
-    secrets::file_records_of(view, task).any(|file| {
+    secrets::file_records_of_task(view, task).any(|file| {
         file.secret_id == copy.secret_id && file.version == copy.version && file.state() != FileRecordState::Erased
     })
 }

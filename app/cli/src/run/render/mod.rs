@@ -17,7 +17,7 @@ use std::time::SystemTime;
 use rustix::fs::{AtFlags, CWD, MemfdFlags, Timespec, Timestamps, UTIME_NOW, memfd_create, utimensat};
 use wardroom_commands::arguments::{Render, RenderedFile, Run};
 use wardroom_commands::{batch, limited_read};
-use wardroom_keys::saved_text;
+use wardroom_keys::normalize_to_utf8;
 use wardroom_report::{Report, sanitize};
 use wardroom_template::SOURCE_BYTES_MAX;
 use zeroize::Zeroizing;
@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 use super::descendants::RunningCommand;
 use super::provider::SecretProvider;
 use super::signals::Signals;
-use super::template::{expanded, names};
+use super::template::{expand, secret_names};
 use super::user::{self, User};
 use super::watch_secrets::SecretWatcher;
 
@@ -106,7 +106,7 @@ impl Job {
     /// Returns the paths of the secret files that the template uses, or nothing if the template cannot be read.
     fn secret_paths(&self, secrets_dir: &Path) -> Vec<PathBuf> {
         let Ok(source) = read_template(&self.template) else { return Vec::new() };
-        names(&source).iter().map(|name| secrets_dir.join(name)).collect()
+        secret_names(&source).iter().map(|name| secrets_dir.join(name)).collect()
     }
 
     /// Formats the job as `TEMPLATE:FILE[:COMMAND]`.
@@ -176,7 +176,7 @@ fn collect_secrets(render: &Render, jobs: &[Job]) -> Result<Vec<String>, Report>
     let mut secrets = render.secrets.clone();
     for job in jobs {
         let source = read_template(&job.template)?;
-        for name in names(&source) {
+        for name in secret_names(&source) {
             let has_explicit_grant =
                 render.secrets.iter().any(|grant| *grant == name || grant.ends_with(&format!("target={name}")));
             if has_explicit_grant {
@@ -245,7 +245,7 @@ fn write_changed_files<'a>(jobs: &'a [Job], access: &Access, secrets_dir: &Path)
     let mut failures = Vec::new();
     for job in jobs {
         if let Err(report) = write_if_changed(job, access, secrets_dir) {
-            let report = report.after(format!("{} was not changed", job.file.display()));
+            let report = report.with_context(format!("{} was not changed", job.file.display()));
             failures.push(Failure { job, report });
         }
     }
@@ -254,7 +254,7 @@ fn write_changed_files<'a>(jobs: &'a [Job], access: &Access, secrets_dir: &Path)
 
 /// Reads a template, and expands it with the secret files in `secrets_dir`.
 fn expand_template_file(template: &Path, secrets_dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
-    expanded(&read_template(template)?, secrets_dir).map_err(|error| {
+    expand(&read_template(template)?, secrets_dir).map_err(|error| {
         let report = Report::failure(format!("cannot expand {}: {error}", template.display()));
         if error.is_syntax() {
             report.hint("correct the template at that line and column; a value is written as {{ secret \"NAME\" }}")
@@ -454,7 +454,7 @@ fn read_template(path: &Path) -> Result<String, Report> {
 
 /// Decodes the contents of a text file, which may start with a byte order mark.
 fn decode_text(bytes: &[u8]) -> Option<String> {
-    let text = saved_text(bytes)?;
+    let text = normalize_to_utf8(bytes)?;
     String::from_utf8(text.expose().to_vec()).ok()
 }
 
@@ -490,7 +490,7 @@ mod tests {
         let watching = Render { watch: true, ..once };
         let written = async |name: &str| {
             while !at(name).exists() {
-                tokio::time::sleep(watch::BACKOFF.pause()).await;
+                tokio::time::sleep(watch::BACKOFF.next_pause()).await;
             }
         };
         let corrected = async {

@@ -55,7 +55,7 @@ impl OutcomeReader {
         while let Ok(Some(line)) = lines.next_line().await {
             let Some((file_set, outcome)) = line.split_once(' ') else { continue };
             let Some(outcome) = Outcome::decode(outcome) else { continue };
-            if outcome == Outcome::Taken {
+            if outcome == Outcome::Accepted {
                 // This process reads secrets to check the rendered files. Unless it also opens the new versions, the
                 // worker would still count it as a user of the previous ones.
                 files.mark_as_read(required);

@@ -44,7 +44,7 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: 
         }
 
         outcomes.report(&changes.last_seen(), &outcome_of_change(&failures, secrets_dir));
-        let pause = backoff.pause();
+        let pause = backoff.next_pause();
         for Failure { report, .. } in &failures {
             // Ignore errors: a warning must not end the watch.
             let _ = writeln!(std::io::stderr(), "warning: {}; retrying in {} s", report.message, pause.as_secs());
@@ -53,7 +53,7 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: 
         tokio::select! {
             () = changes.next() => backoff.reset(),
             () = tokio::time::sleep(pause), if !failures.is_empty() => {
-                backoff.fail();
+                backoff.record_failure();
             }
         }
     }
@@ -91,7 +91,7 @@ fn outcome_of_change(failures: &[Failure<'_>], secrets_dir: &Path) -> Outcome {
             return Outcome::Failed(format!("the template or the command of {} has failed", job.file.display()));
         }
     }
-    Outcome::Taken
+    Outcome::Accepted
 }
 
 /// Removes the job's file if one of the secrets in it is gone, and the template cannot be expanded without that secret.

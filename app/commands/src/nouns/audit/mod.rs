@@ -70,7 +70,7 @@ impl Selection {
     }
 
     fn matches(&self, record: &v1::AuditRecord) -> bool {
-        self.filter.takes(record, |node_id| self.hostname(node_id))
+        self.filter.matches(record, |node_id| self.hostname(node_id))
     }
 
     fn hostname(&self, node_id: &str) -> Option<&str> {

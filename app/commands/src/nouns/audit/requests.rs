@@ -5,7 +5,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use wardroom_api::v1::{AuditFilter, AuditRecord};
 use wardroom_spec::duration;
-use wardroom_view::time::{DAY, midnight};
+use wardroom_view::time::{DAY_MS, start_of_day};
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TermError {
@@ -67,18 +67,17 @@ impl Terms {
         let first_day_ms = self.days_ms.iter().copied().min();
         let since_ms = first_day_ms.max(self.since_ms).unwrap_or(0);
         let before_ms = match self.days_ms.iter().max() {
-            Some(last_day_ms) => last_day_ms + DAY,
+            Some(last_day_ms) => last_day_ms + DAY_MS,
             None => 0,
         };
         AuditFilter { who, since_ms, before_ms, refused: self.refused, object }
     }
 
     /// Whether the record matches the filter. `hostname` looks up a node's hostname, because records contain only ids.
-    // RENAME: matches
-    pub fn takes<'a>(&self, record: &AuditRecord, hostname: impl Fn(&str) -> Option<&'a str>) -> bool {
+    pub fn matches<'a>(&self, record: &AuditRecord, hostname: impl Fn(&str) -> Option<&'a str>) -> bool {
         (self.who.is_empty() || self.who.iter().any(|who| record.is_by(who, &hostname)))
             && (self.objects.is_empty() || self.objects.iter().any(|name| record.is_about(name)))
-            && (self.days_ms.is_empty() || self.days_ms.contains(&midnight(record.at_ms)))
+            && (self.days_ms.is_empty() || self.days_ms.contains(&start_of_day(record.at_ms)))
             && self.since_ms.is_none_or(|since_ms| record.at_ms >= since_ms)
             && (!self.refused || record.is_refusal())
     }
@@ -98,8 +97,8 @@ fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
 /// Parses a date, `today` or `yesterday`, and returns the start of that day in UTC.
 fn parse_day(text: &str, now_ms: i64) -> Option<i64> {
     match text {
-        "today" => Some(midnight(now_ms)),
-        "yesterday" => Some(midnight(now_ms) - DAY),
+        "today" => Some(start_of_day(now_ms)),
+        "yesterday" => Some(start_of_day(now_ms) - DAY_MS),
         _ => {
             let date: Date = text.parse().ok()?;
             let start = date.to_zoned(TimeZone::UTC).ok()?;
@@ -112,7 +111,7 @@ fn parse_day(text: &str, now_ms: i64) -> Option<i64> {
 mod tests {
     use super::*;
 
-    const NOW_MS: i64 = 10 * DAY + 5_000;
+    const NOW_MS: i64 = 10 * DAY_MS + 5_000;
 
     #[test]
     fn each_term_sets_its_condition_or_names_its_mistake() {
@@ -120,11 +119,11 @@ mod tests {
         for (term, expected) in [
             ("who=ben", Ok(AuditFilter { who: "ben".to_owned(), ..AuditFilter::default() })),
             ("refused", Ok(AuditFilter { refused: true, ..AuditFilter::default() })),
-            ("since=2d", between(NOW_MS - 2 * DAY, 0)),
-            ("since=1970-01-03", between(2 * DAY, 0)),
+            ("since=2d", between(NOW_MS - 2 * DAY_MS, 0)),
+            ("since=1970-01-03", between(2 * DAY_MS, 0)),
             ("since=1970-01-01T00:00:07Z", between(7_000, 0)),
-            ("yesterday", between(9 * DAY, 10 * DAY)),
-            ("day=1970-01-02", between(DAY, 2 * DAY)),
+            ("yesterday", between(9 * DAY_MS, 10 * DAY_MS)),
+            ("day=1970-01-02", between(DAY_MS, 2 * DAY_MS)),
             ("since=soon", Err(TermError::Time("soon".to_owned()))),
             ("who=", Err(TermError::NoName("who"))),
             ("actor=ben", Err(TermError::Unknown("actor=ben".to_owned()))),
@@ -148,7 +147,7 @@ mod tests {
             ("admin:ada", "c", false),
         ] {
             let record = AuditRecord { actor: actor.into(), object: object.into(), ..AuditRecord::default() };
-            assert_eq!(terms.takes(&record, |_| None), is_taken, "{actor} {object}");
+            assert_eq!(terms.matches(&record, |_| None), is_taken, "{actor} {object}");
         }
     }
 }

@@ -12,7 +12,7 @@ use wardroom_report::Report;
 use wardroom_view::format::count;
 
 use super::credential::PASSPHRASE_BYTES_MAX;
-use crate::backup_file::{BackupFile, copy, record, request_stream};
+use crate::backup_file::{BackupFile, copy, record_backup, request_stream};
 use crate::input::Input;
 use crate::input::password_prompt;
 use crate::output::Ask;
@@ -58,7 +58,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     let written = if is_stdout {
         let parts = request_stream(&session.client, request).await?;
         let written = copy(parts, &mut tokio::io::stdout(), |_| {}, Report::from).await?;
-        record(&session.client, &written, "").await;
+        record_backup(&session.client, &written, "").await;
         written
     } else {
         let file = BackupFile::create(path)?;

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use wardroom_keys::{Encoding, SecretBytes, encoding};
+use wardroom_keys::{Encoding, SecretBytes, detect_encoding};
 use wardroom_report::{Report, sanitize};
 
 use crate::input::Input;
@@ -43,16 +43,13 @@ pub enum BackupCredential {
 
 /// A function that decrypts a backup without a cluster, verifies all of it and counts its contents. If a callback is
 /// passed, the function then calls it for each current value. With a passphrase, decryption takes about a second.
-// RENAME: DecryptBackup
-pub type OpenBackup = fn(&Path, BackupCredential, Option<TakeValue<'_>>) -> Result<BackupContents, Report>;
+pub type DecryptBackup = fn(&Path, BackupCredential, Option<ValueCallback<'_>>) -> Result<BackupContents, Report>;
 
 /// A callback that receives the name and the decrypted value of a secret.
-// RENAME: ValueCallback
-pub type TakeValue<'a> = &'a mut dyn FnMut(&str, &SecretBytes) -> Result<(), Report>;
+pub type ValueCallback<'a> = &'a mut dyn FnMut(&str, &SecretBytes) -> Result<(), Report>;
 
 /// The binary sets this before it runs a command. It stays unset in a client-only build, which cannot decrypt backups.
-// RENAME: DECRYPT_BACKUP
-pub static OPEN_BACKUP: OnceLock<OpenBackup> = OnceLock::new();
+pub static DECRYPT_BACKUP: OnceLock<DecryptBackup> = OnceLock::new();
 
 pub struct BackupContents {
     pub cluster_id: String,
@@ -71,9 +68,9 @@ pub fn decrypt(
     options: &CredentialOptions,
     backup: &Path,
     input: &Input,
-    on_value: Option<TakeValue<'_>>,
+    on_value: Option<ValueCallback<'_>>,
 ) -> Result<BackupContents, Report> {
-    let Some(decrypt_backup) = OPEN_BACKUP.get() else {
+    let Some(decrypt_backup) = DECRYPT_BACKUP.get() else {
         return Err(Report::failure("this wardroom binary is a client-only build and cannot open backups")
             .hint("install a binary that was built with the `embedded` feature"));
     };
@@ -149,7 +146,7 @@ fn text_conversion(header: &[u8]) -> Option<&'static str> {
     if !original_bytes.take(FIRST_LINE.len()).eq(FIRST_LINE) {
         return None;
     }
-    Some(match encoding(header) {
+    Some(match detect_encoding(header) {
         Encoding::Plain => "it has CRLF line endings",
         Encoding::MarkedUtf8 => "it starts with a byte order mark",
         Encoding::Utf16 => "it is encoded as UTF-16",

@@ -9,7 +9,7 @@ use clap::Args;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Request;
-use wardroom_api::channel::within;
+use wardroom_api::channel::with_timeout;
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_report::{Report, sanitize};
@@ -115,15 +115,15 @@ pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), R
         move || send(&path, head, &sender)
     });
     let mut daemon = session.client.daemon();
-    let answer = within(DEADLINE, daemon.restore(Request::new(ReceiverStream::new(chunks)))).await;
-    let answer = answer.map_err(wardroom_api::CallError::of_change);
+    let answer = with_timeout(DEADLINE, daemon.restore(Request::new(ReceiverStream::new(chunks)))).await;
+    let answer = answer.map_err(wardroom_api::CallError::for_change);
 
     // If the file could not be read, that is the cause of the daemon's error, too.
     if let Ok(Err(error)) = reading.await {
         return Err(Report::failure(format!("cannot read {}: {error}", sanitize(&restore.file.display().to_string())))
             .hint("nothing was restored; check the file, then try again"));
     }
-    let answer = answer.map_err(|error| session.no_daemon(error))?;
+    let answer = answer.map_err(|error| session.daemon_error(error))?;
     note_chosen_port(&restore.addresses, session).await;
     print_result(&answer, session)
 }

@@ -20,8 +20,7 @@ use crate::session::{Calls, Session};
 use crate::{object, time};
 
 /// The default directory for backups. The package creates it, and its systemd unit may write to it.
-// RENAME: BACKUP_DIR
-pub const BACKUP_FOLDER: &str = "/var/backups/wardroom";
+pub const BACKUP_DIR: &str = "/var/backups/wardroom";
 
 #[derive(Debug, Args)]
 pub struct BackupSchedule {
@@ -62,13 +61,15 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     let schedule = apply_options(arguments, old_schedule.clone())?;
     let is_unchanged = old_schedule.is_some_and(|old| v1::BackupSchedule { since_ms: 0, ..old } == schedule);
     if is_unchanged && let Some(last) = monitoring.backups.iter().rfind(|backup| backup.scheduled) {
-        session.output.note(&format!("nothing has changed; backups are written {}", backups::schedule(&schedule)));
+        session
+            .output
+            .note(&format!("nothing has changed; backups are written {}", backups::describe_schedule(&schedule)));
         return print_backup(last, session);
     }
 
     let held_since_ms = session.cluster().await?.outside_held_since_ms;
     let mut plan = Plan::new("Backup schedule", "set it", "");
-    plan.step(PlanAction::Create, "backups", format!("one now, then {}", backups::schedule(&schedule)));
+    plan.step(PlanAction::Create, "backups", format!("one now, then {}", backups::describe_schedule(&schedule)));
     for warning in removed_recipient_warnings(&monitoring, &schedule) {
         plan.warn(warning);
     }
@@ -76,7 +77,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     let old_backups_to_keep = schedule.keep.saturating_sub(1);
     let surplus: Vec<String> =
         backups::surplus(&monitoring.backups, &schedule.folder, old_backups_to_keep, held_since_ms)
-            .map(backups::place)
+            .map(backups::location)
             .collect();
     for location in &surplus {
         plan.step(PlanAction::Destroy, location, "exceeds the number of backups to keep");
@@ -110,7 +111,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     session.output.note(&format!(
         "backups are written {}. The current leader writes them, so every manager needs that directory; copy the \
          backups to another machine, and store the age identity separately",
-        backups::schedule(&schedule)
+        backups::describe_schedule(&schedule)
     ));
     Ok(())
 }
@@ -144,7 +145,7 @@ async fn send_schedule(request: v1::ScheduleBackupsRequest, session: &Session) -
 }
 
 fn print_backup(backup: &v1::BackupRecord, session: &mut Session) -> Result<(), Report> {
-    let text = format!("{}: {}", backups::place(backup), format::size(backup.bytes));
+    let text = format!("{}: {}", backups::location(backup), format::size(backup.bytes));
     session.output.line_or_json(&text, &document(backup))
 }
 
@@ -164,7 +165,7 @@ fn removed_recipient_warnings(monitoring: &v1::Monitoring, new: &v1::BackupSched
 fn apply_options(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>) -> Result<v1::BackupSchedule, Report> {
     let before = before.unwrap_or_else(|| v1::BackupSchedule {
         every_ms: DAY_MS,
-        folder: BACKUP_FOLDER.to_owned(),
+        folder: BACKUP_DIR.to_owned(),
         keep: DEFAULT_KEEP,
         ..Default::default()
     });
@@ -189,7 +190,7 @@ async fn wait_for_first_backup(index: u64, session: &mut Session) -> Result<v1::
     let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring], false);
     let mut view = ClusterView::default();
     loop {
-        view.take(next_message(&mut feed, &session.output).await?);
+        view.apply_owned(next_message(&mut feed, &session.output).await?);
         if view.index < index {
             continue;
         }
@@ -219,7 +220,7 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
         .column("CREATED", |backup| time::ago(backup.at_ms, now_ms))
         .column("BY", |backup| if backup.scheduled { "schedule" } else { &backup.by })
         .column("HOST", |backup| &backup.hostname)
-        .column("FILE", backups::file)
+        .column("FILE", backups::destination)
         .column("SIZE", |backup| format::size(backup.bytes))
         .column("VERIFIED", |backup| time::ago(backup.verified_at_ms, now_ms))
         .build();
@@ -228,7 +229,7 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
         session.output.note("no backups are scheduled; set a schedule with `wardroom backup schedule`");
         return Ok(());
     };
-    session.output.info(&format!("schedule: {}", backups::schedule(schedule)));
+    session.output.info(&format!("schedule: {}", backups::describe_schedule(schedule)));
     session.output.info(&format!("recipients: {}", schedule.recipients.join(", ")));
     if !schedule.error.is_empty() {
         let ago = time::ago(schedule.failed_at_ms, now_ms).to_lowercase();

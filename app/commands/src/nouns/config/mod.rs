@@ -1,5 +1,5 @@
-//! `wardroom config`: manages configs. A config is stored as a secret whose name begins with [`CONFIG`], so it also has
-//! versions and rotations. Unlike the value of a secret, its data can be read back.
+//! `wardroom config`: manages configs. A config is stored as a secret whose name begins with [`CONFIG_PREFIX`], so it
+//! also has versions and rotations. Unlike the value of a secret, its data can be read back.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -9,9 +9,9 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind};
-use wardroom_report::sanitize::clean_lines;
+use wardroom_report::sanitize::sanitize_lines;
 use wardroom_report::{Exit, Report};
-use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_spec::config_name::{CONFIG_PREFIX, display_name};
 use wardroom_spec::labels;
 
 use crate::arguments::References;
@@ -97,7 +97,7 @@ pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), 
         Some(config_data::read(&create.file, &session.input, &session.output)?)
     };
     let message = v1::CreateSecretRequest {
-        name: format!("{CONFIG}{name}"),
+        name: format!("{CONFIG_PREFIX}{name}"),
         value,
         labels: labels::parse(&create.labels)?,
         template_driver: create.template_driver.clone().unwrap_or_default(),
@@ -122,7 +122,7 @@ pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), 
 
 /// All configs, sorted by name.
 async fn all_configs(session: &Session) -> Result<Vec<v1::Secret>, Report> {
-    let mut configs = session.secrets_below(CONFIG).await?;
+    let mut configs = session.secrets_with_prefix(CONFIG_PREFIX).await?;
     configs.sort_by(|a, b| natural_order(&a.name, &b.name));
     Ok(configs)
 }
@@ -131,7 +131,7 @@ async fn all_configs(session: &Session) -> Result<Vec<v1::Secret>, Report> {
 async fn find_config(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
     let configs = all_configs(session).await?;
     let mut matches: Vec<&v1::Secret> =
-        configs.iter().filter(|config| shown(&config.name).eq_ignore_ascii_case(reference)).collect();
+        configs.iter().filter(|config| display_name(&config.name).eq_ignore_ascii_case(reference)).collect();
     if matches.is_empty() && !reference.is_empty() {
         matches = configs.iter().filter(|config| config.id.starts_with(reference)).collect();
     }
@@ -147,7 +147,7 @@ async fn find_config(reference: &str, session: &Session) -> Result<v1::Secret, R
 /// change, and tells the user which config it selects.
 async fn find_config_to_change(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
     let config = find_config(reference, session).await?;
-    let selected = SelectedObject { noun: "config", reference, id: &config.id, name: shown(&config.name) };
+    let selected = SelectedObject { noun: "config", reference, id: &config.id, name: display_name(&config.name) };
     selected.check_for_change()?;
     ExplainedPrefixes::default().note(&selected, &session.output);
     Ok(config)
@@ -156,14 +156,14 @@ async fn find_config_to_change(reference: &str, session: &Session) -> Result<v1:
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, NAMED)?;
     let mut configs = all_configs(session).await?;
-    configs.retain(|config| filters.named(&config.id, shown(&config.name), &config.labels));
+    configs.retain(|config| filters.matches_object(&config.id, display_name(&config.name), &config.labels));
     session.output.list(&configs, list.quiet, |config| &config.id, list_json, || list_table(&configs))
 }
 
 fn list_json(config: &v1::Secret) -> Value {
     object!(config =>
         id,
-        name: shown(&config.name),
+        name: display_name(&config.name),
         version: config.current,
         versions: config.versions.len(),
         labels,
@@ -176,7 +176,7 @@ fn list_table(configs: &[v1::Secret]) -> Table {
     let now = time::now_ms();
     Table::with_rows(configs)
         .column("ID", |config| &config.id)
-        .column("NAME", |config| shown(&config.name))
+        .column("NAME", |config| display_name(&config.name))
         .column("VERSION", |config| format!("v{}", config.current))
         .column("CREATED", |config| time::ago(config.created_at_ms, now))
         .column("UPDATED", |config| time::ago(config.updated_at_ms, now))
@@ -187,7 +187,7 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
     let is_pretty = arguments.pretty;
     let mut pages = String::new();
     let mut documents = Vec::new();
-    let outcome = batch::each(&arguments.of.references, session, async |session, reference| {
+    let outcome = batch::for_each(&arguments.of.references, session, async |session, reference| {
         let (config, data) = read_config_and_data(reference, session).await?;
         if is_pretty {
             append_page(&mut pages, &config, &data);
@@ -200,7 +200,7 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
 
     if is_pretty {
         let end = if pages.is_empty() { "" } else { "\n" };
-        session.output.text(&(clean_lines(&pages) + end))?;
+        session.output.text(&(sanitize_lines(&pages) + end))?;
     } else {
         session.output.json(&Value::Array(documents))?;
     }
@@ -218,7 +218,7 @@ async fn read_config_and_data(reference: &str, session: &Session) -> Result<(v1:
 fn document(config: &v1::Secret, data: &[u8]) -> Value {
     use base64::Engine;
     let mut document = inspect::secret(config);
-    document["Spec"]["Name"] = shown(&config.name).into();
+    document["Spec"]["Name"] = display_name(&config.name).into();
     document["Spec"]["Data"] = base64::engine::general_purpose::STANDARD.encode(data).into();
     document
 }
@@ -226,7 +226,7 @@ fn document(config: &v1::Secret, data: &[u8]) -> Value {
 /// Appends the text that `config inspect --pretty` prints for one config.
 fn append_page(pages: &mut String, config: &v1::Secret, data: &[u8]) {
     // Writing to a string cannot fail.
-    let _ = writeln!(pages, "ID:          {}\nName:        {}", config.id, shown(&config.name));
+    let _ = writeln!(pages, "ID:          {}\nName:        {}", config.id, display_name(&config.name));
     for (key, value) in &config.labels {
         let _ = writeln!(pages, " - {key}={value}");
     }
@@ -264,8 +264,8 @@ pub async fn remove(references: &[String], session: &mut Session) -> Result<(), 
         if !session.approve(Ask::Never, Calls::of(&message), secret::remove::plan(&config, session)).await? {
             return Ok(None);
         }
-        let answer = session.explained(session.call(message).await, Kind::Secret, reference).await?;
-        session.output.done(format!("removed config {}", shown(&config.name)));
+        let answer = session.explain_result(session.call(message).await, Kind::Secret, reference).await?;
+        session.output.done(format!("removed config {}", display_name(&config.name)));
         Ok(Some(answer.id))
     })
     .await

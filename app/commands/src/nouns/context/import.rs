@@ -10,7 +10,7 @@ use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
-use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_view::Backend;
 use wardroom_view::format::count;
 
@@ -91,7 +91,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
         if result.is_err() {
             entry.action = ImportAction::Skip("could not be created");
         }
-        batch::keep(&mut errors, result)?;
+        batch::collect_error(&mut errors, result)?;
     }
 
     drop_impossible_grants(&mut grants, &existing_names, &entries);
@@ -100,7 +100,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
         if result.is_err() {
             change.add.clear();
         }
-        batch::keep(&mut errors, result)?;
+        batch::collect_error(&mut errors, result)?;
     }
 
     let is_plan = false;
@@ -115,7 +115,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
 
 /// Connects to the context to import from. Fails unless it is a Docker Swarm, and `session` is a wardroom cluster.
 fn connect_to_swarm(import: &ContextImport, session: &Session) -> Result<Session, Report> {
-    let swarm = ClusterEndpoint::of_name(&import.name, &endpoint::environment)?;
+    let swarm = ClusterEndpoint::from_context_name(&import.name, &endpoint::environment)?;
     if swarm.capabilities().backend == Backend::Wardroom
         || session.target.capabilities().backend == Backend::DockerSwarm
     {
@@ -179,7 +179,7 @@ async fn grant(change: v1::GrantChange, session: &Session) -> Result<(), Report>
     let message = v1::UpdateGrantsRequest { changes: vec![change], ..Default::default() };
     match session.call(message).await {
         Ok(_) => Ok(()),
-        Err(error) => Err(Report::from(error).after(format!("cannot grant secrets to service {service}"))),
+        Err(error) => Err(Report::from(error).with_context(format!("cannot grant secrets to service {service}"))),
     }
 }
 
@@ -190,7 +190,7 @@ async fn find_value(
     import: &ContextImport,
     swarm: &Session,
 ) -> Result<(Option<v1::Value>, ImportAction), Report> {
-    if secret.name.starts_with(CONFIG) {
+    if secret.name.starts_with(CONFIG_PREFIX) {
         let message = v1::ReadConfigRequest { reference: secret.id.clone(), ..Default::default() };
         let data = swarm.call(message).await?.data;
         return Ok((Some(v1::Value::from_bytes(data)), ImportAction::Copy("copied with its data")));
@@ -199,7 +199,7 @@ async fn find_value(
     if let Some(directory) = &import.values
         && let Some(path) = first_existing_file(directory, &[docker_name, &secret.name])
     {
-        let (value, additions) = secret_value::of_file(&path, &swarm.input)?;
+        let (value, additions) = secret_value::from_file(&path, &swarm.input)?;
         let detail = match additions.first() {
             None => "copied, with the value from its file",
             Some(Addition::ByteOrderMark) => {
@@ -262,7 +262,7 @@ async fn create(entry: &mut SwarmSecret, session: &Session) -> Result<(), Report
     match session.call(message).await {
         Ok(_) => Ok(()),
         Err(error) => Err(Report::from(error)
-            .after(&entry.secret.name)
+            .with_context(&entry.secret.name)
             .hint("fix the cause, then import again; existing secrets are skipped")),
     }
 }

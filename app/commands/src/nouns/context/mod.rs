@@ -17,7 +17,7 @@ use crate::batch;
 use crate::command::Review;
 use crate::command::{Command, command};
 use crate::connection::context_store::{self, Contexts, DEFAULT};
-use crate::connection::endpoint::{self, Variable};
+use crate::connection::endpoint::{self, EnvLookup};
 use crate::connection::remote;
 use crate::nouns::context::import::ContextImport;
 use crate::output::Ask;
@@ -64,8 +64,8 @@ pub const COMMANDS: &[Command] = &[
 ];
 
 pub fn run(command: &Context, selection: &Selection, output: &Output) -> Result<(), Report> {
-    let variable: Variable<'_> = &endpoint::environment;
-    let directory = context_store::folder(variable).ok_or_else(endpoint::no_config_dir)?;
+    let variable: EnvLookup<'_> = &endpoint::environment;
+    let directory = context_store::config_dir(variable).ok_or_else(endpoint::no_config_dir_error)?;
     match command {
         Context::Create { name } => self::create(name, selection, &directory, output),
         Context::Use { name } => {
@@ -90,9 +90,9 @@ fn create(name: &str, selection: &Selection, directory: &Path, output: &Output) 
     };
     let mut bundle = None;
     if let Some(path) = &selection.bundle {
-        let contents = remote::read(path)?;
+        let contents = remote::read_bundle(path)?;
         // Checks without a connection that the bundle can be used.
-        remote::identity(&contents, path)?;
+        remote::tls_identity(&contents, path)?;
         bundle = Some(contents);
     }
 
@@ -125,7 +125,7 @@ fn create(name: &str, selection: &Selection, directory: &Path, output: &Output) 
 }
 
 /// Warns, with Docker's wording, if an environment variable overrides the current context.
-fn warn_if_overridden(name: &str, variable: Variable<'_>, output: &Output) {
+fn warn_if_overridden(name: &str, variable: EnvLookup<'_>, output: &Output) {
     for variable_name in ["WARDROOM_HOST", "WARDROOM_CONTEXT"] {
         if variable(variable_name).is_some_and(|text| !text.is_empty()) {
             output.info(&format!(
@@ -161,10 +161,10 @@ fn add_host_and_operator(row: &mut Row, contexts: &Contexts) -> Result<(), Repor
     let context = contexts.get(&row.name)?;
     row.host = context.host.to_string();
     if let Some(path) = &context.bundle {
-        let bundle = remote::read(path)?;
-        let identity = remote::identity(&bundle, path)?;
-        row.role = format!("{} ({})", bundle.name, identity.identity().role.word());
-        row.not_after_ms = identity.facts().not_after_ms;
+        let bundle = remote::read_bundle(path)?;
+        let identity = remote::tls_identity(&bundle, path)?;
+        row.role = format!("{} ({})", bundle.name, identity.identity().role.label());
+        row.not_after_ms = identity.certificate_info().not_after_ms;
     }
     Ok(())
 }

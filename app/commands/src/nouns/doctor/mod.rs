@@ -85,7 +85,7 @@ pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
     ]);
     let now_ms = time::now_ms();
     checks.push(("certificate", check_node_certificate(&state_dir, now_ms)));
-    if let EndpointKind::Managers { bundle, .. } = &machine.target.place {
+    if let EndpointKind::Managers { bundle, .. } = &machine.target.kind {
         checks.push(("certificate", check_operator_certificate(bundle, now_ms)));
     }
 
@@ -118,7 +118,7 @@ impl MachineInfo {
             // No cluster can be chosen without a home directory, as in a systemd unit or under cron. Use the daemon.
             Err(report) => ClusterEndpoint::daemon(selection, &endpoint::environment).map_err(|_| report)?,
         };
-        let socket = match &target.place {
+        let socket = match &target.kind {
             EndpointKind::Socket(path) => path.clone(),
             _ => DAEMON_SOCKET.into(),
         };
@@ -159,7 +159,11 @@ impl MachineInfo {
         let references = vec![info.node_id.clone()];
         let request = v1::ListRequest { kind: v1::Kind::Node.into(), references, stale: true, ..Default::default() };
         let Ok(answer) = Client::unix(&self.socket).call(request).await else { return false };
-        answer.objects.into_iter().filter_map(v1::Node::of).any(|node| node.availability() == Availability::Drain)
+        answer
+            .objects
+            .into_iter()
+            .filter_map(v1::Node::from_object)
+            .any(|node| node.availability() == Availability::Drain)
     }
 
     /// Checks the state of this machine's node, its connection to each manager, and its own address.
@@ -209,7 +213,7 @@ impl MachineInfo {
             Ok(info) => status.managers.iter().all(|manager| manager.node_id == info.node_id),
             // An embedded cluster has no daemon, and all of its managers run on this machine.
             Err(error) => {
-                matches!(error, CallError::UnknownCall(_)) || matches!(self.target.place, EndpointKind::Own(_))
+                matches!(error, CallError::UnknownCall(_)) || matches!(self.target.kind, EndpointKind::Embedded(_))
             }
         };
         if has_no_remote_manager {
@@ -355,8 +359,9 @@ fn check_node_certificate(state_dir: &Path, now_ms: i64) -> Finding {
 }
 
 fn check_operator_certificate(bundle_path: &Path, now_ms: i64) -> Finding {
-    let validity = match remote::read(bundle_path).and_then(|bundle| remote::identity(&bundle, bundle_path)) {
-        Ok(identity) => identity.facts(),
+    let validity = match remote::read_bundle(bundle_path).and_then(|bundle| remote::tls_identity(&bundle, bundle_path))
+    {
+        Ok(identity) => identity.certificate_info(),
         Err(report) => return Finding::problem(report.message, report.hint.unwrap_or_default()),
     };
     let certificate = Certificate {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use wardroom_report::Report;
 use wardroom_spec::compose::Problems;
-use wardroom_spec::compose::dotenv::{self, Dollar, Variable};
+use wardroom_spec::compose::dotenv::{self, DollarMode, Variable};
 use zeroize::Zeroizing;
 
 use super::read_env_file;
@@ -31,7 +31,7 @@ pub fn run(template_file: &Path, files: &[PathBuf], input: &Input, output: &Outp
     for warning in problems.warnings() {
         output.note(&warning);
     }
-    problems.check_as("cannot read the file")?;
+    problems.check_with_heading("cannot read the file")?;
 
     let mut table = Table::new(&["FILE", "VARIABLE", "STATE"]);
     let mut count = 0;
@@ -57,7 +57,7 @@ pub fn run(template_file: &Path, files: &[PathBuf], input: &Input, output: &Outp
 
 fn read_variables(path: &Path, input: &Input, problems: &mut Problems) -> Result<Vec<Variable>, Report> {
     let (name, bytes) = read_env_file(path, input)?;
-    Ok(dotenv::parse(&name, &bytes, Dollar::Literal, problems))
+    Ok(dotenv::parse(&name, &bytes, DollarMode::Literal, problems))
 }
 
 /// A variable that does not match the template.
@@ -75,7 +75,7 @@ fn mismatches(template: &[Variable], file: &[Variable]) -> Vec<Mismatch> {
             mismatches.push(Mismatch { name: name.clone(), state: "missing".to_owned() });
             continue;
         };
-        let line = entry.place.line;
+        let line = entry.location.line;
         let value = entry.value.as_ref().map_or("", |value| value.as_str());
         if value.is_empty() {
             mismatches.push(Mismatch { name: name.clone(), state: format!("empty, in line {line}") });
@@ -88,7 +88,7 @@ fn mismatches(template: &[Variable], file: &[Variable]) -> Vec<Mismatch> {
     for (name, entry) in file.iter().filter(|(name, _)| !template_names.contains(name)) {
         // A line without a value may be a part of a private key, so its text is not printed.
         let name = if entry.value.is_some() { name.as_str() } else { "-" };
-        let state = format!("not in the template, in line {}", entry.place.line);
+        let state = format!("not in the template, in line {}", entry.location.line);
         mismatches.push(Mismatch { name: name.to_owned(), state });
     }
     mismatches
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn differences_from_the_template_are_reported() {
         let mut problems = Problems::default();
-        let mut parse = |text: &str| dotenv::parse("f", text.as_bytes(), Dollar::Unclear, &mut problems);
+        let mut parse = |text: &str| dotenv::parse("f", text.as_bytes(), DollarMode::Refuse, &mut problems);
         let template = parse("HOST=\nDB_PASSWORD=change-me-now\nAPI_TOKEN\nKEY_A=\nKEY_B=\nPORT=80\n");
         let file =
             parse("HOST=\nDB_PASSWORD=change-me-now\nKEY_A=short\nKEY_B=Zq8vT2mB-Zq8vT2\nPORT=80\nDBUG=1\nMIICdwIB\n");

@@ -8,17 +8,17 @@ use clap::ValueEnum;
 use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
-use wardroom_docker::earlier_values::{Replaced, last_deployed, replaced, restored};
+use wardroom_docker::earlier_values::{Replaced, check_replaced, last_deployed_version, restored_version};
 use wardroom_report::{Exit, Report};
 use wardroom_scan::GitStatus;
-use wardroom_spec::compose::dotenv::{self, Dollar, Variable};
-use wardroom_spec::compose::{Problems, is_name};
+use wardroom_spec::compose::dotenv::{self, DollarMode, Variable};
+use wardroom_spec::compose::{Problems, is_valid_name};
 use zeroize::Zeroizing;
 
 use super::{LABEL, read_env_file};
 use crate::batch;
-use crate::nouns::stack::compare::note_removed;
-use crate::nouns::stack::note_deployed;
+use crate::nouns::stack::compare::note_recreated_secrets;
+use crate::nouns::stack::record_deployed_version;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::check_runnable;
@@ -102,7 +102,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     for warning in problems.warnings() {
         session.output.note(&warning);
     }
-    problems.check_as("cannot import the file")?;
+    problems.check_with_heading("cannot import the file")?;
     if variables.is_empty() {
         return Err(Report::usage(format!("{file} contains no variables"))
             .hint("check that it is the right file, and that the command that generates it did not fail"));
@@ -110,7 +110,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     session.check_confirmable()?;
     warn_unless_ignored(&import.file, &session.output);
 
-    let existing = session.secrets_below(&format!("{}.", import.name)).await?;
+    let existing = session.secrets_with_prefix(&format!("{}.", import.name)).await?;
     let absent = absent_from_file(&import.name, &variables, &existing);
     let existing: BTreeMap<String, v1::Secret> =
         existing.into_iter().map(|secret| (secret.name.clone(), secret)).collect();
@@ -136,7 +136,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     let creations = steps.iter().filter(|planned| planned.step == ImportStep::Create);
     let new_names: Vec<&str> = creations.map(|planned| planned.secret.as_str()).collect();
     session.check_new_secrets(new_names.iter().copied()).await?;
-    note_removed(&new_names, session).await?;
+    note_recreated_secrets(&new_names, session).await?;
     note_absent(&import.name, &absent, &mut table, &session.output);
     plan.listing = Some(table.into());
     if !session.approve_plan(Ask::Always, plan).await? {
@@ -153,15 +153,15 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
 /// Parses the file, and adds a problem for each variable that cannot become a secret.
 fn parse_variables(import: &EnvImport, file: &str, bytes: &[u8], problems: &mut Problems) -> Vec<Variable> {
     let dollar = match import.dollar {
-        None => Dollar::Unclear,
-        Some(DollarChoice::Literal) => Dollar::Literal,
-        Some(DollarChoice::Expand) => Dollar::Expand(&|name| std::env::var(name).ok()),
+        None => DollarMode::Refuse,
+        Some(DollarChoice::Literal) => DollarMode::Literal,
+        Some(DollarChoice::Expand) => DollarMode::Expand(&|name| std::env::var(name).ok()),
     };
     let variables = dotenv::parse_decrypted(file, bytes, dollar, problems);
 
     for (_, entry) in variables.iter().filter(|(_, entry)| entry.value.is_none()) {
         // The message does not quote the line, because it may be a part of a private key.
-        problems.refuse(&entry.place, "this line has no value; use NAME=value, and put multi-line values in quotes");
+        problems.refuse(&entry.location, "this line has no value; use NAME=value, and put multi-line values in quotes");
     }
     check_secrets(&import.name, &variables, problems);
     let mut spellings = BTreeMap::new();
@@ -171,7 +171,7 @@ fn parse_variables(import: &EnvImport, file: &str, bytes: &[u8], problems: &mut 
                 "{name} and {other} would be the same secret, because names are case-insensitive; remove one \
                  of them"
             );
-            problems.refuse(&entry.place, text);
+            problems.refuse(&entry.location, text);
         }
     }
     variables
@@ -273,7 +273,7 @@ async fn import_one(
             return import_value(secret, value, session).await.map(Some);
         }
         ImportStep::Unchanged => return Ok(None),
-        ImportStep::Record(version) => return note_deployed(secret, version, session).await.map(|()| None),
+        ImportStep::Record(version) => return record_deployed_version(secret, version, session).await.map(|()| None),
         ImportStep::Replaced(Replaced::Since(version)) => {
             format!(
                 "was not changed: the file still has the value of version {version}, which has since been replaced; \
@@ -342,15 +342,15 @@ fn note_absent(env: &str, absent: &BTreeMap<String, Absence>, table: &mut Table,
 /// Adds a problem for each name or value that the managers would refuse, so that the import fails before it begins.
 fn check_secrets(env: &str, variables: &[Variable], problems: &mut Problems) {
     for (name, entry) in variables {
-        if !is_name(&format!("{env}.{name}"), 64, "-_.") {
+        if !is_valid_name(&format!("{env}.{name}"), 64, "-_.") {
             let text = format!(
                 "{env}. followed by this variable's name is not a valid secret name; use at most 64 letters, digits, \
                  -, _ and ., and start and end with a letter or digit"
             );
-            problems.refuse(&entry.place, text);
+            problems.refuse(&entry.location, text);
         }
         if entry.value.as_ref().is_some_and(|value| value.len() >= TOO_LONG) {
-            problems.refuse(&entry.place, "this value is too long: a secret must be smaller than 500 KiB");
+            problems.refuse(&entry.location, "this value is too long: a secret must be smaller than 500 KiB");
         }
     }
 }
@@ -386,16 +386,16 @@ async fn choose_step(
     let request = v1::RotateSecretRequest { plan_only: true, ..rotate_request(&secret.name, value) };
     let Some(plan) = session.call(request).await?.plan else {
         // The secret already has this value.
-        let is_recorded = last_deployed(secret).max(1) == secret.current;
+        let is_recorded = last_deployed_version(secret).max(1) == secret.current;
         let step = if is_recorded { ImportStep::Unchanged } else { ImportStep::Record(secret.current) };
         return Ok((step, Vec::new()));
     };
-    if let Some(replaced) = replaced(secret, &plan) {
+    if let Some(replaced) = check_replaced(secret, &plan) {
         return Ok((ImportStep::Replaced(replaced), Vec::new()));
     }
-    check_runnable(&plan).map_err(|report| report.after(format!("secret {}", secret.name)))?;
+    check_runnable(&plan).map_err(|report| report.with_context(format!("secret {}", secret.name)))?;
 
-    let step = match restored(secret, &plan) {
+    let step = match restored_version(secret, &plan) {
         Some(number) if secret.version(number).is_some_and(|version| !version.has_value()) => {
             ImportStep::Revive(number)
         }
@@ -412,7 +412,7 @@ async fn choose_step(
 async fn import_value(name: &str, value: &Zeroizing<String>, session: &Session) -> Result<u64, Report> {
     let answer = session.call(rotate_request(name, value)).await?;
     if answer.version > 0 {
-        note_deployed(name, answer.version, session).await?;
+        record_deployed_version(name, answer.version, session).await?;
     }
     Ok(answer.index)
 }
@@ -434,7 +434,7 @@ mod tests {
 
     #[test]
     fn secrets_without_a_value_in_the_file_are_kept() {
-        let variables = dotenv::parse("f", b"A=1\nB=\nNEW=\n", Dollar::Literal, &mut Problems::default());
+        let variables = dotenv::parse("f", b"A=1\nB=\nNEW=\n", DollarMode::Literal, &mut Problems::default());
         let secret = |(name, env, current): (&str, &str, u32)| v1::Secret {
             name: name.into(),
             current,
@@ -450,9 +450,9 @@ mod tests {
     fn what_no_secret_can_be_is_refused_with_its_line() {
         let refused = |env: &str, text: &str| {
             let mut problems = Problems::default();
-            let variables = dotenv::parse("f", text.as_bytes(), Dollar::Literal, &mut problems);
+            let variables = dotenv::parse("f", text.as_bytes(), DollarMode::Literal, &mut problems);
             check_secrets(env, &variables, &mut problems);
-            problems.lines()
+            problems.all_error_lines()
         };
         let long = |bytes| format!("A=1\nB={}\n", "x".repeat(bytes));
         assert_eq!(refused("prod", &long(TOO_LONG - 1)), [""; 0]);

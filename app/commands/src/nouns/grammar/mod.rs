@@ -7,8 +7,8 @@ mod suggest;
 mod table;
 mod translate;
 
-pub use refusal::{unknown_option, with_next_step, without_wrong_tips};
-pub use suggest::with_verb;
+pub use refusal::{unknown_option_error, with_next_step, without_wrong_tips};
+pub use suggest::commands_with_verb;
 pub use table::{COMMANDS, NOUNS};
 pub use translate::{translate, translate_typed};
 

@@ -37,7 +37,7 @@ pub fn with_next_step(error: &clap::Error, arguments: &[OsString]) -> Option<Rep
             if shape.positionals.contains(&argument) {
                 Some(surplus_argument_error(node, &shape, &argument))
             } else {
-                Some(unknown_option(&shape.path, &argument))
+                Some(unknown_option_error(&shape.path, &argument))
             }
         }
         ErrorKind::InvalidValue if error_context(error, ContextKind::InvalidValue)?.is_empty() => {
@@ -98,7 +98,7 @@ pub fn without_wrong_tips(mut error: clap::Error) -> clap::Error {
     }
     if let Some(ContextValue::String(value)) = error.remove(ContextKind::SuggestedValue)
         && let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidValue)
-        && !did_you_mean::commands(typed, [value.as_str()]).is_empty()
+        && !did_you_mean::suggest_commands(typed, [value.as_str()]).is_empty()
     {
         error.insert(ContextKind::SuggestedValue, ContextValue::String(value));
     }
@@ -106,8 +106,7 @@ pub fn without_wrong_tips(mut error: clap::Error) -> clap::Error {
 }
 
 /// Returns the error for an option that does not exist after `path`, which is a command, a noun or empty.
-// RENAME: unknown_option_error
-pub fn unknown_option(path: &str, argument: &str) -> Report {
+pub fn unknown_option_error(path: &str, argument: &str) -> Report {
     let option = argument.split('=').next().unwrap_or(argument);
     let report = Report::usage(format!("unexpected argument '{}' found", sanitize(option)));
     let parser = super::parser();
@@ -183,7 +182,7 @@ fn similar_options_hint(parser: &clap::Command, node: &clap::Command, option_nam
     let global_options = parser.get_arguments().filter(|option| option.is_global_set());
     let visible_options = node.get_arguments().chain(global_options).filter(|option| !option.is_hide_set());
     let long_names = visible_options.filter_map(Arg::get_long).chain(["help"]);
-    match did_you_mean::commands(option_name, long_names).as_slice() {
+    match did_you_mean::suggest_commands(option_name, long_names).as_slice() {
         [] => None,
         [only] => Some(format!("a similar argument exists: --{only}")),
         several => Some(format!("similar arguments exist: --{}", several.join(", --"))),

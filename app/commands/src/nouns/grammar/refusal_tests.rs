@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 
-use wardroom_spec::did_you_mean::is_asked_for;
+use wardroom_spec::did_you_mean::is_safe_to_suggest;
 
 use super::foreign_syntax::{FOREIGN_SYNTAX, Meaning};
 use super::mentioned_tests::check;
@@ -91,7 +91,7 @@ fn no_next_step_destroys_more_than_the_typed_line() {
 #[test]
 fn the_rule_for_suggestions_knows_every_command_that_destroys() {
     for command in COMMANDS.iter().filter(|command| command.destroys) {
-        assert!(!is_asked_for(command.verb, "list"), "{}", command.path());
+        assert!(!is_safe_to_suggest(command.verb, "list"), "{}", command.path());
     }
 }
 
@@ -105,7 +105,7 @@ fn only_a_habit_that_destroys_points_to_a_command_that_does() {
         };
         // Vault's word for a lock.
         for typed in rule.spellings().filter(|typed| *typed != "seal" && targets.iter().any(destroys)) {
-            assert!(!is_asked_for(typed, "list"), "{typed} points to {targets:?}");
+            assert!(!is_safe_to_suggest(typed, "list"), "{typed} points to {targets:?}");
         }
     }
 }

@@ -33,13 +33,12 @@ pub(super) fn noun_of(word: &str) -> Option<&'static str> {
 pub(super) fn is_verb(word: &str) -> bool {
     let is_foreign_verb =
         FOREIGN_SYNTAX.iter().any(|rule| matches!(rule.scope, Scope::AnyNoun) && rule.has_spelling(word));
-    is_foreign_verb || !with_verb(word).is_empty()
+    is_foreign_verb || !commands_with_verb(word).is_empty()
 }
 
 /// Returns a few commands that have this verb, or the verb that it stands for in foreign syntax. The commands for
 /// secrets and services come first.
-// RENAME: commands_with_verb
-pub fn with_verb(verb: &str) -> Vec<&'static Command> {
+pub fn commands_with_verb(verb: &str) -> Vec<&'static Command> {
     if verb.is_empty() {
         return Vec::new();
     }
@@ -102,7 +101,7 @@ pub(super) fn not_found_message(path: &str, typed: &str) -> String {
 
 /// Returns the error for a verb that was typed without a noun.
 pub(super) fn missing_noun(verb: &str) -> Report {
-    let commands = with_verb(verb);
+    let commands = commands_with_verb(verb);
     let report = Report::usage(format!("`{verb}` needs a noun before it"));
     if commands.is_empty() {
         report.hint("`wardroom --help` lists the nouns")
@@ -120,23 +119,23 @@ fn unknown_command_hint(parser: &clap::Command, word: &str) -> String {
     // The word may be a noun and a verb joined together, as in `secret-create` or `create_secret`.
     if word.contains(['-', '_', ':', '.']) {
         let paths: Vec<String> = commands_with_noun().map(Command::path).collect();
-        if let Some(path) = did_you_mean::commands(word, paths.iter().map(String::as_str)).first() {
+        if let Some(path) = did_you_mean::suggest_commands(word, paths.iter().map(String::as_str)).first() {
             return format!("did you mean `wardroom {path}`?");
         }
     }
 
     let verbs = commands_with_noun().map(|command| command.verb);
     let top_level_names = parser.get_subcommands().map(clap::Command::get_name);
-    if let Some(verb) = did_you_mean::typo(word, verbs.clone())
-        && did_you_mean::typo(word, top_level_names).is_none()
+    if let Some(verb) = did_you_mean::correct_typo(word, verbs.clone())
+        && did_you_mean::correct_typo(word, top_level_names).is_none()
     {
-        return commands_hint(&with_verb(verb));
+        return commands_hint(&commands_with_verb(verb));
     }
     if let Some(hint) = typo_hint(parser, "", word) {
         return hint;
     }
-    match did_you_mean::commands(word, verbs).first() {
-        Some(verb) => commands_hint(&with_verb(verb)),
+    match did_you_mean::suggest_commands(word, verbs).first() {
+        Some(verb) => commands_hint(&commands_with_verb(verb)),
         None => "`wardroom --help` lists the commands, and `wardroom help start` shows the first steps".to_owned(),
     }
 }
@@ -148,7 +147,7 @@ pub(super) fn unknown_verb(node: &clap::Command, noun: &str, word: &str, next_wo
 
     let top_level_command = find_command(word);
     if is_verb(word) || top_level_command.is_some() {
-        let mut alternatives = with_verb(word);
+        let mut alternatives = commands_with_verb(word);
         if let Some(command) = top_level_command {
             alternatives.insert(0, command);
         }
@@ -177,11 +176,11 @@ fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
         names.push(subcommand.get_name());
         names.extend(subcommand.get_all_aliases());
     }
-    let mut similar_names = did_you_mean::commands(word, names);
+    let mut similar_names = did_you_mean::suggest_commands(word, names);
     // The word may also be the mistyped plural of a noun.
     if similar_names.is_empty() && path.is_empty() {
         let nouns = NOUNS.iter().map(|help| help.noun);
-        similar_names = did_you_mean::commands(word.strip_suffix('s').unwrap_or(word), nouns);
+        similar_names = did_you_mean::suggest_commands(word.strip_suffix('s').unwrap_or(word), nouns);
     }
     if similar_names.is_empty() {
         foreign_typo_hint(node, path, word)
@@ -194,7 +193,8 @@ fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
 fn foreign_typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
     let rules = FOREIGN_SYNTAX.iter().filter(|rule| rule.scope.includes(path));
     let spellings = rules.clone().flat_map(ForeignSyntax::spellings);
-    let foreign_command = did_you_mean::typo(word, spellings.filter(|text| text.starts_with(char::is_lowercase)))?;
+    let foreign_command =
+        did_you_mean::correct_typo(word, spellings.filter(|text| text.starts_with(char::is_lowercase)))?;
     rules.filter(|rule| rule.has_spelling(foreign_command)).find_map(|rule| match rule.meaning {
         Meaning::Same(native) if node.find_subcommand(native).is_some() => Some(did_you_mean_hint(path, &[native])),
         meaning => hint(path, meaning),

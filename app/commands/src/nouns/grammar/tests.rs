@@ -5,7 +5,7 @@ use clap::FromArgMatches;
 
 use super::*;
 use crate::nouns::service::logs::Tail;
-use crate::nouns::service::logs::tail;
+use crate::nouns::service::logs::parse_tail;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
     let matches = parser().try_get_matches_from(line.split(' '))?;
@@ -158,6 +158,6 @@ fn a_mistyped_command_gets_a_suggestion() {
 
 #[test]
 fn line_counts_are_parsed() {
-    assert_eq!((tail("all"), tail("3")), (Ok(Tail::All), Ok(Tail::Last(3))));
-    assert!(tail("-1").is_err());
+    assert_eq!((parse_tail("all"), parse_tail("3")), (Ok(Tail::All), Ok(Tail::Last(3))));
+    assert!(parse_tail("-1").is_err());
 }

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use clap::Args;
 use clap::Subcommand;
 use serde_json::Value;
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Role};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::enum_names;
@@ -82,13 +82,13 @@ const SELF: &str = "self";
 const FILTERS: &[&str] = &["id", "name", "label", "node.label", "role", "membership"];
 
 fn is_selected(node: &v1::Node, filters: &Filters) -> bool {
-    filters.any("id", |id| node.id.starts_with(id))
-        && filters.any("name", |name| node.hostname.to_lowercase().contains(&name.to_lowercase()))
-        && filters.any("role", |role| node.role().word() == role)
+    filters.matches_any("id", |id| node.id.starts_with(id))
+        && filters.matches_any("name", |name| node.hostname.to_lowercase().contains(&name.to_lowercase()))
+        && filters.matches_any("role", |role| node.role().label() == role)
         // All listed nodes are accepted members.
-        && filters.any("membership", |membership| membership == "accepted")
-        && filters.labels("label", &node.labels)
-        && filters.labels("node.label", &node.labels)
+        && filters.matches_any("membership", |membership| membership == "accepted")
+        && filters.matches_labels("label", &node.labels)
+        && filters.matches_labels("node.label", &node.labels)
 }
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
@@ -111,8 +111,8 @@ fn list_table(nodes: &[v1::Node], status: &v1::StatusResponse) -> Table {
     Table::with_rows(nodes)
         .column("ID", |node| if node.id == status.answered_by { format!("{} *", node.id) } else { node.id.clone() })
         .column("HOSTNAME", |node| &node.hostname)
-        .column("STATUS", |node| enum_names::node_state(node.state))
-        .column("AVAILABILITY", |node| enum_names::availability(node.availability))
+        .column("STATUS", |node| enum_names::node_state_name(node.state))
+        .column("AVAILABILITY", |node| enum_names::availability_name(node.availability))
         .column("MANAGER STATUS", |node| manager_status(node, status).label())
         .column("VERSION", |node| version(node, status))
         .build()
@@ -162,11 +162,11 @@ fn manager_status(node: &v1::Node, status: &v1::StatusResponse) -> ManagerStatus
 fn list_json(node: &v1::Node, status: &v1::StatusResponse) -> Value {
     object!(node =>
         id, hostname,
-        role: node.role().word(),
-        desired_role: inspect::desired_role(node).word(),
-        status: enum_names::node_state(node.state).to_lowercase(),
+        role: node.role().label(),
+        desired_role: inspect::desired_role(node).label(),
+        status: enum_names::node_state_name(node.state).to_lowercase(),
         message,
-        availability: enum_names::availability(node.availability).to_lowercase(),
+        availability: enum_names::availability_name(node.availability).to_lowercase(),
         manager_status: manager_status(node, status).label().to_lowercase(),
         address,
         version: version(node, status),
@@ -184,7 +184,7 @@ pub async fn inspect(arguments: &NodeInspect, session: &mut Session) -> Result<(
     }
     let status = session.status().await?;
     if arguments.pretty {
-        return batch::each(&arguments.references, session, async |session, reference| {
+        return batch::for_each(&arguments.references, session, async |session, reference| {
             let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?;
             session.output.text(&render_page(&node, manager_status(&node, &status), time::now_ms()))
         })
@@ -220,11 +220,11 @@ fn render_page(node: &v1::Node, manager_status: ManagerStatus, now_ms: i64) -> S
     add_line(&mut page, "Hostname:", &node.hostname);
     add_line(&mut page, "Joined at:", &time::rfc3339(node.created_at_ms));
     add_line(&mut page, "Status:", "");
-    add_line(&mut page, " State:", enum_names::node_state(node.state));
+    add_line(&mut page, " State:", enum_names::node_state_name(node.state));
     if !node.message.is_empty() {
         add_line(&mut page, " Message:", &node.message);
     }
-    add_line(&mut page, " Availability:", enum_names::availability(node.availability));
+    add_line(&mut page, " Availability:", enum_names::availability_name(node.availability));
     if manager_status != ManagerStatus::NotAManager {
         let is_leader = manager_status == ManagerStatus::Leader;
         add_line(&mut page, "Manager Status:", "");
@@ -233,7 +233,7 @@ fn render_page(node: &v1::Node, manager_status: ManagerStatus, now_ms: i64) -> S
         add_line(&mut page, " Leader:", if is_leader { "Yes" } else { "No" });
     }
     if node.desired_role != 0 && node.desired_role != node.role {
-        add_line(&mut page, "Becomes:", node.desired_role().word());
+        add_line(&mut page, "Becomes:", node.desired_role().label());
     }
     add_line(&mut page, "Certificate:", &time::validity(node.certificate_not_after_ms, now_ms));
     if !node.version.is_empty() {
@@ -246,7 +246,7 @@ pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut S
     let status = session.status().await?;
     let connected_node = [SELF.to_owned()];
     let references = if references.is_empty() { &connected_node[..] } else { references };
-    tasks::of_each(references, listing, session, async |session, reference| {
+    tasks::print_for_each(references, listing, session, async |session, reference| {
         let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?.id;
         Ok(v1::ListRequest { node, ..Default::default() })
     })

@@ -3,7 +3,7 @@
 
 use clap::Args;
 use serde_json::{Value, json};
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, Role};
 use wardroom_report::Report;
@@ -72,7 +72,7 @@ pub async fn update(update: &NodeUpdate, session: &mut Session) -> Result<(), Re
 /// Promotes or demotes nodes. Prints the same messages as Docker, even for a node that already has the role.
 pub async fn set_role(nodes: &NodeChange, role: Role, session: &mut Session) -> Result<(), Report> {
     let mut documents = Vec::new();
-    let outcome = batch::each(&nodes.references, session, async |session, reference| {
+    let outcome = batch::for_each(&nodes.references, session, async |session, reference| {
         let Some(RoleResult { node_id, is_changed }) = set_node_role(reference, role, session).await? else {
             return Ok(());
         };
@@ -105,7 +105,7 @@ fn check_name(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
     }
     let choices: Vec<String> = matching_nodes
         .iter()
-        .map(|node| format!("{} ({})", node.id, enum_names::node_state(node.state).to_lowercase()))
+        .map(|node| format!("{} ({})", node.id, enum_names::node_state_name(node.state).to_lowercase()))
         .collect();
     Err(Report::usage(format!("node {reference} is ambiguous ({} matches found)", matching_nodes.len()))
         .hint(format!("specify one of these ids: {}", choices.join(" or "))))
@@ -153,7 +153,7 @@ async fn send_update(
 ) -> Result<Option<v1::UpdateNodeResponse>, Report> {
     let reference = request.reference.clone();
     let ask = if request.role() == Role::Worker { ask_if_manager(&reference, session).await? } else { Ask::Never };
-    let plan = update_plan(&request).about(Kind::Node);
+    let plan = update_plan(&request).with_kind(Kind::Node);
     if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(None);
     }
@@ -171,7 +171,7 @@ fn update_plan(request: &v1::UpdateNodeRequest) -> Plan {
             .caution("the node's copy of the cluster state and its keys will be erased"),
         (_, v1::Availability::Drain) => Plan::new(format!("Drain {name}"), "drain it", name),
         (_, v1::Availability::Unspecified) => Plan::new(format!("Change the labels of {name}"), "change them", name),
-        (_, availability) => Plan::new(format!("Set {name} to {}", availability.word()), "change it", name),
+        (_, availability) => Plan::new(format!("Set {name} to {}", availability.label()), "change it", name),
     }
 }
 
@@ -187,7 +187,7 @@ pub async fn remove(remove: &NodeRm, session: &mut Session) -> Result<(), Report
         let mut request =
             v1::RemoveNodeRequest { reference: reference.to_owned(), force: remove.force, ..Default::default() };
         let plan = Plan::new(format!("Remove {reference}"), "remove it", reference)
-            .about(Kind::Node)
+            .with_kind(Kind::Node)
             .caution("to rejoin the cluster, the machine will need a join token");
         if !session.approve_request(ask_if_manager(reference, session).await?, &mut request, plan).await? {
             return Ok(None);

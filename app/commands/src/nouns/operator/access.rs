@@ -3,10 +3,10 @@
 
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_report::Report;
-use wardroom_view::access::history::{self, Reader, Span};
-use wardroom_view::access::{self, Reach, Way};
+use wardroom_view::access::history::{self, Reader, TimeSpan};
+use wardroom_view::access::{self, AccessReason, OperatorAccess};
 use wardroom_view::format::{count, service_name};
 use wardroom_view::members;
 
@@ -15,17 +15,18 @@ use crate::session::Session;
 use crate::time;
 
 async fn read_view(session: &Session) -> Result<ClusterView, Report> {
-    session.view_with("teams", &[Kind::Cluster, Kind::Teams, Kind::Monitoring, Kind::Operator, Kind::Service]).await
+    session
+        .view_requiring("teams", &[Kind::Cluster, Kind::Teams, Kind::Monitoring, Kind::Operator, Kind::Service])
+        .await
 }
 
 /// Prints who can read the secret, and who could read its current value before.
-// RENAME: print_secret_access
-pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Report> {
+pub async fn print_secret_access(reference: &str, session: &mut Session) -> Result<(), Report> {
     let view = read_view(session).await?;
     let secret = session.secret(reference).await?;
     let readers = access::readers(&view, &secret);
     let former = former_readers(&view, &secret);
-    let owner = access::owner(&view, &secret.name).map(|team| &team.name);
+    let owner = access::owning_team(&view, &secret.name).map(|team| &team.name);
     let mut services: Vec<&str> = view.services_granted(&secret.id).map(service_name).collect();
     services.sort_unstable();
 
@@ -35,17 +36,17 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
             "team": owner,
             "services": services,
             "operators": readers.iter().map(|(operator, way)| reader_json(operator, way)).collect::<Value>(),
-            "former_operators": former.iter().map(crate::nouns::secret::exposure::reader).collect::<Value>(),
-            "also": access::unnamed_admins(&view),
+            "former_operators": former.iter().map(crate::nouns::secret::exposure::reader_json).collect::<Value>(),
+            "also": access::describe_implicit_admins(&view),
         }));
     }
 
     let table = Table::with_rows(&readers)
         .column("WHO", |(operator, _)| &operator.name)
-        .column("ROLE", |(operator, _)| operator.role().word())
+        .column("ROLE", |(operator, _)| operator.role().label())
         .column("TEAM", |(operator, _)| &operator.team)
         .column("CAN", |(operator, way)| way.rights(operator))
-        .column("WHY", |(_, way)| way.reason())
+        .column("WHY", |(_, way)| way.text())
         .build();
     session.output.table(&table)?;
     session.output.flush()?;
@@ -57,7 +58,7 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
     session.output.info(&format!(
         "{owner} owns {}. The following also have admin access: {}.",
         secret.name,
-        access::unnamed_admins(&view)
+        access::describe_implicit_admins(&view)
     ));
     if !former.is_empty() {
         let former: Vec<String> = former.iter().map(Reader::text).collect();
@@ -71,10 +72,10 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
     Ok(())
 }
 
-fn reader_json(operator: &v1::Operator, way: &Way<'_>) -> Value {
+fn reader_json(operator: &v1::Operator, way: &AccessReason<'_>) -> Value {
     json!({
-        "name": operator.name, "role": operator.role().word(), "team": operator.team,
-        "can": way.rights(operator), "why": way.reason(),
+        "name": operator.name, "role": operator.role().label(), "team": operator.team,
+        "can": way.rights(operator), "why": way.text(),
     })
 }
 
@@ -83,7 +84,7 @@ fn former_readers(view: &ClusterView, secret: &v1::Secret) -> Vec<Reader> {
     let Some(current) = secret.current_version() else { return Vec::new() };
     // An earlier version may have had the same value, so the search starts at the first such version.
     let Some(first) = secret.versions_with_value_of(current).next() else { return Vec::new() };
-    let mut readers = history::readers(view, secret, Span::since(first.created_at_ms), time::now_ms());
+    let mut readers = history::readers_during(view, secret, TimeSpan::since(first.created_at_ms), time::now_ms());
     readers.retain(|reader| reader.is_former);
     readers
 }
@@ -91,18 +92,19 @@ fn former_readers(view: &ClusterView, secret: &v1::Secret) -> Vec<Reader> {
 /// Prints the operator's role and team, and the secrets that it can read.
 pub async fn print_operator_access(reference: &str, session: &mut Session) -> Result<(), Report> {
     let view = read_view(session).await?;
-    let operator: v1::Operator = session.explained(session.find(reference).await, Kind::Operator, reference).await?;
+    let operator: v1::Operator =
+        session.explain_result(session.find(reference).await, Kind::Operator, reference).await?;
     let mut secrets = session.secrets().await?;
     secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
-    let reach = Reach::of(&view, &operator);
-    let readable: Vec<(&v1::Secret, Way<'_>)> =
-        secrets.iter().filter_map(|secret| Some((secret, reach.way(secret)?))).collect();
+    let reach = OperatorAccess::new(&view, &operator);
+    let readable: Vec<(&v1::Secret, AccessReason<'_>)> =
+        secrets.iter().filter_map(|secret| Some((secret, reach.reason_for(secret)?))).collect();
 
     if session.output.is_json() {
         let mut document = super::list::document(&operator);
         document["reaches"] = readable
             .iter()
-            .map(|(secret, way)| json!({ "secret": secret.name, "can": way.rights(&operator), "why": way.reason() }))
+            .map(|(secret, way)| json!({ "secret": secret.name, "can": way.rights(&operator), "why": way.text() }))
             .collect();
         return session.output.json(&document);
     }
@@ -111,23 +113,23 @@ pub async fn print_operator_access(reference: &str, session: &mut Session) -> Re
         Some(team) => format!("in team {} ({})", team.name, team.patterns.join(" ")),
         None => "without a team".to_owned(),
     };
-    let credentials = members::comes_in_with(&operator);
+    let credentials = members::authentication_method(&operator);
     session.output.line(&format!(
         "{} has the role {} {team}, and authenticates with {credentials}.",
         operator.name,
-        operator.role().word()
+        operator.role().label()
     ))?;
     session.output.line(&format!("Can read {} of {}.", readable.len(), count(secrets.len(), "secret")))?;
 
     // If the role alone gives access to every listed secret, the table would add nothing.
-    let is_all_by_role = readable.iter().all(|(_, way)| matches!(way, Way::Role(_)));
+    let is_all_by_role = readable.iter().all(|(_, way)| matches!(way, AccessReason::Role(_)));
     if is_all_by_role && operator.role() != v1::OperatorRole::Viewer {
         return Ok(());
     }
     let table = Table::with_rows(&readable)
         .column("SECRET", |(secret, _)| &secret.name)
         .column("CAN", |(_, way)| way.rights(&operator))
-        .column("WHY", |(_, way)| way.reason())
+        .column("WHY", |(_, way)| way.text())
         .build();
     session.output.line("")?;
     session.output.table(&table)

@@ -47,7 +47,7 @@ impl ExposedValue {
 
     /// Describes how the value is rotated, automatically or manually.
     fn rotation_text(&self) -> String {
-        match (self.replacement(), wardroom_view::sources::followed(&self.secret)) {
+        match (self.replacement(), wardroom_view::sources::follow_settings(&self.secret)) {
             (Some(_), Some(follow)) => format!("gets a new value from {}", follow.from),
             (Some(_), None) => "gets a generated value".to_owned(),
             (None, Some(follow)) => format!("manual: change it at {}", follow.from),
@@ -73,10 +73,10 @@ impl Records {
 
     /// Lists the current values that this operator may know. Returns `None` if no such operator has lost any access.
     fn exposed_values(&self, name: &str) -> Option<Vec<ExposedValue>> {
-        let past = PastAccess::of(name, history(&self.view), former_operators(&self.view), time::now_ms());
+        let past = PastAccess::for_operator(name, history(&self.view), former_operators(&self.view), time::now_ms());
         let mut exposed_values = Vec::new();
         for secret in &self.secrets {
-            if let Some(knowledge) = past.of_current(secret) {
+            if let Some(knowledge) = past.knowledge_of_current(secret) {
                 exposed_values.push(ExposedValue { secret: secret.clone(), knowledge });
             }
         }
@@ -88,7 +88,7 @@ fn table(name: &str, exposed_values: &[ExposedValue]) -> Table {
     Table::with_rows(exposed_values)
         .column("SECRET", |value| &value.secret.name)
         .column("VERSION", |value| format!("v{}", value.secret.current))
-        .column("WHY", |value| format!("{name} {}", value.knowledge.words()))
+        .column("WHY", |value| format!("{name} {}", value.knowledge.text()))
         .column("ROTATION", ExposedValue::rotation_text)
         .build()
 }
@@ -105,7 +105,7 @@ pub async fn note_exposed_values(operators: &[&str], session: &mut Session) -> R
         session.output.note(&format!(
             "{name} set or could read {}: {}; to rotate them, run `wardroom operator exposure --rotate {name}`",
             count(names.len(), "current value"),
-            wardroom_view::copies::list(&names)
+            wardroom_view::copies::abbreviated_list(&names)
         ));
     }
     Ok(())
@@ -148,7 +148,7 @@ async fn rotate(
     plan.listing = Some(table(name, exposed_values).into());
     if !session.approve_plan(Ask::Always, plan).await? {
         // The command only makes a plan, so it just checks that each rotation could run.
-        return batch::each(automatic, session, async |session, secret| {
+        return batch::for_each(automatic, session, async |session, secret| {
             // The request needs no value for the managers to check the secret's source.
             let request = v1::RotateSecretRequest { reference: secret.to_owned(), ..Default::default() };
             check_runnable(&session.leader_plan(&request, Kind::Secret, secret).await?)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use wardroom_api::{Word, v1};
+use wardroom_api::{Labeled, v1};
 use wardroom_report::Report;
 
 use crate::arguments::List;
@@ -19,7 +19,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         session.output.note("anyone who can access the Docker Engine of a Swarm manager is an admin");
     }
     let mut operators = session.operators().await?;
-    operators.retain(|operator| filters.named(&operator.id, &operator.name, &BTreeMap::new()));
+    operators.retain(|operator| filters.matches_object(&operator.id, &operator.name, &BTreeMap::new()));
     operators.sort_by(|a, b| natural_order(&a.name, &b.name));
     session.output.list(&operators, list.quiet, |operator| &operator.id, document, || table(&operators, time::now_ms()))
 }
@@ -28,7 +28,7 @@ fn table(operators: &[v1::Operator], now_ms: i64) -> Table {
     Table::with_rows(operators)
         .column("ID", |operator| &operator.id)
         .column("NAME", |operator| &operator.name)
-        .column("ROLE", |operator| operator.role().word())
+        .column("ROLE", |operator| operator.role().label())
         .column("CREATED", |operator| time::ago(operator.created_at_ms, now_ms))
         .column("BY", |operator| &operator.created_by)
         .column("CERTIFICATE", |operator| credentials_text(operator, now_ms))
@@ -55,7 +55,7 @@ fn credentials_text(operator: &v1::Operator, now_ms: i64) -> String {
 pub(super) fn document(operator: &v1::Operator) -> Value {
     object!(operator =>
         id, name, team, unix_user,
-        role: operator.role().word(),
+        role: operator.role().label(),
         created: time::rfc3339(operator.created_at_ms),
         created_by, certificate_fingerprint, certificate_issuer,
         certificate_not_before: time::rfc3339(operator.certificate_not_before_ms),

@@ -16,7 +16,7 @@ use clap::Args;
 use clap::Subcommand;
 use serde_json::json;
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{Host, Word};
+use wardroom_api::{Host, Labeled};
 use wardroom_ca::{Bundle, KeyRequest};
 use wardroom_keys::OsRandom;
 use wardroom_report::{Exit, Report, sanitize};
@@ -186,7 +186,7 @@ impl Issuance<'_> {
 pub async fn add(add: &OperatorAdd, session: &mut Session) -> Result<(), Report> {
     // An older manager would ignore the team and the Unix user, and add an operator with unlimited access.
     if add.team.is_some() || add.unix_user.is_some() {
-        session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
+        session.view_requiring("teams and Unix users", &[Kind::Cluster]).await?;
     }
     check_not_empty(add.team.as_deref())?;
     check_not_empty(add.unix_user.as_deref())?;
@@ -285,7 +285,7 @@ async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session
             "{done} {} as {}. The key is in {}: send that file to the operator securely, then delete it here. The \
              operator then runs: wardroom context create NAME --bundle FILE",
             add.name,
-            add.role.word(),
+            add.role.label(),
             out.display()
         ),
     );
@@ -298,8 +298,7 @@ async fn exists(name: &str, session: &Session) -> bool {
 
 /// If the user has renewed the certificate that their current context uses, stores the new one in that context.
 fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Report> {
-    let ClusterEndpoint { place: EndpointKind::Managers { bundle: path, .. }, context: Some(context) } =
-        &session.target
+    let ClusterEndpoint { kind: EndpointKind::Managers { bundle: path, .. }, context: Some(context) } = &session.target
     else {
         return Ok(());
     };
@@ -331,7 +330,7 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
         return Ok(());
     };
 
-    let role = add.role.word();
+    let role = add.role.label();
     session.output.created(CreatedKind::Operator, &add.name, format!("Unix user {user} now has the role {role}"));
     let document =
         json!({ "id": id, "name": add.name, "role": role, "team": add.team, "unix_user": user, "index": index });
@@ -390,7 +389,7 @@ fn context_to_create(add: &OperatorAdd) -> Result<Option<String>, Report> {
     };
     let name = if requested_name.is_empty() { &add.name } else { requested_name };
     context_store::check_name(name)?;
-    let directory = context_store::folder(&endpoint::environment).ok_or_else(endpoint::no_config_dir)?;
+    let directory = context_store::config_dir(&endpoint::environment).ok_or_else(endpoint::no_config_dir_error)?;
     if context_store::Contexts::load(&directory)?.names().contains(&name.as_str()) {
         return Err(Report::new(Exit::Conflict, format!("context \"{name}\" already exists"))
             .hint("choose another name: --save-context=NAME"));
@@ -399,7 +398,7 @@ fn context_to_create(add: &OperatorAdd) -> Result<Option<String>, Report> {
 }
 
 fn create_context(name: &str, bundle: &Bundle) -> Result<(), Report> {
-    let directory = context_store::folder(&endpoint::environment).ok_or_else(endpoint::no_config_dir)?;
+    let directory = context_store::config_dir(&endpoint::environment).ok_or_else(endpoint::no_config_dir_error)?;
     context_store::change(&directory, |contexts| {
         contexts.add(name, &Host::Managers(bundle.managers.clone()), Some(bundle))
     })
@@ -413,7 +412,7 @@ fn print_result(
     context: Option<&str>,
     session: &mut Session,
 ) -> Result<(), Report> {
-    let role = add.role.word();
+    let role = add.role.label();
     if session.output.is_json() {
         return session.output.json(&json!({
             "id": answer.id,

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use wardroom_api::teams::owns;
 use wardroom_api::v1::{self, Kind, OperatorRole, PlanAction};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_report::Exit;
 use wardroom_report::Report;
-use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_spec::duration;
 use wardroom_view::access::history::former_operators;
 use wardroom_view::access::history::history;
-use wardroom_view::access::{self, Reach};
-use wardroom_view::due::SOON_MS;
+use wardroom_view::access::{self, OperatorAccess};
+use wardroom_view::due::WARNING_PERIOD_MS;
 use wardroom_view::exposure::known_values::PastAccess;
 use wardroom_view::format::{count, service_name};
 use wardroom_view::{copies, members, time};
@@ -34,11 +34,11 @@ struct Access {
 
 impl Access {
     fn of(view: &ClusterView, operator: &v1::Operator) -> Self {
-        let reach = Reach::of(view, operator);
-        let secrets = view.secrets.values().filter(|secret| reach.way(secret).is_some());
+        let reach = OperatorAccess::new(view, operator);
+        let secrets = view.secrets.values().filter(|secret| reach.reason_for(secret).is_some());
         let services = match (operator.role(), access::team_of(view, operator)) {
             (OperatorRole::Runner | OperatorRole::Viewer, _) => Vec::new(),
-            (_, Some(team)) => access::services(view, team),
+            (_, Some(team)) => access::team_services(view, team),
             (_, None) => view.services.values().collect(),
         };
         Self {
@@ -63,7 +63,7 @@ impl Access {
         ];
         for (subject, names) in differences {
             if !names.is_empty() {
-                plan.step(PlanAction::Swap, subject, copies::list(&Vec::from_iter(names)));
+                plan.step(PlanAction::Swap, subject, copies::abbreviated_list(&Vec::from_iter(names)));
             }
         }
     }
@@ -71,7 +71,7 @@ impl Access {
 
 pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
     let name = &add.name;
-    let role = add.role.word();
+    let role = add.role.label();
     let credentials = match &add.unix_user {
         Some(user) => format!("{role} as the Unix user {user}, on every manager's local socket"),
         None if add.role == OperatorRole::Runner => "a token for CI jobs, shown only once and not stored".to_owned(),
@@ -91,7 +91,7 @@ pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
 
 /// Describes the role and team that the request sets, such as `viewer in team shop`.
 pub fn describe_role_and_team(request: &v1::UpdateOperatorRequest) -> String {
-    let role = if request.role() == OperatorRole::Unspecified { "" } else { request.role().word() };
+    let role = if request.role() == OperatorRole::Unspecified { "" } else { request.role().label() };
     let team = match request.team.as_deref() {
         None => String::new(),
         Some("") => "without a team".to_owned(),
@@ -136,8 +136,9 @@ pub fn renew(existing: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Pla
             None => old_expiry_ms.abs_diff(existing.created_at_ms),
         };
         let new_expiry_ms = now_ms.saturating_add_unsigned(lifetime_ms);
-        expiry = format!("expires {} UTC (was {})", time::date(new_expiry_ms), time::date(old_expiry_ms));
-        if renew.expiry.is_none() && new_expiry_ms < now_ms + SOON_MS {
+        expiry =
+            format!("expires {} UTC (was {})", time::date_and_time(new_expiry_ms), time::date_and_time(old_expiry_ms));
+        if renew.expiry.is_none() && new_expiry_ms < now_ms + WARNING_PERIOD_MS {
             let when = time::relative(now_ms, new_expiry_ms);
             plan.warn(format!("it will expire again {when}; specify a longer validity"));
         }
@@ -153,7 +154,7 @@ pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> 
     plan.step(
         PlanAction::Cut,
         name,
-        format!("{}; open connections are closed immediately", members::operator_role(&operator)),
+        format!("{}; open connections are closed immediately", members::operator_role_label(&operator)),
     );
     let admins = view.operators.values().filter(|other| other.role() == OperatorRole::Admin).count();
     if operator.role() == OperatorRole::Admin && admins == 1 {
@@ -163,7 +164,7 @@ pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> 
     let exposed = exposed_secrets(&view, &operator);
     if !exposed.is_empty() {
         let values = count(exposed.len(), "current value");
-        let names = copies::list(&exposed);
+        let names = copies::abbreviated_list(&exposed);
         plan.warn(format!("{name} could read {values}, which you should rotate afterwards: {names}"));
     }
     Ok(plan)
@@ -171,13 +172,13 @@ pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> 
 
 /// Returns the sorted names of the secrets whose current value the operator can read, or has set or could read before.
 fn exposed_secrets(view: &ClusterView, operator: &v1::Operator) -> Vec<String> {
-    let reach = Reach::of(view, operator);
-    let past = PastAccess::of(&operator.name, history(view), former_operators(view), crate::time::now_ms());
+    let reach = OperatorAccess::new(view, operator);
+    let past = PastAccess::for_operator(&operator.name, history(view), former_operators(view), crate::time::now_ms());
     let mut names: Vec<String> = view
         .secrets
         .values()
-        .filter(|secret| secret.current != 0 && !secret.name.starts_with(CONFIG))
-        .filter(|secret| reach.way(secret).is_some() || past.of_current(secret).is_some())
+        .filter(|secret| secret.current != 0 && !secret.name.starts_with(CONFIG_PREFIX))
+        .filter(|secret| reach.reason_for(secret).is_some() || past.knowledge_of_current(secret).is_some())
         .map(|secret| secret.name.clone())
         .collect();
     names.sort();
@@ -245,10 +246,10 @@ pub async fn remove_team(name: &str, session: &Session) -> Result<Plan, Report> 
     let Access { secrets, services } = Access::of_team(&view, name);
     for (noun, names) in [("secret", secrets), ("service", services)] {
         if !names.is_empty() {
-            plan.step(PlanAction::Keep, count(names.len(), noun), copies::list(&Vec::from_iter(names)));
+            plan.step(PlanAction::Keep, count(names.len(), noun), copies::abbreviated_list(&Vec::from_iter(names)));
         }
     }
-    let members = access::members(&view, team);
+    let members = access::team_members(&view, team);
     if !members.is_empty() {
         plan.refuse(format!(
             "team {name} still has members: {}; remove them, or move them to another team",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1;
 use wardroom_ca::{JoinToken, RunnerToken};
 use wardroom_report::Report;
@@ -55,7 +55,7 @@ pub(super) async fn add_runner(add: &OperatorAdd, issuance: Issuance<'_>, sessio
         return session.output.json(&json!({
             "id": answer.id,
             "name": add.name,
-            "role": add.role.word(),
+            "role": add.role.label(),
             "secrets": secrets,
             "claims": identity.as_ref().map(|identity| &identity.claims),
             "token": token,
@@ -89,7 +89,7 @@ fn explain_identity_token(identity: &v1::JobIdentity, session: &Session) {
     let claims: Vec<String> = identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect();
     let claims = claims.join(", ");
     session.output.info(&format!("A job must present all of these claims from {}: {claims}", identity.issuer));
-    if identity.takes_tag_for_branch() {
+    if identity.accepts_tag_as_branch() {
         session.output.warn(
             "ref also matches a tag with that name; use --claim ref_path=refs/heads/NAME and \
              --claim ref_protected=true instead",
@@ -109,7 +109,7 @@ pub fn runner_patterns(add: &OperatorAdd) -> Vec<String> {
 /// Parses the identity that CI jobs must prove to use the token. Returns `None` without `--issuer`.
 fn parse_identity(add: &OperatorAdd) -> Result<Option<v1::JobIdentity>, Report> {
     let Some(issuer) = &add.issuer else { return Ok(None) };
-    if !job_identity::is_issuer(issuer) {
+    if !job_identity::is_secure_url(issuer) {
         return Err(Report::usage(format!("{} is not a valid issuer URL", sanitize(issuer)))
             .hint("use --issuer https://HOST; for GitHub, use https://token.actions.githubusercontent.com"));
     }

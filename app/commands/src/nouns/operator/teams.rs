@@ -69,7 +69,7 @@ pub struct TeamUpdate {
 const FEATURE: &str = "teams";
 
 pub async fn create(name: &str, patterns: &[String], session: &mut Session) -> Result<(), Report> {
-    session.view_with(FEATURE, &[Kind::Cluster]).await?;
+    session.view_requiring(FEATURE, &[Kind::Cluster]).await?;
     let request = v1::CreateTeamRequest { name: name.to_owned(), patterns: patterns.to_vec() };
     if !session.approve(Ask::Never, Calls::of(&request), plans::create_team(name, patterns, session)).await? {
         return Ok(());
@@ -84,7 +84,7 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
     if add.is_empty() && remove.is_empty() {
         return Err(Report::usage("nothing to change").hint("specify --add PATTERN or --rm PATTERN"));
     }
-    session.view_with(FEATURE, &[Kind::Cluster]).await?;
+    session.view_requiring(FEATURE, &[Kind::Cluster]).await?;
     let request = v1::UpdateTeamRequest { name: name.clone(), add: add.clone(), remove: remove.clone() };
     if !session.approve(Ask::Never, Calls::of(&request), plans::update_team(&request, session)).await? {
         return Ok(());
@@ -108,26 +108,27 @@ async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(
 
     let view = session.view(&[Kind::Cluster, Kind::Teams, Kind::Service, Kind::Secret]).await?;
     let Some(team) = access::teams(&view).iter().find(|team| team.name == name) else { return Ok(()) };
-    let services = access::services(&view, team);
+    let services = access::team_services(&view, team);
     let secret_count = view.secrets.values().filter(|secret| owns(&team.patterns, &secret.name)).count();
     let owned = format!("{} and {}", count(secret_count, "secret"), count(services.len(), "service"));
     session.output.info(&format!("Team {name} ({}) owns {owned}.", team.patterns.join(" ")));
 
-    let granted = services.into_iter().flat_map(access::granted).filter_map(|id| view.secrets.get(id));
+    let granted = services.into_iter().flat_map(access::granted_secret_ids).filter_map(|id| view.secrets.get(id));
     let mut shared: Vec<String> =
         granted.filter(|secret| !owns(&team.patterns, &secret.name)).map(|secret| secret.name.clone()).collect();
     shared.sort();
     shared.dedup();
     if !shared.is_empty() {
-        session
-            .output
-            .note(&format!("through the team's services, its members can also read {}", copies::list(&shared)));
+        session.output.note(&format!(
+            "through the team's services, its members can also read {}",
+            copies::abbreviated_list(&shared)
+        ));
     }
     Ok(())
 }
 
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
-    session.view_with(FEATURE, &[Kind::Cluster]).await?;
+    session.view_requiring(FEATURE, &[Kind::Cluster]).await?;
     batch::change(names, session, async |session, name| {
         let request = v1::RemoveTeamRequest { name: name.to_owned() };
         if !session.approve(Ask::Never, Calls::of(&request), plans::remove_team(name, session)).await? {
@@ -142,7 +143,7 @@ pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Repor
 
 pub async fn list(session: &mut Session) -> Result<(), Report> {
     let kinds = [Kind::Cluster, Kind::Teams, Kind::Operator, Kind::Node, Kind::Service];
-    let view = session.view_with(FEATURE, &kinds).await?;
+    let view = session.view_requiring(FEATURE, &kinds).await?;
     let mut teams = access::teams(&view).to_vec();
     teams.sort_by(|a, b| natural_order(&a.name, &b.name));
     session.output.list(&teams, false, |team| &team.name, |team| document(&view, team), || table(&view, &teams))
@@ -157,8 +158,8 @@ fn document(view: &ClusterView, team: &v1::Team) -> Value {
     json!({
         "name": team.name,
         "patterns": team.patterns,
-        "members": access::members(view, team),
-        "services": access::services(view, team).into_iter().map(service_name).collect::<Vec<_>>(),
-        "nodes": access::nodes(view, team),
+        "members": access::team_members(view, team),
+        "services": access::team_services(view, team).into_iter().map(service_name).collect::<Vec<_>>(),
+        "nodes": access::team_hostnames(view, team),
     })
 }

@@ -40,7 +40,7 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     if team.is_none() && update.role.is_none() {
         return Err(Report::usage("nothing to change").hint("specify --team, --no-team or --role"));
     }
-    session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
+    session.view_requiring("teams and Unix users", &[Kind::Cluster]).await?;
 
     let reference = &update.reference;
     let role = update.role.unwrap_or_default().into();

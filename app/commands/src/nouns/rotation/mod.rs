@@ -3,13 +3,13 @@
 use clap::Args;
 use clap::Subcommand;
 use serde_json::{Value, json};
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, RotationAction};
 use wardroom_report::{Exit, Report};
 use wardroom_view::Capabilities;
 use wardroom_view::format::count;
-use wardroom_view::rotations::{self, Count};
+use wardroom_view::rotations::{self, TaskCounts};
 
 use crate::arguments::Inspect;
 use crate::arguments::References;
@@ -84,7 +84,7 @@ async fn fetch_rotations(secret: Option<&str>, session: &Session) -> Result<Vec<
     let request = v1::ListRequest { secret: secret.unwrap_or_default().to_owned(), ..Default::default() };
     let answer = session.list(request).await;
     let (_, mut rotations): (_, Vec<v1::Rotation>) =
-        session.explained(answer, Kind::Secret, secret.unwrap_or_default()).await?;
+        session.explain_result(answer, Kind::Secret, secret.unwrap_or_default()).await?;
     rotations.sort_by(|a, b| b.started_at_ms.cmp(&a.started_at_ms).then_with(|| a.id.cmp(&b.id)));
     Ok(rotations)
 }
@@ -129,19 +129,19 @@ pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report
 fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) -> Table {
     let tasks_heading = if capabilities.verifies_deliveries { "VERIFIED" } else { "RUNNING" };
     Table::with_rows(rotations)
-        .column("ID", |rotation| crate::tasks::short(&rotation.id))
+        .column("ID", |rotation| crate::tasks::short_id(&rotation.id))
         .column("SECRET", |rotation| &rotation.secret_name)
         .column("VERSIONS", |rotation| match rotation.from {
             0 => format!("- -> v{}", rotation.to),
             from => format!("v{from} -> v{}", rotation.to),
         })
-        .column("PHASE", verdict::rotation::phase)
+        .column("PHASE", verdict::rotation::phase_text)
         .column(tasks_heading, |rotation| {
-            let Count { tasks, verified, .. } = rotations::count(rotation);
+            let TaskCounts { tasks, verified, .. } = rotations::task_counts(rotation);
             format!("{verified}/{tasks}")
         })
         .column("STARTED", |rotation| time::ago(rotation.started_at_ms, now_ms))
-        .column("CAUSE", |rotation| rotation.cause().word())
+        .column("CAUSE", |rotation| rotation.cause().label())
         .column("BY", |rotation| &rotation.actor)
         .column("MESSAGE", |rotation| &rotation.message)
         .build()
@@ -192,7 +192,7 @@ fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
     };
     let mut plan = Plan::new(format!("{title} the rotation of {name} to v{to}"), verb, name);
     if !rotations::is_running(rotation) {
-        plan.refuse(format!("the rotation of {name} has already finished: {}", rotation.phase().word()));
+        plan.refuse(format!("the rotation of {name} has already finished: {}", rotation.phase().label()));
         return plan;
     }
     if rotation.phase() == v1::RotationPhase::RollingBack {

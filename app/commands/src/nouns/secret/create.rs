@@ -19,7 +19,7 @@ use crate::output::CreatedKind;
 use crate::output::Plan;
 use crate::output::{Ask, PlanRefusal};
 use crate::session::{Calls, Session};
-use crate::time::End;
+use crate::time::Expiry;
 
 #[derive(Debug, Args)]
 pub struct SecretCreate {
@@ -37,8 +37,8 @@ pub struct SecretCreate {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub max_age: Option<Duration>,
     /// Set when the value expires (default for a certificate: its expiry date)
-    #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
-    pub expires: Option<End>,
+    #[arg(long, value_name = "DATE|DURATION", value_parser = Expiry::parse)]
+    pub expires: Option<Expiry>,
     #[command(flatten)]
     pub next: RotationSchedule,
     /// After a rotation, run this hook to revoke the old value with its provider

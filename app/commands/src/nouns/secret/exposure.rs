@@ -7,20 +7,20 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Value, json};
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, AuditFilter, AuditRecord};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::access::history::Reader;
-use wardroom_view::backups::Containing;
-use wardroom_view::exposure::{self, Exposure, Holder, Leaked, Step};
+use wardroom_view::backups::BackupWithValue;
+use wardroom_view::exposure::{self, Exposure, Holder, LeakedVersion, Step};
 use wardroom_view::members;
 
-use crate::nouns::secret::requests::{followed, missing_version_error, split_version};
+use crate::nouns::secret::requests::{follow_settings, missing_version_error, split_version};
 use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
 use crate::session::Session;
 use crate::time;
-use crate::verdict::{Facts, leftovers};
+use crate::verdict::{VerdictInputs, leftovers};
 
 #[derive(Debug, Args)]
 pub struct SecretExposure {
@@ -49,14 +49,14 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
         Err(_) => (name, number),
     };
     // The report uses the secret from the view, which may be newer than the one from the lookup.
-    let Some(leaked) = Leaked::find(&view, name, number, &records) else {
+    let Some(leaked) = LeakedVersion::find(&view, name, number, &records) else {
         let secret = lookup?;
         return Err(missing_version_error(&secret, number));
     };
-    let exposure = Exposure::of(&view, &leaked, &records, time::now_ms());
+    let exposure = Exposure::analyze(&view, &leaked, &records, time::now_ms());
 
     if let Some(path) = &arguments.report {
-        let markdown = exposure.markdown(&members::cluster_name(&view), time::now_ms());
+        let markdown = exposure.to_markdown(&members::cluster_name(&view), time::now_ms());
         if path.as_os_str() == "-" {
             return session.output.text(&markdown);
         }
@@ -66,7 +66,7 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
     if session.output.is_json() {
         return session.output.json(&document(&exposure));
     }
-    let has_source = lookup.as_ref().is_ok_and(|secret| followed(secret).is_some());
+    let has_source = lookup.as_ref().is_ok_and(|secret| follow_settings(secret).is_some());
     print(&exposure, has_source, &session.output)
 }
 
@@ -89,21 +89,26 @@ fn write_new_file(path: &Path, text: &str) -> Result<(), Report> {
 
 /// Prints the report as text. `has_source` says whether a rotation gets its new value from a source.
 fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), Report> {
-    output.line(&format!("Who had {} {}, {} (UTC):", exposure.secret, exposure.version_names(), exposure.period()))?;
+    output.line(&format!(
+        "Who had {} {}, {} (UTC):",
+        exposure.secret_name,
+        exposure.version_names(),
+        exposure.describe_period()
+    ))?;
     let holders = Table::of(&[WHO, WHERE, WHEN, NOW], &exposure.holders, &());
     if exposure.holders.is_empty() {
-        output.line(exposure.without_holders())?;
+        output.line(exposure.no_holders_text())?;
     } else {
         output.text(&holders.render())?;
     }
-    for sentence in &exposure.others {
+    for sentence in &exposure.other_exposure {
         output.line(&sanitize(sentence))?;
     }
 
     output.text("\n")?;
     print_steps(exposure, output)?;
     if let Some(step) = exposure.next_step() {
-        output.line(&format!("Next: {}", output.advice.complete(&step.command)))?;
+        output.line(&format!("Next: {}", output.advice.add_options(&step.command)))?;
         if step.is_rotation && !has_source {
             output.line("Add the new value to that command: a FILE, - to type or pipe it, or --generate 32.")?;
         }
@@ -113,15 +118,15 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     }
 
     output.text("\nWhat wardroom cannot know or do:\n")?;
-    exposure.limits.iter().try_for_each(|sentence| output.line(sentence))
+    exposure.limitations.iter().try_for_each(|sentence| output.line(sentence))
 }
 
 fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     let done = format!("{} of {} done", exposure.steps_done(), exposure.steps.len());
-    output.text(&format!("Steps to contain the leak, {done} ({}):\n", exposure.state()))?;
+    output.text(&format!("Steps to contain the leak, {done} ({}):\n", exposure.describe_state()))?;
     let mut steps = Table::without_headings();
     for step in &exposure.steps {
-        steps.row([if step.is_done { "done" } else { "open" }, step.goal.text(), &step.proof]);
+        steps.row([if step.is_done { "done" } else { "open" }, step.goal.text(), &step.detail]);
     }
     output.text(&steps.render())
 }
@@ -131,7 +136,7 @@ fn steps_json(exposure: &Exposure) -> Value {
 }
 
 fn step_json(step: &Step) -> Value {
-    let Step { goal, is_done, proof, command, sql, .. } = step;
+    let Step { goal, is_done, detail: proof, command, sql, .. } = step;
     json!({ "goal": goal.text(), "done": is_done, "proof": proof, "command": command, "sql": sql })
 }
 
@@ -144,49 +149,48 @@ fn holder_json(holder: &Holder) -> Value {
         "from": time::rfc3339(holder.from_ms),
         "until": holder.until_ms().map(time::rfc3339),
         "erased": holder.is_erased(),
-        "remaining": holder.remaining,
+        "remaining": holder.remaining_file_hosts,
     })
 }
 
 fn machine_json(machine: &v1::SuspectMachine) -> Value {
-    json!({ "hostname": machine.hostname, "place": machine.place })
+    json!({ "hostname": machine.hostname, "place": machine.location })
 }
 
 fn document(exposure: &Exposure) -> Value {
     json!({
-        "secret": exposure.secret,
+        "secret": exposure.secret_name,
         "versions": exposure.versions,
         "created": time::rfc3339(exposure.created_at_ms),
         "destroyed": exposure.destroyed_at_ms.map(time::rfc3339),
         "closed": exposure.is_closed(),
         "holders": exposure.holders.iter().map(holder_json).collect::<Value>(),
-        "readers": exposure.readers.iter().map(reader).collect::<Value>(),
+        "readers": exposure.readers.iter().map(reader_json).collect::<Value>(),
         "backups": exposure.backups.iter().map(backup_json).collect::<Value>(),
-        "suspect_machines": exposure.machines.iter().map(machine_json).collect::<Value>(),
-        "others": exposure.others,
+        "suspect_machines": exposure.suspect_machines.iter().map(machine_json).collect::<Value>(),
+        "others": exposure.other_exposure,
         "steps": steps_json(exposure),
-        "limits": exposure.limits,
+        "limits": exposure.limitations,
     })
 }
 
-// RENAME: reader_json
-pub fn reader(reader: &Reader) -> Value {
+pub fn reader_json(reader: &Reader) -> Value {
     json!({
         "name": reader.name,
-        "role": reader.role.word(),
+        "role": reader.role.label(),
         "team": reader.team,
-        "why": reader.why,
-        "from": time::rfc3339(reader.time.from_ms),
-        "until": reader.time.end_ms().map(time::rfc3339),
+        "why": reader.reason,
+        "from": time::rfc3339(reader.span.from_ms),
+        "until": reader.span.end_ms().map(time::rfc3339),
         "former": reader.is_former,
     })
 }
 
-fn backup_json(backup: &Containing) -> Value {
+fn backup_json(backup: &BackupWithValue) -> Value {
     json!({
         "at": time::rfc3339(backup.at_ms),
-        "place": backup.place,
-        "by": backup.by,
+        "place": backup.location,
+        "by": backup.created_by,
         "scheduled": backup.is_scheduled,
         "removed": backup.is_removed,
     })
@@ -196,19 +200,19 @@ fn backup_json(backup: &Containing) -> Value {
 /// versions). If the secret's values are credentials in another system, also adds and prints the steps to contain a
 /// leak.
 pub(super) fn report_after_erasure(
-    facts: &Facts<'_>,
+    facts: &VerdictInputs<'_>,
     secret: &v1::Secret,
     version: u32,
     document: &mut Value,
     output: &Output,
 ) -> Result<(), Report> {
-    document["backups"] = match leftovers::backups(facts, &secret.id, version) {
+    document["backups"] = match leftovers::affected_backups(facts, &secret.id, version) {
         Ok(backups) => backups.iter().map(backup_json).collect(),
         Err(_unknown) => Value::Null,
     };
 
     // A source that is never polled creates its values itself, as a database does.
-    let source_creates_values = followed(secret).is_some_and(|follow| follow.every_ms == 0);
+    let source_creates_values = follow_settings(secret).is_some_and(|follow| follow.every_ms == 0);
     let has_credentials = !secret.credentials.is_empty() || secret.retire_hook.is_some() || source_creates_values;
     if !has_credentials {
         return Ok(());
@@ -216,8 +220,8 @@ pub(super) fn report_after_erasure(
 
     document["steps"] = Value::Null;
     let Ok(records) = facts.records else { return Ok(()) };
-    let Some(leaked) = Leaked::find(facts.view, &secret.name, version, records) else { return Ok(()) };
-    let exposure = Exposure::of(facts.view, &leaked, records, facts.now_ms);
+    let Some(leaked) = LeakedVersion::find(facts.view, &secret.name, version, records) else { return Ok(()) };
+    let exposure = Exposure::analyze(facts.view, &leaked, records, facts.now_ms);
     document["steps"] = steps_json(&exposure);
     if !output.is_json() && !exposure.credentials.is_empty() {
         print_steps(&exposure, output)?;

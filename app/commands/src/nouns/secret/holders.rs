@@ -4,7 +4,7 @@
 use serde_json::Value;
 use wardroom_api::audit::{DOCKER_SWARM, Receipt};
 use wardroom_api::v1::{self};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_view::copies::{self, swarm};
 
 use crate::output::{Table, natural_order};
@@ -38,12 +38,12 @@ pub fn json(secret: &v1::Secret, file_records: &[v1::FileRecord], view: &Cluster
                 version,
                 version_name: version_name(secret, file_record.version),
                 target: target(file_record),
-                state: file_record.state().word(),
+                state: file_record.state().label(),
                 since: time::rfc3339(file_record.since_ms),
                 proven: file_record.verified,
                 owed: file_record.erasure_pending,
                 message, never_confirmed,
-                place: copies::place(view, file_record),
+                place: copies::location(view, file_record),
                 swarm: swarm::copy_of(file_record).map(swarm_json),
                 read: is_read(file_record),
                 read_at: read_at(file_record),
@@ -105,7 +105,7 @@ fn swarm_rows(file_record: &v1::FileRecord, copy: &v1::SwarmCopy) -> Vec<SwarmRo
     }
     for user in swarm::users([file_record]) {
         let problem = if user.service.problem.is_empty() { "not verified" } else { &user.service.problem };
-        rows.push(SwarmRow::new(&user.service.name, state, &format!("{}; {problem}", user.tasks())));
+        rows.push(SwarmRow::new(&user.service.name, state, &format!("{}; {problem}", user.describe_tasks())));
     }
     for node in copy.unreachable.iter().map(|text| wardroom_api::LostSwarmNode::parse(text)) {
         let note = if node.is_removed { "the node was removed" } else { "the node is not responding" };
@@ -128,7 +128,7 @@ fn state(file_record: &v1::FileRecord) -> &'static str {
     } else if file_record.never_confirmed {
         "lost"
     } else {
-        file_record.state().word()
+        file_record.state().label()
     }
 }
 
@@ -137,9 +137,9 @@ fn receipt(file_record: &v1::FileRecord) -> String {
     if let Some(copy) = &file_record.copy
         && !copies::is_rendered(file_record)
     {
-        return format!("erasure never confirmed ({})", copy.place);
+        return format!("erasure never confirmed ({})", copy.location);
     }
-    if file_record.insertion().is_some() && wardroom_view::secrets::is_proof(file_record) {
+    if file_record.insertion().is_some() && wardroom_view::secrets::is_verified_delivery(file_record) {
         return "inserted by its template".to_owned();
     }
 
@@ -161,7 +161,7 @@ fn receipt_label(file_record: &v1::FileRecord) -> Option<&'static str> {
     }
     match v1::FileRecordState::try_from(file_record.state) {
         Ok(v1::FileRecordState::Present) if file_record.verified => Some("digest matches"),
-        Ok(v1::FileRecordState::Present) if file_record.told => Some("none: the container is running"),
+        Ok(v1::FileRecordState::Present) if file_record.assumed => Some("none: the container is running"),
         Ok(v1::FileRecordState::Present) => Some("digest does not match"),
         Ok(v1::FileRecordState::Erased) => Some("erasure confirmed"),
         Ok(v1::FileRecordState::Pending) => Some("none yet"),
@@ -217,7 +217,7 @@ mod tests {
 
     use super::*;
     use crate::fixture::nodes;
-    use crate::verdict::delivery::Proof;
+    use crate::verdict::delivery::DeliveryStatus;
 
     fn secret() -> v1::Secret {
         let version = |number, name: &str| v1::Version { number, name: name.into(), ..v1::Version::default() };
@@ -332,12 +332,12 @@ mod tests {
             let file_record = v1::FileRecord { verified, ..file_record(node, task, 2, state) };
             view.file_records.insert(file_record.id(), file_record);
         }
-        let proof = Proof::of_version(&view, "s1", 2);
+        let proof = DeliveryStatus::of_version(&view, "s1", 2);
         assert_eq!(proof.verified, ["web.1 on worker-1"]);
         assert_eq!(proof.waiting, ["web.2 on worker-2", "web.3 on worker-2"]);
         assert_eq!(proof.verified_text(), "verified in 1 task on worker-1");
         assert_eq!(proof.waiting_text(), "waiting for web.2 on worker-2, web.3 on worker-2");
-        assert_eq!(Proof::of_version(&view, "other", 2).verified_text(), "no task uses it");
+        assert_eq!(DeliveryStatus::of_version(&view, "other", 2).verified_text(), "no task uses it");
     }
 
     #[test]
@@ -346,7 +346,7 @@ mod tests {
         view.nodes.get_mut("n1").unwrap().set_state(v1::NodeState::Down);
         let file_record = file_record("n1", "web.1", 1, v1::FileRecordState::Present);
         view.file_records.insert(file_record.id(), file_record);
-        let proof = Proof::of_version(&view, "s1", 2);
+        let proof = DeliveryStatus::of_version(&view, "s1", 2);
         assert_eq!(proof.unreachable, ["web.1 on worker-1"]);
         assert_eq!(proof.verified_text(), "no task has received it yet");
     }

@@ -15,13 +15,13 @@ use clap::Args;
 use clap::Subcommand;
 use serde_json::Value;
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{ClusterObject, SOURCE, Word};
+use wardroom_api::{ClusterObject, Labeled, SOURCE};
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_spec::duration;
 use wardroom_view::copies::Copies;
-use wardroom_view::secrets::ends_at_ms;
-use wardroom_view::states::States;
+use wardroom_view::secret_index::SecretIndex;
+use wardroom_view::secrets::expires_at_ms;
 use wardroom_view::{Backend, Capabilities};
 
 use crate::arguments::References;
@@ -96,7 +96,9 @@ pub async fn dispatch(command: &Secret, session: &mut Session) -> Result<(), Rep
         Secret::Prune(arguments) => policy::prune(arguments, session).await,
         Secret::Versions(arguments) => versions(&arguments.name, session).await,
         Secret::Holders(arguments) => holders(&arguments.name, session).await,
-        Secret::Access(arguments) => crate::nouns::operator::access::of_secret(&arguments.name, session).await,
+        Secret::Access(arguments) => {
+            crate::nouns::operator::access::print_secret_access(&arguments.name, session).await
+        }
     }
 }
 
@@ -112,7 +114,7 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
 }
 
 /// Fails if `--expires` is used with a cluster that would ignore it.
-async fn check_expiry_supported(expires: Option<time::End>, session: &Session) -> Result<(), Report> {
+async fn check_expiry_supported(expires: Option<time::Expiry>, session: &Session) -> Result<(), Report> {
     if expires.is_some() {
         session.monitoring("expiry dates").await?;
     }
@@ -169,10 +171,10 @@ fn long_name_warning(name: &str) -> Option<String> {
 }
 
 /// Prints a note if the date of `--expires` is in the past.
-fn note_if_expired(expires: Option<time::End>, output: &Output) {
-    let Some(at_ms) = expires.map(time::End::at_ms) else { return };
+fn note_if_expired(expires: Option<time::Expiry>, output: &Output) {
+    let Some(at_ms) = expires.map(time::Expiry::at_ms) else { return };
     if at_ms > 0 && at_ms < time::now_ms() {
-        output.note(&format!("{} UTC is in the past", wardroom_view::time::date(at_ms)));
+        output.note(&format!("{} UTC is in the past", wardroom_view::time::date_and_time(at_ms)));
     }
 }
 
@@ -183,9 +185,9 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, FILTERS)?;
     let states = if filters.has("state") {
         let kinds = [Kind::Secret, Kind::Service, Kind::Rotation, Kind::FileRecord];
-        States::of(&session.summary(&kinds).await?, time::now_ms())
+        SecretIndex::build(&session.summary(&kinds).await?, time::now_ms())
     } else {
-        States::default()
+        SecretIndex::default()
     };
 
     let name_parts = filters.values("name").map(str::to_owned).collect();
@@ -193,11 +195,11 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let mut printed = PrintedPages::default();
     let capabilities = session.target.capabilities();
     while let Some(page) = pages.next(session).await? {
-        let mut secrets: Vec<v1::Secret> = page.objects.into_iter().filter_map(v1::Secret::of).collect();
+        let mut secrets: Vec<v1::Secret> = page.objects.into_iter().filter_map(v1::Secret::from_object).collect();
         secrets.retain(|secret| is_listed(secret, &filters, &states));
         printed.is_last = page.next.is_empty();
         // A list with several pages keeps the manager's alphabetical order, so that it is consistent across pages.
-        if printed.is_whole() {
+        if printed.is_only_page() {
             secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
         }
         let table = || list_table(&secrets, capabilities, time::now_ms());
@@ -207,11 +209,11 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
 }
 
 /// Whether `secret ls` shows this secret. Configs and sources are stored as secrets too, but have their own lists.
-fn is_listed(secret: &v1::Secret, filters: &Filters, states: &States) -> bool {
-    !secret.name.starts_with(CONFIG)
+fn is_listed(secret: &v1::Secret, filters: &Filters, states: &SecretIndex) -> bool {
+    !secret.name.starts_with(CONFIG_PREFIX)
         && !secret.name.starts_with(SOURCE)
-        && filters.any("state", |state| states.state(secret, time::now_ms()).word() == state)
-        && filters.named(&secret.id, &secret.name, &secret.labels)
+        && filters.matches_any("state", |state| states.state(secret, time::now_ms()).label() == state)
+        && filters.matches_object(&secret.id, &secret.name, &secret.labels)
 }
 
 fn list_json(secret: &v1::Secret) -> Value {
@@ -224,7 +226,7 @@ fn list_json(secret: &v1::Secret) -> Value {
         rotates: policy::schedule_text(secret),
         schedule_error, rotate_hours,
         next_rotation: time::rfc3339(secret.due_at_ms),
-        ends: time::rfc3339(ends_at_ms(secret).unwrap_or(0)),
+        ends: time::rfc3339(expires_at_ms(secret).unwrap_or(0)),
         created: time::rfc3339(secret.created_at_ms),
         updated: time::rfc3339(secret.updated_at_ms),
     )
@@ -241,7 +243,7 @@ fn list_table(secrets: &[v1::Secret], capabilities: Capabilities, now_ms: i64) -
         .column("CREATED", |secret| time::ago(secret.created_at_ms, now_ms))
         .column("UPDATED", |secret| time::ago(secret.updated_at_ms, now_ms))
         .column("ROTATES", policy::schedule_text_with_interval)
-        .column("EXPIRES", |secret| match ends_at_ms(secret) {
+        .column("EXPIRES", |secret| match expires_at_ms(secret) {
             Some(at_ms) => wardroom_view::time::relative(now_ms, at_ms),
             None => no_expiry.to_owned(),
         })
@@ -252,7 +254,7 @@ fn list_table(secrets: &[v1::Secret], capabilities: Capabilities, now_ms: i64) -
 fn state(secret: &v1::Secret) -> &'static str {
     let version = secret.current_version().or(secret.versions.last());
     match version {
-        Some(version) => version.state().word(),
+        Some(version) => version.state().label(),
         None => "empty",
     }
 }
@@ -267,7 +269,7 @@ pub async fn whole_secret(reference: &str, session: &Session) -> Result<v1::Secr
 
 /// Returns the name to print for a secret: the reference that the user has typed, unless that is a prefix of the id.
 pub fn display_name<'a>(reference: &'a str, secret: &'a v1::Secret) -> &'a str {
-    SelectedObject { noun: "secret", reference, id: &secret.id, name: &secret.name }.shown()
+    SelectedObject { noun: "secret", reference, id: &secret.id, name: &secret.name }.display_name()
 }
 
 /// Fails if the reference is the name of one of the secret's versions, such as `db_v2`, and not of the secret itself.
@@ -293,7 +295,7 @@ pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Repo
     let table = Table::with_rows(&secret.versions)
         .column("VERSION", |version| format!("v{}", version.number))
         .column("NAME", |version| &version.name)
-        .column("STATE", |version| version.state().word())
+        .column("STATE", |version| version.state().label())
         .column("SINCE", |version| time::ago(version.state_since_ms, now))
         .column("SIZE", |version| if version.size == 0 { "-".to_owned() } else { format!("{}B", version.size) })
         .column("CREATED", |version| time::ago(version.created_at_ms, now))
@@ -311,7 +313,7 @@ fn print_version_notes(secret: &v1::Secret, now_ms: i64, output: &Output) {
         output.info(&format!("v{} has the same value as v{}", version.number, version.same_as));
     }
     if secret.keep_ms > 0 {
-        let keep = duration::text(secret.keep_ms);
+        let keep = duration::format(secret.keep_ms);
         output.info(&format!("retention: old versions are destroyed after {keep}"));
     }
     if !secret.schedule_error.is_empty() {
@@ -321,11 +323,11 @@ fn print_version_notes(secret: &v1::Secret, now_ms: i64, output: &Output) {
     if !secret.rotate_hours.is_empty() {
         output.info(&format!("rotation hours: {}", secret.rotate_hours));
     }
-    for credential in wardroom_view::credentials::unfinished(secret) {
-        output.info(&wardroom_view::credentials::problem(&credential));
+    for credential in wardroom_view::credentials::pending_withdrawals(secret) {
+        output.info(&wardroom_view::credentials::describe_problem(&credential));
     }
     if secret.lease_ms > 0 {
-        let lease = duration::text(secret.lease_ms);
+        let lease = duration::format(secret.lease_ms);
         output.info(&format!("lease: a disconnected worker erases the secret after {lease}"));
     }
 }
@@ -334,7 +336,7 @@ fn version_json(version: &v1::Version) -> Value {
     object!(version =>
         version: version.number,
         name, id,
-        state: version.state().word(),
+        state: version.state().label(),
         since: time::rfc3339(version.state_since_ms),
         size,
         created: time::rfc3339(version.created_at_ms),
@@ -357,8 +359,8 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     let mut view = session.view(&[Kind::Cluster, Kind::Node]).await?;
     view.secrets.insert(secret.id.clone(), secret.clone());
 
-    for machine in Copies::of(&view, &secret.id, 0).machines {
-        session.output.warn(&format!("the secret may also be in {}", machine.place));
+    for machine in Copies::find(&view, &secret.id, 0).suspect_machines {
+        session.output.warn(&format!("the secret may also be in {}", machine.location));
     }
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
     let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();

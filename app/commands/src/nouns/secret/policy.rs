@@ -23,7 +23,7 @@ use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::session::{Calls, Session};
-use crate::time::End;
+use crate::time::Expiry;
 
 /// The labels and policy to change. Omitted options change nothing.
 #[derive(Debug, Args)]
@@ -38,8 +38,8 @@ pub struct SecretUpdate {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub max_age: Option<Duration>,
     /// Set when the current value expires, e.g. 2027-03-01, 90d or never
-    #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
-    pub expires: Option<End>,
+    #[arg(long, value_name = "DATE|DURATION", value_parser = Expiry::parse)]
+    pub expires: Option<Expiry>,
     /// Set the number of old versions to keep for rollback
     #[arg(long, value_name = "N")]
     pub keep: Option<u32>,
@@ -113,7 +113,7 @@ fn duration_text(milliseconds: u64) -> String {
     const DAY_MS: u64 = 86_400_000;
     match (milliseconds / DAY_MS, milliseconds % DAY_MS) {
         (days, 0) if days > 0 => format!("{days}d"),
-        _ => duration::text(milliseconds),
+        _ => duration::format(milliseconds),
     }
 }
 
@@ -131,7 +131,7 @@ pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Rep
     };
     let which = if prune.references.is_empty() { "all secrets".to_owned() } else { prune.references.join(", ") };
     let plan = Plan::new(format!("Destroy old versions of {which}"), "prune it", name)
-        .about(Kind::Secret)
+        .with_kind(Kind::Secret)
         .caution("a destroyed version cannot be restored");
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
@@ -198,7 +198,9 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
 
     match request.ends_at_ms {
         None => {}
-        Some(at_ms) if at_ms > 0 => plan.step(PlanAction::Swap, "expiry date", wardroom_view::time::date(at_ms)),
+        Some(at_ms) if at_ms > 0 => {
+            plan.step(PlanAction::Swap, "expiry date", wardroom_view::time::date_and_time(at_ms));
+        }
         Some(_) => plan.step(PlanAction::Swap, "expiry date", "none"),
     }
     if request.schedule.is_some() || request.schedule_off {
@@ -213,7 +215,7 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
         Some(name) => plan.step(PlanAction::Swap, "retire hook", format!("{name} revokes each replaced value")),
     }
     if let Some(hours) = &request.rotate_hours {
-        plan.step(PlanAction::Swap, "rotation hours", wardroom_view::alerts::or_any(hours));
+        plan.step(PlanAction::Swap, "rotation hours", wardroom_view::alerts::setting_or_any(hours));
     }
     for text in update_warnings(secret, request) {
         plan.warn(text);
@@ -236,7 +238,7 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
     let mut warnings = Vec::new();
 
     let removes_hook = request.retire_hook.as_deref() == Some("");
-    let mut old_keys = credentials::unfinished(secret);
+    let mut old_keys = credentials::pending_withdrawals(secret);
     old_keys.retain(|credential| credentials::is_key(credential) && !credentials::is_current_again(credential));
     if removes_hook && let Some(first) = old_keys.first() {
         let hook = &first.hook;
@@ -294,11 +296,11 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
 /// Warns that a new lease does not apply to the workers that are down, because they know only the previous lease.
 async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
     let view = session.view(&[Kind::Node, Kind::FileRecord]).await?;
-    let mut files = Copies::of(&view, secret_id, 0).awaited;
+    let mut files = Copies::find(&view, secret_id, 0).pending;
     files.retain(|file| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down));
-    let locations = copies::places(&view, files);
+    let locations = copies::locations(&view, files);
     if !locations.is_empty() {
-        let locations = copies::list(&locations);
+        let locations = copies::abbreviated_list(&locations);
         session.output.warn(&format!("the new lease does not apply to {locations} until the node is back online"));
     }
     Ok(())

@@ -3,8 +3,8 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind, PlanAction, VersionState};
 use wardroom_report::Report;
-use wardroom_spec::config_name::CONFIG;
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::CONFIG_PREFIX;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{self, Copies};
 use wardroom_view::format::{count, service_name};
 use wardroom_view::{backups, credentials, time};
@@ -30,12 +30,12 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
 
         let affected_services = services_without_rollback(&session.services().await?, &secret.id);
         let answer = RemovedSecret::remove(secret.clone(), &secret.id, session).await;
-        removed.push(session.explained(answer, Kind::Secret, reference).await?);
+        removed.push(session.explain_result(answer, Kind::Secret, reference).await?);
 
         session.output.done(format!("removed {}", secret.name));
         // Older managers do not track credentials, so they remove a secret even if its key still works.
         if secret.credentials.is_empty()
-            && let Some(text) = working_key(&secret)
+            && let Some(text) = unretired_key_message(&secret)
         {
             session.output.warn(&format!("{text}: revoke it at the provider yourself"));
         }
@@ -61,7 +61,7 @@ pub fn is_generated(secret: &v1::Secret) -> bool {
 
 /// Plans the removal of one secret or config, with the reasons why it would be refused.
 pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report> {
-    let name = shown(&secret.name);
+    let name = display_name(&secret.name);
     let mut plan = Plan::new(format!("Remove {name}"), "remove it", name);
     let view = session.view_for_plan(PLAN_KINDS).await?;
     add_to_plan(secret, &view, &mut plan);
@@ -73,17 +73,17 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
         return Ok(plan);
     }
 
-    let remaining_copies = Copies::of_secret(&view, secret).all_places(&view);
+    let remaining_copies = Copies::find_for_all_versions(&view, secret).all_locations(&view);
     if !remaining_copies.is_empty() {
-        plan.warn(format!("its erasure is not confirmed: {}", copies::list(&remaining_copies)));
+        plan.warn(format!("its erasure is not confirmed: {}", copies::abbreviated_list(&remaining_copies)));
     }
-    let mut swarm_users = copies::swarm::users(view.unconfirmed_copies.of(&secret.id));
+    let mut swarm_users = copies::swarm::users(view.unconfirmed_copies.owned_by(&secret.id));
     if let Some(user) = swarm_users.find(|user| user.service.tasks > 0 && !user.copy.revoked) {
         let service = &user.service.name;
         let command = format!("wardroom secret write-off {}", secret.name);
         plan.refuse(format!("service {service} on the Docker Swarm still uses {name}: run `{command}` first"));
     }
-    if let Some(text) = working_key(secret) {
+    if let Some(text) = unretired_key_message(secret) {
         plan.refuse(format!(
             "{text}: run `wardroom secret revoke {name}` first, or keep the key with `wardroom secret update \
              --retire-off {name}`"
@@ -93,19 +93,19 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
 }
 
 fn is_config(secret: &v1::Secret) -> bool {
-    secret.name.starts_with(CONFIG)
+    secret.name.starts_with(CONFIG_PREFIX)
 }
 
 /// Adds the steps that destroy a secret or config to the plan.
 pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
-    let name = shown(&secret.name);
+    let name = display_name(&secret.name);
     let stored = secret.versions.iter().filter(|version| version.state() != VersionState::Destroyed);
     let versions = count(stored.count(), "version");
     let detail = if is_config(secret) {
         format!("a config, {versions}")
     } else {
         let origin = if is_generated(secret) { "; the value was generated, and may exist nowhere else" } else { "" };
-        let containing = backups::containing(view, secret, &[secret.current], &[]);
+        let containing = backups::containing_versions(view, secret, &[secret.current], &[]);
         let backup = match containing.iter().rfind(|backup| !backup.is_removed) {
             Some(backup) => format!("the backup of {} contains it", time::day_and_minute(backup.at_ms)),
             None => "no recorded backup contains it".to_owned(),
@@ -124,10 +124,9 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
 }
 
 /// Returns a message if the secret has a key that its retire hook has not revoked yet.
-// RENAME: unretired_key_message
-pub fn working_key(secret: &v1::Secret) -> Option<String> {
+pub fn unretired_key_message(secret: &v1::Secret) -> Option<String> {
     let hook = secret.retire_hook.as_ref()?;
-    let last_open_key = credentials::of(secret)
+    let last_open_key = credentials::of_secret(secret)
         .into_iter()
         .rfind(|credential| credentials::is_key(credential) && credentials::is_open(credential));
     let version = match last_open_key {

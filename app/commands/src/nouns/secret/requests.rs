@@ -2,11 +2,11 @@
 
 use wardroom_api::v1::{self, schedule};
 use wardroom_report::{Exit, Report};
-use wardroom_sources::TRIMMED;
+use wardroom_sources::TRIM_SUFFIX;
 use wardroom_spec::duration;
 use wardroom_spec::labels;
 
-pub use wardroom_view::sources::followed;
+pub use wardroom_view::sources::follow_settings;
 
 use crate::nouns::secret::create::RotationSchedule;
 use crate::nouns::secret::create::SecretCreate;
@@ -14,7 +14,7 @@ use crate::nouns::secret::policy::SecretPrune;
 use crate::nouns::secret::policy::SecretUpdate;
 use crate::nouns::secret::rotate::SecretRotate;
 use crate::nouns::secret::unconfirmed_copies::SecretWriteOff;
-use crate::time::End;
+use crate::time::Expiry;
 
 /// Builds the request for `secret create`. The caller adds the value.
 pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, Report> {
@@ -31,7 +31,7 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
         max_age_ms: create.max_age.map_or(0, duration::millis),
         template_driver: create.template_driver.clone().unwrap_or_default(),
         schedule,
-        ends_at_ms: create.expires.map_or(0, End::at_ms),
+        ends_at_ms: create.expires.map_or(0, Expiry::at_ms),
         retire_hook: create.retire_hook.clone().unwrap_or_default(),
         rotate_hours: rotate_hours(&create.next).unwrap_or_default(),
     })
@@ -40,7 +40,7 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
 /// Returns the path from `--from`. With `--trim`, it gets a suffix that tells the managers to trim each value.
 pub fn source_path(create: &SecretCreate) -> Option<String> {
     let from = create.next.from.as_ref()?;
-    let suffix = if create.source.trim { TRIMMED } else { "" };
+    let suffix = if create.source.trim { TRIM_SUFFIX } else { "" };
     Some(format!("{from}{suffix}"))
 }
 
@@ -62,7 +62,7 @@ pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, 
         keep_ms: update.keep_for.map(duration::millis),
         schedule: schedule(&update.next),
         schedule_off: update.rotate_off,
-        ends_at_ms: update.expires.map(End::at_ms),
+        ends_at_ms: update.expires.map(Expiry::at_ms),
         retire_hook,
         rotate_hours: rotate_hours(&update.next),
     };
@@ -112,7 +112,7 @@ pub fn rotate_request(arguments: &SecretRotate) -> v1::RotateSecretRequest {
     v1::RotateSecretRequest {
         reference: arguments.name.clone(),
         erase_old: arguments.erase_old,
-        ends_at_ms: arguments.expires.map_or(0, End::at_ms),
+        ends_at_ms: arguments.expires.map_or(0, Expiry::at_ms),
         ..v1::RotateSecretRequest::default()
     }
 }
@@ -125,7 +125,7 @@ pub fn rollback_version(secret: &v1::Secret, requested: Option<u32>) -> Result<u
     if let Some(previous) = wardroom_view::secrets::rollback_target(secret) {
         return Ok(previous.number);
     }
-    let hint = match followed(secret) {
+    let hint = match follow_settings(secret) {
         Some(_) => "rotate it without a value, to get the next one from its source",
         None => "rotate it with a file that contains the value you want",
     };

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use wardroom_api::CREDENTIALS_FORMAT;
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
-use wardroom_view::copies::{self, Erasure};
+use wardroom_view::copies::{self, ErasureStatus};
 use wardroom_view::exposure::remains::{self, Remainder};
-use wardroom_view::plan_text::Revoked;
+use wardroom_view::plan_text::PlannedRevocation;
 
 use super::exposure::report_after_erasure;
 use super::holders;
@@ -16,7 +16,7 @@ use crate::nouns::secret::requests::split_version;
 use crate::output::{Ask, Change, Output, Plan};
 use crate::session::Session;
 use crate::verdict::keys::{ManagerProgress, Stage};
-use crate::verdict::{Facts, Revocation, State, Verdict, leftovers};
+use crate::verdict::{Revocation, State, Verdict, VerdictInputs, leftovers};
 use crate::{follow, time};
 
 #[derive(Debug, Args)]
@@ -54,8 +54,8 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     } else {
         "services lose access to the secret; Docker stores the value until the secret is removed"
     };
-    let mut plan = Plan::new(format!("Revoke {subject}"), verb, &display_name).about(Kind::Secret).caution(caution);
-    plan.revoked.push(Revoked { secret_id: secret.id.clone(), version });
+    let mut plan = Plan::new(format!("Revoke {subject}"), verb, &display_name).with_kind(Kind::Secret).caution(caution);
+    plan.revoked.push(PlannedRevocation { secret_id: secret.id.clone(), version });
     if session.shows_plan(Ask::Always)? && session.target.capabilities().confirms_erasures {
         let failure = predict_leftovers(&mut plan, &secret, version, session).await?;
         if session.only_plans() && session.waits(arguments.detach) {
@@ -91,7 +91,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
 
     let command = format!("wardroom secret holders {}", secret.name);
     let (verdict, ending) = follow::change::wait(&change, answer.index, &command, session).await?;
-    ending.with_facts(|facts| print_result(facts, &verdict, &secret, version, &answer, &session.output))?;
+    ending.with_inputs(|facts| print_result(facts, &verdict, &secret, version, &answer, &session.output))?;
     session.output.notes(&verdict.notes);
     verdict.into_result()
 }
@@ -108,28 +108,28 @@ async fn predict_leftovers(
     evidence.view.secrets.insert(secret.id.clone(), secret.clone());
     let view = &evidence.view;
     let records: Vec<&v1::AuditRecord> = evidence.records.iter().flatten().collect();
-    plan.remains = remains::of_revocation(view, secret, version, &records);
+    plan.remains = remains::after_revocation(view, secret, version, &records);
     if let Err(error) = &evidence.records {
         plan.remains.push(Remainder { what: "other backups may contain it".to_owned(), advice: error.message.clone() });
     }
-    let erasure = Erasure::after_revoke(view, &secret.id, version);
-    session.keep_evidence(evidence);
+    let erasure = ErasureStatus::after_revoke(view, &secret.id, version);
+    session.cache_evidence(evidence);
 
     let done = format!("{} would be revoked", plan.name);
     let mut reports = Vec::new();
-    if !erasure.lost.is_empty() {
-        reports.push(leftovers::lost(&done, &plan.name, &erasure.lost));
+    if !erasure.lost_locations.is_empty() {
+        reports.push(leftovers::lost_copies_error(&done, &plan.name, &erasure.lost_locations));
     }
-    if !erasure.stored.is_empty() {
+    if !erasure.stored_versions.is_empty() {
         let done = format!("{done}, but the same value would still be stored in");
-        reports.push(leftovers::stored(&done, &secret.name, &erasure.stored));
+        reports.push(leftovers::still_stored_error(&done, &secret.name, &erasure.stored_versions));
     }
     Ok(crate::batch::combine_errors(reports).err())
 }
 
 /// Prints how far the revocation has got, as text or JSON. `version` is 0 if all versions were revoked.
 fn print_result(
-    facts: &Facts<'_>,
+    facts: &VerdictInputs<'_>,
     verdict: &Verdict,
     secret: &v1::Secret,
     version: u32,
@@ -141,6 +141,7 @@ fn print_result(
     let is_complete = view.index >= answer.index && revocation.is_complete(view);
     let history = revocation.history(facts);
     let files = holders::sorted(revocation.files.iter().copied().cloned().collect(), view);
+    let files_in_use = remains::files_in_use(view, &secret.id, |number| version == 0 || number == version);
 
     let mut document = json!({
         "secret": secret.name,
@@ -148,10 +149,10 @@ fn print_result(
         "index": answer.index,
         "complete": is_complete,
         "receipts": holders::json(secret, &files, view),
-        "owing": revocation.left.pending,
-        "never_confirmed": revocation.left.lost,
-        "same_value": revocation.left.stored,
-        "readers": copies::places(view, remains::readers(view, &secret.id, |number| version == 0 || number == version)),
+        "owing": revocation.remaining.pending_locations,
+        "never_confirmed": revocation.remaining.lost_locations,
+        "same_value": revocation.remaining.stored_versions,
+        "readers": copies::locations(view, files_in_use),
         "written_off": history.written_off,
         "was_in_swarm": history.was_in_swarm,
     });
@@ -169,7 +170,7 @@ fn print_result(
         output.line(&revocation.erased_text(facts))?;
     }
     // Until a retire hook has revoked the value, the managers may still store it for that hook in their newest records.
-    let is_withdrawn = wardroom_view::credentials::unfinished_in(view, &secret.id, version).is_empty();
+    let is_withdrawn = wardroom_view::credentials::pending_withdrawals_of_version(view, &secret.id, version).is_empty();
     if let Some((_, managers)) = &revocation.shredding
         && is_withdrawn
     {

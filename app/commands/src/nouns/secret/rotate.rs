@@ -5,10 +5,10 @@ use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::{Report, sanitize};
-use wardroom_spec::config_name::CONFIG;
-use wardroom_spec::config_name::shown;
-use wardroom_view::copies::Erasure;
-use wardroom_view::plan_text::{self, Rotated};
+use wardroom_spec::config_name::CONFIG_PREFIX;
+use wardroom_spec::config_name::display_name;
+use wardroom_view::copies::ErasureStatus;
+use wardroom_view::plan_text::{self, PlannedRotation};
 
 use super::exposure::report_after_erasure;
 use super::note_if_expired;
@@ -18,14 +18,14 @@ use crate::follow;
 use crate::input::{config_data, secret_value};
 use crate::inspect;
 use crate::nouns::secret;
-use crate::nouns::secret::requests::{followed, rollback_version, rotate_request};
+use crate::nouns::secret::requests::{follow_settings, rollback_version, rotate_request};
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
 use crate::session::Session;
-use crate::time::End;
+use crate::time::Expiry;
 use crate::verdict::State;
-use crate::verdict::delivery::Proof;
+use crate::verdict::delivery::DeliveryStatus;
 
 #[derive(Debug, Args)]
 pub struct SecretRotate {
@@ -37,8 +37,8 @@ pub struct SecretRotate {
     #[arg(long)]
     pub erase_old: bool,
     /// Set when the value expires (default for a certificate: its expiry date)
-    #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
-    pub expires: Option<End>,
+    #[arg(long, value_name = "DATE|DURATION", value_parser = Expiry::parse)]
+    pub expires: Option<Expiry>,
     /// Return without waiting for the tasks to confirm
     #[arg(short, long)]
     pub detach: bool,
@@ -69,7 +69,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     secret::check_expiry_supported(arguments.expires, session).await?;
 
     // A secret that follows a source gets its new value from there, unless the options provide one.
-    let source_path = match followed(&secret) {
+    let source_path = match follow_settings(&secret) {
         Some(follow) if !provides_value(&arguments.source) => Some(follow.from.clone()),
         _ => None,
     };
@@ -87,8 +87,13 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     }
     note_if_expired(arguments.expires, &session.output);
 
-    let mut plan = Plan::new(format!("Rotate {}", shown(&secret.name)), "rotate it", name).about(Kind::Secret);
-    plan.rotated = Some(Rotated { secrets: vec![secret.id.clone()], erases_old: arguments.erase_old, value_of: None });
+    let mut plan =
+        Plan::new(format!("Rotate {}", display_name(&secret.name)), "rotate it", name).with_kind(Kind::Secret);
+    plan.rotated = Some(PlannedRotation {
+        secret_ids: vec![secret.id.clone()],
+        erases_old: arguments.erase_old,
+        restored_version: None,
+    });
     plan.lacks_value = request.value.is_none() && source_path.is_none();
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
@@ -119,7 +124,7 @@ fn provides_value(options: &Source) -> bool {
 /// Reads the new value of a secret or config as the options specify. Returns `None` if the user would have to type it
 /// and the command only shows its plan.
 fn read_new_value(options: &Source, secret: &v1::Secret, session: &Session) -> Result<Option<v1::Value>, Report> {
-    let is_config = secret.name.starts_with(CONFIG);
+    let is_config = secret.name.starts_with(CONFIG_PREFIX);
     // Findings suggest `secret rotate NAME` without a value, so on a terminal the command prompts for one.
     let should_prompt = !provides_value(options) && !is_config && session.input.is_terminal();
     let prompt = Source { file: Some("-".into()), ..Source::default() };
@@ -148,9 +153,13 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
         session.leader_plan(&request, Kind::Secret, reference).await?;
     }
 
-    let title = format!("Roll {} back to the value of v{earlier}", shown(&secret.name));
-    let mut plan = Plan::new(title, "roll it back", name).about(Kind::Secret);
-    plan.rotated = Some(Rotated { secrets: vec![secret.id.clone()], erases_old: false, value_of: Some(earlier) });
+    let title = format!("Roll {} back to the value of v{earlier}", display_name(&secret.name));
+    let mut plan = Plan::new(title, "roll it back", name).with_kind(Kind::Secret);
+    plan.rotated = Some(PlannedRotation {
+        secret_ids: vec![secret.id.clone()],
+        erases_old: false,
+        restored_version: Some(earlier),
+    });
     let previous = secret.versions.iter().rev().find(|version| version.number < secret.current);
     if previous.is_some_and(|previous| previous.number > earlier && !previous.has_value()) {
         plan = plan.caution("the previous value was destroyed, so this rolls back to an older value");
@@ -194,13 +203,13 @@ async fn wait_and_report(
 
     let is_done = matches!(verdict.state, State::Done);
     let output = &session.output;
-    let mut document = document(answer, rotation, &Proof::of_version(&ending.view, &secret.id, rotation.to));
+    let mut document = document(answer, rotation, &DeliveryStatus::of_version(&ending.view, &secret.id, rotation.to));
     let erases_old_version = rotation.erases_old && rotation.from > 0;
     if erases_old_version && rotation.phase() == v1::RotationPhase::Done {
-        document["never_confirmed"] = json!(Erasure::after_rotation(&ending.view, rotation).lost);
+        document["never_confirmed"] = json!(ErasureStatus::after_rotation(&ending.view, rotation).lost_locations);
         if session.target.capabilities().confirms_erasures {
             document["old_erased"] = is_done.into();
-            ending.with_facts(|facts| report_after_erasure(facts, secret, rotation.from, &mut document, output))?;
+            ending.with_inputs(|facts| report_after_erasure(facts, secret, rotation.from, &mut document, output))?;
         }
     }
 
@@ -213,7 +222,7 @@ async fn wait_and_report(
     verdict.into_result()
 }
 
-fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, proof: &Proof) -> Value {
+fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, proof: &DeliveryStatus) -> Value {
     let mut document = inspect::rotation::document(rotation);
     document["version"] = json!(response.version);
     document["version_name"] = json!(response.version_name);

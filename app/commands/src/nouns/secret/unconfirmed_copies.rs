@@ -8,14 +8,14 @@ use serde_json::json;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CONFIG, CallError, ClusterView};
 use wardroom_report::{Exit, Report};
-use wardroom_view::copies::{self, Copies, Erasure};
+use wardroom_view::copies::{self, Copies, ErasureStatus};
 
 use crate::follow::wait::{self, Observation};
 use crate::nouns::secret::requests::write_off_request;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::session::Session;
-use crate::verdict::leftovers::{lost, stored};
+use crate::verdict::leftovers::{lost_copies_error, still_stored_error};
 
 #[derive(Debug, Args)]
 pub struct SecretWriteOff {
@@ -44,7 +44,7 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
         Some(reference) => format!("of {reference}"),
         None => format!("on {name}"),
     };
-    let plan = Plan::new(format!("Write off copies {which}"), "write them off", &name).about(kind);
+    let plan = Plan::new(format!("Write off copies {which}"), "write them off", &name).with_kind(kind);
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
@@ -70,23 +70,27 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
 pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session) -> Result<(), Report> {
     let view = session.view(copies::KINDS).await?;
     let Some(secret) = view.secrets.get(secret_id) else { return Ok(()) };
-    let erasure = Erasure::of_earlier_values(&view, secret);
+    let erasure = ErasureStatus::of_earlier_values(&view, secret);
     let name = &secret.name;
     let mut reports = Vec::new();
-    if !erasure.stored.is_empty() {
-        reports.push(stored(&format!("{done}, and an earlier value is still stored as"), name, &erasure.stored));
+    if !erasure.stored_versions.is_empty() {
+        reports.push(still_stored_error(
+            &format!("{done}, and an earlier value is still stored as"),
+            name,
+            &erasure.stored_versions,
+        ));
     }
-    if !erasure.pending.is_empty() {
-        let locations = copies::list(&Vec::from_iter(erasure.pending));
+    if !erasure.pending_locations.is_empty() {
+        let locations = copies::abbreviated_list(&Vec::from_iter(erasure.pending_locations));
         let text = format!("{done}, and the erasure of an earlier value is not confirmed yet: {locations}");
         reports.push(
             Report::new(Exit::Timeout, text).hint(format!("follow the erasure with `wardroom secret holders {name}`")),
         );
     }
-    if !erasure.lost.is_empty()
-        && let Some(oldest) = erasure.versions.first()
+    if !erasure.lost_locations.is_empty()
+        && let Some(oldest) = erasure.remaining_versions.first()
     {
-        reports.push(lost(done, &format!("{name}@{oldest}"), &erasure.lost));
+        reports.push(lost_copies_error(done, &format!("{name}@{oldest}"), &erasure.lost_locations));
     }
     crate::batch::combine_errors(reports)
 }
@@ -138,23 +142,23 @@ async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) 
 
     for RemovedSecret { secret, .. } in removed {
         let name = &secret.name;
-        let remaining = Copies::of_secret(&view, &secret);
+        let remaining = Copies::find_for_all_versions(&view, &secret);
         if remaining.is_empty() {
             continue;
         }
-        let has_holders = !remaining.awaited.is_empty() || !remaining.lost.is_empty();
+        let has_holders = !remaining.pending.is_empty() || !remaining.lost.is_empty();
         let command =
             if has_holders { format!("wardroom secret holders {name}") } else { "wardroom status".to_owned() };
         session.output.warn(&format!(
             "{name} was removed, but its erasure is not confirmed: {}; `{command}` shows the remaining copies",
-            copies::list(&remaining.all_places(&view))
+            copies::abbreviated_list(&remaining.all_locations(&view))
         ));
     }
 }
 
 /// Counts the erasures that the workers have yet to confirm. When there are none, the wait ends with this view.
 fn observe_erasures(removed: &[RemovedSecret], view: &ClusterView) -> Observation<usize, Box<ClusterView>> {
-    let pending: usize = removed.iter().map(|removal| Copies::of(view, &removal.secret.id, 0).awaited.len()).sum();
+    let pending: usize = removed.iter().map(|removal| Copies::find(view, &removal.secret.id, 0).pending.len()).sum();
     if pending == 0 {
         return Observation::Done(Box::new(view.clone()));
     }

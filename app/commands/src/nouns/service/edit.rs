@@ -11,7 +11,7 @@ use crate::session::Session;
 
 /// Replaces the spec, unless the service has changed since the version `expected`.
 pub async fn replace_spec(id: String, spec: v1::ServiceSpec, expected: u64, session: &Session) -> Result<(), Report> {
-    let mut plan = Plan::new(format!("Change {}", spec.name), "change it", &spec.name).about(Kind::Service);
+    let mut plan = Plan::new(format!("Change {}", spec.name), "change it", &spec.name).with_kind(Kind::Service);
     plan.grants = grant_edits(&session.service(&id).await?, &spec);
     let mut request =
         v1::UpdateServiceRequest { reference: id, spec: Some(spec), expected: Some(expected), ..Default::default() };
@@ -27,7 +27,7 @@ pub async fn update_grants(changes: Vec<v1::GrantChange>, session: &Session) -> 
     let services: Vec<String> = changes.iter().map(|change| change.service.clone()).collect();
     let edits: usize = changes.iter().map(|change| change.add.len() + change.remove.len()).sum();
     let title = format!("{} for {}", count(edits, "change"), count(services.len(), "service"));
-    let mut plan = Plan::new(title, "apply the changes", "").about(Kind::Service);
+    let mut plan = Plan::new(title, "apply the changes", "").with_kind(Kind::Service);
     for change in &changes {
         let service = session.service(&change.service).await?;
         let mut spec = service.spec.clone().unwrap_or_default();

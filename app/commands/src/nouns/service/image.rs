@@ -16,7 +16,7 @@ use wardroom_api::v1::{self, Confidential, Executor};
 use wardroom_engine::{LocalEngine, registry};
 use wardroom_report::Report;
 
-use crate::connection::endpoint::{self, Variable};
+use crate::connection::endpoint::{self, EnvLookup};
 use crate::session::Session;
 
 #[derive(Clone, Debug, Default, PartialEq, Args)]
@@ -62,7 +62,7 @@ pub async fn resolve(
         return;
     }
     let engine = LocalEngine::from_environment();
-    match registry::resolve(&engine, &run.image, credentials.map(|credentials| credentials.bytes.as_slice())).await {
+    match registry::pin_digest(&engine, &run.image, credentials.map(|credentials| credentials.bytes.as_slice())).await {
         Ok(Some(image)) => run.image = image,
         Ok(None) => {}
         Err(reason) => {
@@ -119,7 +119,7 @@ const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
 /// Returns the credentials for the registry of `image`, in the engine's format. Having none is not an error, because
 /// public images need none.
-pub fn registry_credentials(image: &str, variable: Variable<'_>) -> Result<Option<Confidential>, Report> {
+pub fn registry_credentials(image: &str, variable: EnvLookup<'_>) -> Result<Option<Confidential>, Report> {
     let Some(path) = docker_config_path(variable) else {
         return Ok(None);
     };
@@ -147,7 +147,7 @@ pub fn registry_credentials(image: &str, variable: Variable<'_>) -> Result<Optio
     Ok(credentials.map(|credentials| Confidential::new(credentials.to_string().into_bytes())))
 }
 
-fn docker_config_path(variable: Variable<'_>) -> Option<PathBuf> {
+fn docker_config_path(variable: EnvLookup<'_>) -> Option<PathBuf> {
     let directory = match variable("DOCKER_CONFIG") {
         Some(directory) => PathBuf::from(directory),
         None => PathBuf::from(variable("HOME")?).join(".docker"),

@@ -2,14 +2,14 @@
 
 use std::fmt::Write as _;
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor};
-use wardroom_docker::is_own_label;
+use wardroom_docker::is_internal_label;
 use wardroom_engine::settings::{SETTINGS, Setting};
 use wardroom_report::{Report, sanitize};
-use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_spec::config_name::{CONFIG_PREFIX, display_name};
 use wardroom_spec::enum_names;
-use wardroom_spec::setting_text::{all_texts, texts};
+use wardroom_spec::setting_text::{format_unless_default, format_values};
 
 use crate::batch;
 use crate::session::Session;
@@ -17,7 +17,7 @@ use crate::time;
 
 pub async fn services(references: &[String], session: &mut Session) -> Result<(), Report> {
     let mut separator = "";
-    batch::each(references, session, async |session, reference| {
+    batch::for_each(references, session, async |session, reference| {
         let service = session.look_up::<v1::Service>(reference).await?;
         session.output.text(&format!("{separator}{}", render_page(&service, time::now_ms())))?;
         separator = "\n";
@@ -52,7 +52,7 @@ fn render_page(service: &v1::Service, now_ms: i64) -> String {
     page.field("ID", &service.id);
     page.field("Name", &spec.name);
     let mut user_labels = spec.labels.clone();
-    user_labels.retain(|label, _| !is_own_label(label));
+    user_labels.retain(|label, _| !is_internal_label(label));
     add_labels(&mut page, "Labels", &user_labels);
     let mode = if spec.global { "Global" } else { "Replicated" };
     page.field("Service Mode", &format!("{mode}{}", if spec.is_job() { " Job" } else { "" }));
@@ -75,7 +75,7 @@ fn render_page(service: &v1::Service, now_ms: i64) -> String {
     add_task_settings(&mut page, &spec, &run);
     add_mounts(&mut page, &run);
     let (configs, secrets): (Vec<_>, Vec<_>) =
-        spec.grants.iter().partition(|grant| grant.secret_name.starts_with(CONFIG));
+        spec.grants.iter().partition(|grant| grant.secret_name.starts_with(CONFIG_PREFIX));
     add_grants(&mut page, "Secrets", &secrets);
     add_grants(&mut page, "Configs", &configs);
     page.field("Networks", &run.networks.join(" "));
@@ -96,7 +96,7 @@ fn add_labels(page: &mut Page, heading: &str, labels: &std::collections::BTreeMa
 
 fn add_update_status(page: &mut Page, status: &v1::UpdateStatus, now_ms: i64) {
     page.heading("UpdateStatus");
-    page.field(" State", status.state().word());
+    page.field(" State", status.state().label());
     page.field(" Started", &time::ago(status.started_at_ms, now_ms).to_lowercase());
     page.field(" Completed", &time::ago(status.completed_at_ms, now_ms).to_lowercase());
     page.field(" Message", &status.message);
@@ -127,7 +127,7 @@ fn add_policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
             "order" => format!("{} order", heading.trim_end_matches("Config")),
             _ => format!("{}{}", key[..1].to_uppercase(), key[1..].replace('_', " ")),
         };
-        let value = all_texts(&setting.form, spec).concat();
+        let value = format_values(&setting.form, spec).concat();
         page.field(&format!(" {name}"), if value == "0s" { "" } else { &value });
     }
 }
@@ -153,7 +153,7 @@ fn add_task_settings(page: &mut Page, spec: &v1::ServiceSpec, run: &v1::RunSpec)
             (_, Some(name)) if !name.contains('/') => name,
             (key, _) => key,
         };
-        page.field(&format!(" {name}"), &texts(&setting.form, &mut spec.clone()).join(" "));
+        page.field(&format!(" {name}"), &format_unless_default(&setting.form, &mut spec.clone()).join(" "));
     }
     add_labels(page, " Labels", &run.container_labels);
 }
@@ -181,7 +181,7 @@ fn add_mounts(page: &mut Page, run: &v1::RunSpec) {
         page.field(" Target", &mount.target);
         page.field("  Source", &mount.source);
         page.field("  ReadOnly", if mount.read_only { "true" } else { "false" });
-        page.field("  Type", mount.kind().word());
+        page.field("  Type", mount.kind().label());
     }
 }
 
@@ -192,13 +192,13 @@ fn add_grants(page: &mut Page, heading: &str, grants: &[&v1::Grant]) {
     page.heading(heading);
     for grant in grants {
         page.field(" Target", &grant.target);
-        page.field("  Source", shown(&grant.secret_name));
+        page.field("  Source", display_name(&grant.secret_name));
         if grant.pinned > 0 {
             page.field("  Version", &grant.pinned.to_string());
         }
         page.field("  Owner", &format!("{}:{}", grant.uid, grant.gid));
         page.field("  Mode", &format!("{:04o}", grant.mode));
-        page.field("  On change", &enum_names::on_change(grant));
+        page.field("  On change", &enum_names::format_on_change(grant));
     }
 }
 
@@ -208,7 +208,7 @@ fn add_ports(page: &mut Page, run: &v1::RunSpec) {
     }
     page.heading("Ports");
     for port in &run.ports {
-        let protocol = enum_names::protocol(port.protocol);
+        let protocol = enum_names::protocol_name(port.protocol);
         let mode = if port.on_host { "host" } else { "ingress" };
         let _ = writeln!(
             page.0,
@@ -224,7 +224,7 @@ fn add_health_check(page: &mut Page, spec: &v1::ServiceSpec) {
     }
     page.heading("Healthcheck");
     for setting in SETTINGS {
-        let value = texts(&setting.form, &mut spec.clone()).join(" ");
+        let value = format_unless_default(&setting.form, &mut spec.clone()).join(" ");
         if let Some((_, name)) = setting.field.split_once("/Healthcheck/")
             && !value.is_empty()
         {

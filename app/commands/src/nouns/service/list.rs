@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor, Kind, TaskState};
-use wardroom_docker::is_own_label;
+use wardroom_docker::is_internal_label;
 use wardroom_report::Report;
 use wardroom_spec::enum_names;
 use wardroom_view::format::{image_name, service_name};
@@ -58,16 +58,16 @@ pub async fn print(
 
 fn is_selected(service: &v1::Service, filters: &Filters) -> bool {
     let spec = service.spec.clone().unwrap_or_default();
-    filters.any("id", |id| service.id.starts_with(id))
-        && filters.any("name", |name| spec.name.to_lowercase().starts_with(&name.to_lowercase()))
-        && filters.any("mode", |mode| spec.mode() == mode.replace(' ', "-"))
-        && filters.labels("label", &spec.labels)
+    filters.matches_any("id", |id| service.id.starts_with(id))
+        && filters.matches_any("name", |name| spec.name.to_lowercase().starts_with(&name.to_lowercase()))
+        && filters.matches_any("mode", |mode| spec.mode() == mode.replace(' ', "-"))
+        && filters.matches_labels("label", &spec.labels)
 }
 
 fn table(services: &[v1::Service], statuses: &StatusByService, layout: Layout) -> Table {
     let services: Vec<_> = services.iter().filter_map(|service| Some((service, service.spec.as_ref()?))).collect();
     let table = Table::with_rows(&services)
-        .column("ID", |(service, _)| tasks::short(&service.id))
+        .column("ID", |(service, _)| tasks::short_id(&service.id))
         .column("NAME", |(_, spec)| &spec.name)
         .column("MODE", |(_, spec)| mode(spec))
         .column("REPLICAS", |(service, _)| replicas_text(service, statuses))
@@ -95,12 +95,12 @@ pub fn document(service: &v1::Service, statuses: &StatusByService) -> Value {
         "state": status.state,
         "reason": status.reason,
         "secrets": spec.grants.iter().map(|grant| grant.secret_name.clone()).collect::<Vec<_>>(),
-        "executor": spec.executor().word(),
+        "executor": spec.executor().label(),
         "image": image_without_digest(&spec),
         "command": spec.command(),
         "ports": ports_text(&spec),
-        "labels": spec.labels.iter().filter(|(label, _)| !is_own_label(label)).collect::<BTreeMap<_, _>>(),
-        "update": service.update_status.as_ref().map(|status| status.state().word()),
+        "labels": spec.labels.iter().filter(|(label, _)| !is_internal_label(label)).collect::<BTreeMap<_, _>>(),
+        "update": service.update_status.as_ref().map(|status| status.state().label()),
     })
 }
 
@@ -133,12 +133,12 @@ async fn read_statuses(session: &Session) -> Result<StatusByService, Report> {
 }
 
 fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]) -> ReplicaStatus {
-    let verdict = service_status::verdict(view, service, tasks, None, time::now_ms());
+    let verdict = service_status::evaluate(view, service, tasks, None, time::now_ms());
     let desired_tasks = tasks.iter().filter(|task| task.desired() == TaskState::Running);
     ReplicaStatus {
-        running_tasks: desired_tasks.clone().filter(|task| wardroom_view::members::is_running(view, task)).count(),
+        running_tasks: desired_tasks.clone().filter(|task| wardroom_view::members::is_task_running(view, task)).count(),
         desired_tasks: desired_tasks.count(),
-        state: verdict.word(),
+        state: verdict.label(),
         is_done: matches!(verdict, ServiceStatus::Done),
         reason: verdict.failure().map(|failure| failure.reason.clone()),
     }
@@ -197,7 +197,7 @@ fn ports_text(spec: &v1::ServiceSpec) -> String {
 }
 
 fn port_text(port: &v1::Port) -> String {
-    let protocol = enum_names::protocol(port.protocol);
+    let protocol = enum_names::protocol_name(port.protocol);
     match port.published {
         0 => format!("{}/{protocol}", port.target),
         published => format!("*:{published}->{}/{protocol}", port.target),
@@ -214,7 +214,7 @@ fn abbreviated(text: &str) -> String {
 }
 
 pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut Session) -> Result<(), Report> {
-    tasks::of_each(references, listing, session, async |session, reference| {
+    tasks::print_for_each(references, listing, session, async |session, reference| {
         let service = session.look_up::<v1::Service>(reference).await?.id;
         Ok(v1::ListRequest { service, ..Default::default() })
     })

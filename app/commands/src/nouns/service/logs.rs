@@ -25,7 +25,7 @@ pub struct ServiceLogs {
     #[arg(short, long)]
     pub follow: bool,
     /// Show only the last N lines of each task
-    #[arg(short = 'n', long, value_name = "N", default_value = "all", value_parser = tail)]
+    #[arg(short = 'n', long, value_name = "N", default_value = "all", value_parser = parse_tail)]
     pub tail: Tail,
     /// Show logs since a timestamp (2026-01-02T03:04:05Z) or a relative time (42m)
     #[arg(long, value_name = "T")]
@@ -61,8 +61,7 @@ pub enum Tail {
     Last(u32),
 }
 
-// RENAME: parse_tail
-pub fn tail(text: &str) -> Result<Tail, ValueError> {
+pub fn parse_tail(text: &str) -> Result<Tail, ValueError> {
     match text {
         "all" => Ok(Tail::All),
         text => text.parse().map(Tail::Last).map_err(|_| ValueError::Tail(text.to_owned())),
@@ -88,7 +87,7 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
     };
     let mut feed = LogFeed::open(session.client.clone(), message).await?;
     if logs.follow {
-        while let Some(line) = feed.line().await {
+        while let Some(line) = feed.next_line().await {
             print_line(&line?, &prefix, session)?;
         }
         return Ok(());
@@ -97,7 +96,7 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
     // The workers send the lines of one task after another, so all lines are collected and then sorted by time.
     let mut lines = Vec::new();
     let mut result = Ok(());
-    while let Some(line) = feed.line().await {
+    while let Some(line) = feed.next_line().await {
         match line {
             Ok(line) => lines.push(line),
             Err(error) => result = Err(error.into()),
@@ -124,7 +123,7 @@ impl<'a> Prefix<'a> {
         let nodes = session.view(&[Kind::Node]).await?;
         let mut prefix = Self { options, service_id: subject.service_id.clone(), nodes, width: 0 };
         let request = v1::ListRequest { service: subject.service_id.clone(), ..Default::default() };
-        let tasks = tasks::listed(session, request).await?;
+        let tasks = tasks::list_sorted(session, request).await?;
         for task in &tasks {
             if subject.task_id.as_ref().is_none_or(|id| *id == task.id) {
                 let label = prefix.task_label(&task.name, &task.id, &task.node_id);
@@ -146,7 +145,7 @@ impl<'a> Prefix<'a> {
     }
 
     fn display_id(&self, id: &str) -> String {
-        if self.options.no_trunc { id.to_owned() } else { tasks::short(id).to_owned() }
+        if self.options.no_trunc { id.to_owned() } else { tasks::short_id(id).to_owned() }
     }
 
     fn text(&self, line: &v1::LogLine) -> String {

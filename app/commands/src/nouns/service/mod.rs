@@ -191,10 +191,10 @@ fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::
         let hint = "for a plan, put --plan before the image; to pass it on, put -- right after the image";
         trailing_args::check(&create.words, hint)?;
     }
-    if let Some(warning) = trailing_args::misplaced_option(&create.words) {
+    if let Some(warning) = trailing_args::misplaced_option_warning(&create.words) {
         session.output.warn(&warning);
     }
-    let mut spec = create_spec::spec(create)?;
+    let mut spec = create_spec::build_spec(create)?;
     for note in &create.settings.notes {
         session.output.note(note);
     }
@@ -239,7 +239,7 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
     plan.step(PlanAction::Create, "service", format!("{display_name}, with {tasks}"));
     for grant in &spec.grants {
         let edit = GrantEdit::new(if is_named { name } else { "the new service" }, grant.clone(), true);
-        plan.step(PlanAction::Create, &edit.step, format!("delivered to each task as {}", grant.target));
+        plan.step(PlanAction::Create, &edit.step_subject, format!("delivered to each task as {}", grant.target));
         plan.grants.push(edit);
     }
 

@@ -6,7 +6,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{self, Kind, MountKind, PlanAction};
 use wardroom_report::Report;
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{self, swarm};
 use wardroom_view::format::{count, is_active, service_name};
 
@@ -22,7 +22,8 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         if !session.approve(Ask::Never, Calls::of(&message), plan(reference, session)).await? {
             return Ok(None);
         }
-        let syncs_to_swarm = session.find::<v1::Service>(reference).await.is_ok_and(|service| swarm::syncs(&service));
+        let syncs_to_swarm =
+            session.find::<v1::Service>(reference).await.is_ok_and(|service| swarm::is_sync_service(&service));
         let answer = session.call_about(message, Kind::Service, reference).await?;
         if syncs_to_swarm {
             session.output.note(&format!("the Docker Swarm {SWARM_KEEPS}"));
@@ -51,10 +52,13 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
         let tasks: Vec<&v1::Task> = view.tasks_of_service(&service.id).filter(|task| is_active(task)).collect();
         let assigned_tasks = tasks.iter().filter(|task| !task.node_id.is_empty());
         let hosts: BTreeSet<String> = assigned_tasks.map(|task| view.hostname(&task.node_id).to_owned()).collect();
-        let on_hosts =
-            if hosts.is_empty() { String::new() } else { format!(" on {}", copies::list(&Vec::from_iter(hosts))) };
+        let on_hosts = if hosts.is_empty() {
+            String::new()
+        } else {
+            format!(" on {}", copies::abbreviated_list(&Vec::from_iter(hosts)))
+        };
         plan.step(PlanAction::Cut, service_name(service), format!("{}{on_hosts}", count(tasks.len(), "task")));
-        if swarm::syncs(service) {
+        if swarm::is_sync_service(service) {
             plan.step(PlanAction::Keep, DOCKER_SWARM, SWARM_KEEPS);
         }
         let Some(spec) = &service.spec else { continue };
@@ -76,9 +80,9 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
         let users = if others.is_empty() {
             "no other service uses it".to_owned()
         } else {
-            format!("also used by {}", copies::list(&others))
+            format!("also used by {}", copies::abbreviated_list(&others))
         };
-        plan.step(PlanAction::Keep, shown(name), users);
+        plan.step(PlanAction::Keep, display_name(name), users);
     }
     for (name, on_hosts) in volumes {
         plan.step(PlanAction::Keep, name, format!("a volume{on_hosts}"));

@@ -43,7 +43,7 @@ pub async fn update_with_retry(
             ..Default::default()
         };
         let grants = grant_edits(&service, &spec);
-        let plan = plan(&service, &grants).about(Kind::Service);
+        let plan = plan(&service, &grants).with_kind(Kind::Service);
         let plan = Plan { grants, ..plan };
         if !session.approve_request(Ask::Never, &mut message, plan).await? {
             return Ok(None);

@@ -5,7 +5,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use wardroom_api::MODES;
 use wardroom_api::v1::ServiceSpec;
 use wardroom_engine::settings::{Form, Part, SETTINGS, Setting};
-use wardroom_spec::setting_text::{choices, put};
+use wardroom_spec::setting_text::{choice_names, set_value};
 
 /// What an option does with its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ fn edits(setting: &Setting, update: bool) -> &'static [Edit] {
         Form::Mode(_) if update => &[],
         // `--secret-rm` is defined in `SpecChanges`, because the command has to look up its secrets first.
         Form::Part(Part::Secrets) if update => &[Edit::Add],
-        Form::Either(..) | Form::LogOptions(_) => &[Edit::Put],
+        Form::ListWithOpposite(..) | Form::LogOptions(_) => &[Edit::Put],
         form if update && form.is_list() => &[Edit::Remove, Edit::Add],
         _ => &[Edit::Put],
     }
@@ -133,11 +133,11 @@ fn short_name(option: &str) -> Option<char> {
 /// Returns the placeholder for an option's value, and the option's help text.
 fn value_name_and_help(setting: &'static Setting, edit: Edit) -> (&'static str, String) {
     if edit != Edit::Remove {
-        return (setting.value, setting.help.to_owned());
+        return (setting.value_name, setting.help.to_owned());
     }
     match REMOVALS.iter().find(|removal| removal.option == setting.option) {
         Some(removal) => (removal.value_name, removal.help.to_owned()),
-        None => (setting.value, format!("Remove a value added with --{}", Edit::Add.name(setting.option))),
+        None => (setting.value_name, format!("Remove a value added with --{}", Edit::Add.name(setting.option))),
     }
 }
 
@@ -170,10 +170,10 @@ fn with_value_parser(argument: Arg, setting: &'static Setting) -> Arg {
     match setting.form {
         // These are parsed later, when they are applied to the spec.
         Form::Environment(_) | Form::Part(_) => argument,
-        Form::Choice(_, words) => argument.value_parser(PossibleValuesParser::new(choices(words))),
+        Form::Choice(_, words) => argument.value_parser(PossibleValuesParser::new(choice_names(words))),
         Form::Mode(_) => argument.value_parser(PossibleValuesParser::new(MODES.map(|(word, ..)| word))),
         _ => argument.value_parser(move |text: &str| {
-            put(&setting.form, text, &mut ServiceSpec::default()).map(|()| text.to_owned())
+            set_value(&setting.form, text, &mut ServiceSpec::default()).map(|()| text.to_owned())
         }),
     }
 }

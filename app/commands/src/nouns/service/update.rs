@@ -152,7 +152,7 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     let name = service_name(&before);
     let mut message = v1::RollbackServiceRequest { reference: before.id.clone(), ..Default::default() };
     let plan =
-        Plan::new(format!("Roll {name} back to its previous settings"), "roll it back", name).about(Kind::Service);
+        Plan::new(format!("Roll {name} back to its previous settings"), "roll it back", name).with_kind(Kind::Service);
     if !session.approve_request(Ask::Never, &mut message, plan).await? {
         return Ok(());
     }
@@ -196,8 +196,8 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     let mut documents = Vec::new();
     for change in &scaled {
         let outcome = wait_for_outcome(change, &waiting, &mut watch, session).await;
-        documents.push(follow::service::document(document(change), outcome.as_ref()));
-        batch::keep(&mut errors, outcome.unwrap_or(Ok(())))?;
+        documents.push(follow::service::with_outcome(document(change), outcome.as_ref()));
+        batch::collect_error(&mut errors, outcome.unwrap_or(Ok(())))?;
     }
     if session.output.is_json() && !session.only_plans() {
         session.output.json(&Value::Array(documents))?;
@@ -225,7 +225,7 @@ pub async fn wait_for_outcome(
     session.output.accepted(change.index, Change::Service { id: change.service_id.clone() });
     if !session.waits(waiting.detach) {
         let command = format!("wardroom service ps {}", change.service_id);
-        follow::service::accepted(session, &command, waiting.quiet);
+        follow::service::note_accepted(session, &command, waiting.quiet);
         return None;
     }
     Some(follow::service::wait(change, watch, waiting.quiet, session).await)
@@ -238,7 +238,7 @@ fn document(change: &ServiceChange) -> Value {
 /// Prints the JSON document if the format is JSON, even if the change failed. Then returns the outcome.
 pub fn print_result(document: Value, outcome: Option<Result<(), Report>>, session: &mut Session) -> Result<(), Report> {
     if session.output.is_json() {
-        session.output.json(&follow::service::document(document, outcome.as_ref()))?;
+        session.output.json(&follow::service::with_outcome(document, outcome.as_ref()))?;
     }
     outcome.unwrap_or(Ok(()))
 }

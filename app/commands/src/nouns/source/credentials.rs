@@ -29,7 +29,7 @@ fn first_variable(names: &[&str]) -> Option<Text> {
 
 /// Refuses an address that contains a user name or a password.
 fn check_address(address: &str) -> Result<(), Report> {
-    if wardroom_sources::has_login(address) {
+    if wardroom_sources::has_credentials(address) {
         // The message does not quote the address, because it contains the password.
         return Err(Report::usage("the source's address contains credentials, which every viewer could read")
             .hint("remove everything up to the @; `wardroom source add --help` explains how to provide credentials"));
@@ -41,10 +41,10 @@ fn check_address(address: &str) -> Result<(), Report> {
 fn check_endpoint(endpoint: &str, kind: Kind) -> Result<(), Report> {
     check_address(endpoint)?;
     let is_url = endpoint.starts_with("https://") || endpoint.starts_with("http://");
-    if kind.makes() && endpoint.contains('/') {
+    if kind.creates_values() && endpoint.contains('/') {
         return Err(Report::usage(format!("{endpoint} is not a valid host")).hint("use --endpoint HOST:PORT"));
     }
-    if !kind.makes() && !is_url {
+    if !kind.creates_values() && !is_url {
         return Err(Report::usage(format!("{endpoint} is not a valid address")).hint("use --endpoint https://HOST"));
     }
     Ok(())
@@ -76,7 +76,8 @@ fn build_definition(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> 
         }
         Kind::Postgres | Kind::Mariadb => configure_database(add, variable, input, &mut definition)?,
         Kind::Certificate => {
-            let ca = wardroom_sources::authority(&add.name).map_err(|error| Report::failure(error.to_string()))?;
+            let ca =
+                wardroom_sources::create_service_ca(&add.name).map_err(|error| Report::failure(error.to_string()))?;
             definition.set(Key::Certificate, ca);
         }
     }

@@ -14,7 +14,7 @@ use wardroom_spec::duration::millis;
 
 use super::{call_test, test_request};
 use crate::batch;
-use crate::nouns::secret::requests::followed;
+use crate::nouns::secret::requests::follow_settings;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::Table;
@@ -104,7 +104,7 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
 /// Returns the `SOURCE:PATH` of each entry under `from`. If there are none, returns `from` itself, if it has a value.
 async fn list_locations(from: &str, session: &Session) -> Result<Vec<String>, Report> {
     let request = v1::TestSourceRequest { list: true, ..test_request(from) };
-    let mut locations = call_test(request, session).await?.places;
+    let mut locations = call_test(request, session).await?.locations;
     if locations.is_empty() {
         locations.push(single_location(from, session).await?);
     }
@@ -124,7 +124,7 @@ async fn scan_entries(
     session: &Session,
 ) -> Result<Scan, Report> {
     let synced_paths: BTreeSet<String> =
-        existing.iter().filter_map(followed).map(|follow| follow.from.clone()).collect();
+        existing.iter().filter_map(follow_settings).map(|follow| follow.from.clone()).collect();
     let mut scan = Scan::default();
     for location in locations {
         let entry = match call_test(test_request(location), session).await {

@@ -185,7 +185,7 @@ pub struct SourceAdd {
 const CERTIFICATE_LABEL: &str = "certificate";
 
 pub async fn test(references: &[String], session: &mut Session) -> Result<(), Report> {
-    batch::each(references, session, async |session, from| {
+    batch::for_each(references, session, async |session, from| {
         let answer = call_test(test_request(from), session).await?;
         session.output.line_or_json(&test_result_text(from, &answer), &json!({ "from": from, "size": answer.size }))
     })
@@ -227,10 +227,12 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
         None => plan.step(PlanAction::Destroy, name, "the private key or credentials stored on the managers"),
     }
     let secrets = session.secrets().await?.into_iter();
-    let followers: Vec<String> =
-        secrets.filter(|secret| sources::source_of(secret) == Some(name)).map(|secret| secret.name).collect();
+    let followers: Vec<String> = secrets
+        .filter(|secret| sources::followed_source_name(secret) == Some(name))
+        .map(|secret| secret.name)
+        .collect();
     if !followers.is_empty() {
-        let refusal = PlanRefusal::SourceInUse { secrets: &copies::list(&followers) };
+        let refusal = PlanRefusal::SourceInUse { secrets: &copies::abbreviated_list(&followers) };
         plan.refuse(format!("{refusal}; turn their rotation off first"));
     }
     Ok(plan)
@@ -289,7 +291,7 @@ async fn test_definition(name: &str, definition: &Definition, session: &Session)
     let answer = call_test(message, session)
         .await
         .map_err(|report| report.hint("the source was not added; fix the problem, then add the source again"))?;
-    if definition.kind.makes() {
+    if definition.kind.creates_values() {
         for warning in answer.remark.lines() {
             session.output.warn(warning);
         }
@@ -354,14 +356,14 @@ fn source_labels(definition: &Definition) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::from([
         (KIND_LABEL.to_owned(), kind.as_str().unwrap_or_default().to_owned()),
         (ADDRESS_LABEL.to_owned(), address.unwrap_or_default().to_owned()),
-        (CERTIFICATE_LABEL.to_owned(), definition.root().unwrap_or_default()),
+        (CERTIFICATE_LABEL.to_owned(), definition.ca_certificate().unwrap_or_default()),
     ]);
     labels.retain(|_, value| !value.is_empty());
     labels
 }
 
 async fn all_sources(session: &Session) -> Result<Vec<v1::Secret>, Report> {
-    let mut sources = session.secrets_below(SOURCE).await?;
+    let mut sources = session.secrets_with_prefix(SOURCE).await?;
     sources.sort_by(|a, b| natural_order(&a.name, &b.name));
     Ok(sources)
 }
@@ -390,12 +392,12 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
 
     let mut followers: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for secret in session.secrets().await? {
-        if let Some(source) = sources::source_of(&secret).map(str::to_owned) {
+        if let Some(source) = sources::followed_source_name(&secret).map(str::to_owned) {
             followers.entry(source).or_default().push(secret.name);
         }
     }
     let mut sources = all_sources(session).await?;
-    sources.retain(|source| filters.named(&source.id, sources::name(source), &source.labels));
+    sources.retain(|source| filters.matches_object(&source.id, sources::name(source), &source.labels));
     let old_cluster_may_run = session.cluster().await?.outside_held_since_ms > 0;
     let rows: Vec<Row<'_>> = sources
         .iter()

@@ -59,7 +59,7 @@ pub async fn check(
         }
     }
     let is_complete = check_with_managers(&secrets, &services, session).await?;
-    compare::note_removed(&new_names, session).await?;
+    compare::note_recreated_secrets(&new_names, session).await?;
     Ok(Checked { comparisons, is_complete })
 }
 
@@ -120,7 +120,7 @@ async fn check_with_managers(
                 return Ok(false);
             }
             Err(error) => {
-                return Err(Report::from(error).after("the stack cannot be deployed, and nothing was changed"));
+                return Err(Report::from(error).with_context("the stack cannot be deployed, and nothing was changed"));
             }
         }
     }

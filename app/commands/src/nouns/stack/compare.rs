@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::v1;
-use wardroom_docker::earlier_values::{Replaced, replaced, restored};
-use wardroom_docker::shown;
+use wardroom_docker::display_name;
+use wardroom_docker::earlier_values::{Replaced, check_replaced, restored_version};
 use wardroom_report::{Exit, Report};
-use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::config_name::CONFIG_PREFIX;
 
 use crate::output::check_runnable;
 use crate::session::Session;
@@ -26,12 +26,12 @@ pub enum Comparison {
 
 /// Returns `config` or `secret`, depending on the prefix of the name under which the cluster stores the object.
 pub fn noun(name: &str) -> &'static str {
-    if name.starts_with(CONFIG) { "config" } else { "secret" }
+    if name.starts_with(CONFIG_PREFIX) { "config" } else { "secret" }
 }
 
 /// Names a secret or config in a message, for example `secret db` or `config site`.
 pub fn subject(name: &str) -> String {
-    format!("{} {}", noun(name), shown(name))
+    format!("{} {}", noun(name), display_name(name))
 }
 
 /// Asks the managers to compare a file's value with the versions of its secret, and prints a note if it is an earlier
@@ -47,11 +47,11 @@ pub async fn compare(
     let reference = secret.id.clone();
     let message = v1::RotateSecretRequest { reference, value, plan_only: true, if_changed: true, ..Default::default() };
     let subject = subject(&secret.name);
-    let answer = session.call(message).await.map_err(|error| Report::from(error).after(&subject))?;
+    let answer = session.call(message).await.map_err(|error| Report::from(error).with_context(&subject))?;
     // There is no plan if the current version has the value.
     let Some(plan) = &answer.plan else { return Ok(Comparison::Current) };
 
-    let text = match replaced(secret, plan) {
+    let text = match check_replaced(secret, plan) {
         Some(Replaced::Since(version)) => {
             format!("the file still has the value of version {version}, which has since been replaced")
         }
@@ -60,15 +60,15 @@ pub async fn compare(
              whether the file has changed"
         ),
         None => {
-            check_runnable(plan).map_err(|report| report.after(&subject))?;
-            if let Some(version) = restored(secret, plan) {
+            check_runnable(plan).map_err(|report| report.with_context(&subject))?;
+            if let Some(version) = restored_version(secret, plan) {
                 note_restored_value(secret, version, session);
             }
             return Ok(Comparison::Changed(Box::new(answer)));
         }
     };
 
-    let rotate = format!("`wardroom {} rotate {} FILE`", noun(&secret.name), shown(&secret.name));
+    let rotate = format!("`wardroom {} rotate {} FILE`", noun(&secret.name), display_name(&secret.name));
     if secret.current == 0 && is_used {
         let hint =
             format!("nothing was changed; put a new value in the file, run {rotate} with that file, then deploy again");
@@ -105,14 +105,13 @@ pub fn value_bytes(value: Option<&v1::Value>) -> Option<&[u8]> {
 
 /// Prints a note for each new secret that has the name of a secret that was rotated or revoked, and then removed. The
 /// file may still contain the old value. Only the audit log shows this, because no version is left to compare with.
-// RENAME: note_recreated_secrets
-pub async fn note_removed(new_names: &[&str], session: &mut Session) -> Result<(), Report> {
-    if new_names.iter().all(|name| name.starts_with(CONFIG)) {
+pub async fn note_recreated_secrets(new_names: &[&str], session: &mut Session) -> Result<(), Report> {
+    if new_names.iter().all(|name| name.starts_with(CONFIG_PREFIX)) {
         return Ok(());
     }
     let (_, records) = session.list::<v1::AuditRecord>(v1::ListRequest::default()).await?;
     let last_changes = last_changes(&records);
-    for name in new_names.iter().filter(|name| !name.starts_with(CONFIG)) {
+    for name in new_names.iter().filter(|name| !name.starts_with(CONFIG_PREFIX)) {
         let Some(record) = last_changes.get(&name.to_ascii_lowercase()) else { continue };
         if record.action == "secret.create" {
             continue;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind};
-use wardroom_docker::earlier_values::{DEPLOYED, last_deployed};
+use wardroom_docker::earlier_values::{DEPLOYED_LABEL, last_deployed_version};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::Stack;
 use wardroom_view::attention::placement_findings;
@@ -265,13 +265,13 @@ impl Deployment<'_> {
             outcome = Some(self.wait(session).await);
         } else if !self.completed.is_empty() {
             let command = format!("wardroom stack ps {}", self.name);
-            follow::service::accepted(session, &command, false);
+            follow::service::note_accepted(session, &command, false);
         }
 
         if session.output.is_json() {
             let steps: Value = self.completed.iter().map(CompletedStep::json).collect();
             let document = json!({ "stack": self.name, "done": steps });
-            session.output.json(&follow::service::document(document, outcome.as_ref()))?;
+            session.output.json(&follow::service::with_outcome(document, outcome.as_ref()))?;
         }
         outcome.unwrap_or(Ok(()))
     }
@@ -286,12 +286,12 @@ impl Deployment<'_> {
             let change = Change::Rotation { id: step.rotation_id.clone(), secret_id, is_cancelled: false };
             let command = format!("wardroom rotation inspect {}", step.rotation_id);
             let (verdict, _) = follow::change::wait(&change, step.index, &command, session).await?;
-            batch::keep(&mut errors, rotation_result(verdict.state, &step.name))?;
+            batch::collect_error(&mut errors, rotation_result(verdict.state, &step.name))?;
         }
 
         let mut watch = ServiceWatch::default();
         for change in self.services_to_wait_for() {
-            batch::keep(&mut errors, follow::service::wait(&change, &mut watch, false, session).await)?;
+            batch::collect_error(&mut errors, follow::service::wait(&change, &mut watch, false, session).await)?;
         }
         self.note_network_hosts(session).await?;
         batch::combine_errors(errors)
@@ -324,7 +324,7 @@ impl Deployment<'_> {
             }
         }
         for finding in findings {
-            if self.stack.services.iter().any(|service| finding.object() == Some(&service.value.name)) {
+            if self.stack.services.iter().any(|service| finding.object_name() == Some(&service.value.name)) {
                 session.output.note(&format!("{} (`{}`)", finding.text(), finding.command));
             }
         }
@@ -372,7 +372,7 @@ impl Deployment<'_> {
         let definition = &self.stack.secrets[index];
         session.output.line_before_end(&format!("Creating secret {}", definition.name))?;
         let mut labels = definition.labels.clone();
-        labels.insert(DEPLOYED.to_owned(), "1".to_owned());
+        labels.insert(DEPLOYED_LABEL.to_owned(), "1".to_owned());
         let message = v1::CreateSecretRequest {
             name: definition.name.clone(),
             value: self.values[index].take(),
@@ -398,8 +398,8 @@ impl Deployment<'_> {
         };
         match self.comparisons.get(&index) {
             Some(Comparison::Changed(_)) => {}
-            Some(Comparison::Current) if last_deployed(existing) != existing.current => {
-                return note_deployed(name, existing.current, session).await;
+            Some(Comparison::Current) if last_deployed_version(existing) != existing.current => {
+                return record_deployed_version(name, existing.current, session).await;
             }
             _ => return Ok(()),
         }
@@ -421,7 +421,7 @@ impl Deployment<'_> {
             rotation_id: response.rotation_id,
             ..CompletedStep::new(CompletedAction::SecretUpdated, name)
         });
-        note_deployed(name, response.version, session).await
+        record_deployed_version(name, response.version, session).await
     }
 
     async fn label_secret(&mut self, index: usize, change: &LabelChange, session: &mut Session) -> Result<(), Report> {
@@ -518,11 +518,10 @@ fn update_request(spec: &v1::ServiceSpec, id: &str, expected: u64) -> v1::Update
 
 /// Labels the secret with the version that has the file's value, so that the next deployment can tell whether the file
 /// has changed.
-// RENAME: record_deployed_version
-pub async fn note_deployed(name: &str, version: u32, session: &Session) -> Result<(), Report> {
+pub async fn record_deployed_version(name: &str, version: u32, session: &Session) -> Result<(), Report> {
     let message = v1::UpdateSecretRequest {
         reference: name.to_owned(),
-        label_add: [(DEPLOYED.to_owned(), version.to_string())].into(),
+        label_add: [(DEPLOYED_LABEL.to_owned(), version.to_string())].into(),
         ..Default::default()
     };
     session.call(message).await.map_err(failed_to("update secret", name))?;
@@ -531,7 +530,7 @@ pub async fn note_deployed(name: &str, version: u32, session: &Session) -> Resul
 
 /// Returns a function for `map_err` that puts Docker's `failed to ACTION NAME` before the manager's error.
 fn failed_to<E: Into<Report>>(action: &str, name: &str) -> impl Fn(E) -> Report {
-    move |error| error.into().after(format!("failed to {action} {name}"))
+    move |error| error.into().with_context(format!("failed to {action} {name}"))
 }
 
 /// Reads the caller's credentials for the registry of the image, if `--with-registry-auth` is set.

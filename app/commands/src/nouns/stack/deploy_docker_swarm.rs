@@ -12,9 +12,9 @@ use std::process::{Command, Stdio};
 use rustix::fs::{MemfdFlags, memfd_create};
 use wardroom_api::EngineHost;
 use wardroom_api::v1;
-use wardroom_engine::{Engine, escaped};
+use wardroom_engine::{Engine, percent_encode};
 use wardroom_report::{Exit, Report};
-use wardroom_spec::compose::{Problems, Stack, override_file};
+use wardroom_spec::compose::{Problems, Stack, write_override_file};
 use wardroom_view::format::service_name;
 
 use super::StepAction;
@@ -65,7 +65,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
 
     let mut versions_file = None;
     if let Some(tree) = &files.tree
-        && let Some(text) = override_file(tree, &files.directory, &versions)
+        && let Some(text) = write_override_file(tree, &files.directory, &versions)
     {
         versions_file = Some(create_memory_file(&text)?);
     }
@@ -120,7 +120,7 @@ fn is_pruned(service: &v1::Service, deploy: &StackDeploy, stack: &Stack) -> bool
 /// Fails if the swarm lacks one of the stack's external networks, as Docker's client would.
 async fn check_networks(stack: &Stack, engine: &Engine) -> Result<(), Report> {
     for name in external_networks(stack) {
-        if engine.get(&format!("/networks/{}", escaped(name))).await.is_err_and(|error| error.is_not_found()) {
+        if engine.get(&format!("/networks/{}", percent_encode(name))).await.is_err_and(|error| error.is_not_found()) {
             return Err(Report::usage(format!("network not found: {name}")).hint(format!(
                 "nothing was changed; the network is external, so create it with `docker network create --driver \
                  overlay {name}`"

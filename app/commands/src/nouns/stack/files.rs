@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use wardroom_api::v1;
 use wardroom_report::Report;
 use wardroom_spec::compose::{
-    DeployContext, EnvFileError, Node, Origin, Problems, Stack, StackSecret, convert, interpolate, merge, read, shape,
+    DeployContext, EnvFileError, Node, Origin, Problems, Stack, StackSecret, convert_to_stack, interpolate, merge,
+    parse_file, read_compose,
 };
-use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::config_name::CONFIG_PREFIX;
 use zeroize::Zeroizing;
 
 use super::compare;
@@ -36,11 +37,11 @@ impl LoadedFiles {
         };
         let context = DeployContext {
             stack: name,
-            folder: &self.directory.to_string_lossy(),
-            lookup: &variable,
-            file: &|path| read_env_file(&self.directory, path),
+            directory: &self.directory.to_string_lossy(),
+            lookup_variable: &variable,
+            read_env_file: &|path| read_env_file(&self.directory, path),
         };
-        Ok(convert(&shape(tree, problems), &context, problems))
+        Ok(convert_to_stack(&read_compose(tree, problems), &context, problems))
     }
 }
 
@@ -54,7 +55,7 @@ pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Resul
     }
     for path in paths {
         let (name, bytes) = read_compose_file(path, input)?;
-        let Some(tree) = read(&name, &bytes, &mut problems) else {
+        let Some(tree) = parse_file(&name, &bytes, &mut problems) else {
             continue;
         };
         trees.push(if skip_interpolation { tree } else { interpolate(tree, &variable, &mut problems) });
@@ -151,16 +152,16 @@ fn read_value(
     input: &Input,
     output: &Output,
 ) -> Option<v1::Value> {
-    let is_config = secret.name.starts_with(CONFIG);
+    let is_config = secret.name.starts_with(CONFIG_PREFIX);
     let (location, result) = match &secret.origin {
         Origin::External => return None,
-        Origin::Written(text) => return Some(v1::Value::from_bytes(text.value.clone().into_bytes())),
+        Origin::Inline(text) => return Some(v1::Value::from_bytes(text.value.clone().into_bytes())),
         Origin::File(path) if is_config => {
             let data = config_data::read(&resolve_path(directory, &path.value), input, output);
-            (&path.place, data.map(|value| (value, Vec::new())))
+            (&path.location, data.map(|value| (value, Vec::new())))
         }
-        Origin::File(path) => (&path.place, secret_value::of_file(&resolve_path(directory, &path.value), input)),
-        Origin::Environment(name) => (&name.place, secret_value::of_variable(&name.value)),
+        Origin::File(path) => (&path.location, secret_value::from_file(&resolve_path(directory, &path.value), input)),
+        Origin::Environment(name) => (&name.location, secret_value::from_variable(&name.value)),
     };
     let (value, additions) = match result {
         Ok(value_and_additions) => value_and_additions,
@@ -211,7 +212,7 @@ mod tests {
                 &Input::Standard,
                 &crate::fixture::output().0,
             );
-            let printed: String = problems.warnings().chain(problems.lines()).collect();
+            let printed: String = problems.warnings().chain(problems.all_error_lines()).collect();
             assert!(printed.contains(expected), "{printed}");
         }
     }

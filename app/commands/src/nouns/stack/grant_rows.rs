@@ -21,7 +21,7 @@ pub fn edits<'a>(
         edits.extend(GrantEdit::between(name, current_grants(existing_services, name), &[]));
     }
     for edit in &mut edits {
-        edit.step = format!("{} for service {}", subject(&edit.grant.secret_name), edit.service);
+        edit.step_subject = format!("{} for service {}", subject(&edit.grant.secret_name), edit.service);
     }
     edits
 }
@@ -38,5 +38,5 @@ fn current_grants<'a>(services: &'a [v1::Service], name: &str) -> &'a [v1::Grant
 pub fn row(edit: &GrantEdit) -> StepRow {
     let (action, verb) =
         if edit.is_added { (StepAction::Grant, "granted as") } else { (StepAction::TakeAway, "taken away, with") };
-    StepRow { action, subject: edit.step.clone(), detail: format!("{verb} the file {}", edit.grant.target) }
+    StepRow { action, subject: edit.step_subject.clone(), detail: format!("{verb} the file {}", edit.grant.target) }
 }

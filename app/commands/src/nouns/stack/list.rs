@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use wardroom_api::v1;
 use wardroom_report::{Exit, Report};
-use wardroom_spec::compose::NAMESPACE;
+use wardroom_spec::compose::NAMESPACE_LABEL;
 
 use super::{check_name, labels, services_and_secrets};
 use crate::arguments::{List, TaskListing};
@@ -20,12 +20,12 @@ use crate::tasks;
 pub async fn stacks(session: &mut Session) -> Result<(), Report> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for secret in session.secrets().await? {
-        if let Some(stack) = secret.labels.get(NAMESPACE) {
+        if let Some(stack) = secret.labels.get(NAMESPACE_LABEL) {
             counts.entry(stack.clone()).or_default();
         }
     }
     for service in session.services().await? {
-        if let Some(stack) = labels(&service).get(NAMESPACE) {
+        if let Some(stack) = labels(&service).get(NAMESPACE_LABEL) {
             *counts.entry(stack.clone()).or_default() += 1;
         }
     }
@@ -59,7 +59,7 @@ pub async fn tasks(stack: &str, listing: &TaskListing, session: &mut Session) ->
     let services = stack_services(stack, session).await?;
     for service in &services {
         let request = v1::ListRequest { service: service.id.clone(), ..Default::default() };
-        stack_tasks.extend(tasks::listed(session, request).await?);
+        stack_tasks.extend(tasks::list_sorted(session, request).await?);
     }
     tasks::print(stack_tasks, listing, !services.is_empty(), session).await
 }

@@ -23,7 +23,9 @@ use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
-use wardroom_spec::compose::{NAMESPACE, absolute_paths, emit, escape, is_name, shape};
+use wardroom_spec::compose::{
+    NAMESPACE_LABEL, escape_dollars, is_valid_name, make_paths_absolute, read_compose, to_sorted_yaml,
+};
 use wardroom_view::format::service_name;
 use wardroom_view::plan_text::GrantEdit;
 
@@ -38,7 +40,7 @@ use crate::output::Plan;
 use crate::output::{Output, Table, natural_order};
 use crate::session::Session;
 
-pub(crate) use self::deploy::note_deployed;
+pub(crate) use self::deploy::record_deployed_version;
 
 #[derive(Debug, Subcommand)]
 pub enum Stack {
@@ -130,7 +132,7 @@ pub struct StackConfig {
 /// Deploys a stack. On a Docker Swarm, Docker's client does the deployment, because a stack file can use any of
 /// Docker's features.
 pub async fn deploy(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
-    match session.target.place.clone() {
+    match session.target.kind.clone() {
         EndpointKind::Swarm(host) => Box::pin(deploy_docker_swarm::run(deploy, &host, session)).await,
         _ => Box::pin(deploy::run(deploy, session)).await,
     }
@@ -143,13 +145,15 @@ pub fn config(config: &StackConfig, input: &Input, output: &Output) -> Result<()
         && let Some(tree) = &files.tree
     {
         // This call only adds the problems in the structure of the files.
-        shape(tree, &mut problems);
+        read_compose(tree, &mut problems);
     }
     files::note_warnings(&problems, output);
     problems.check()?;
     match files.tree {
-        Some(tree) if config.skip_interpolation => output.text(&emit(&tree)),
-        Some(tree) => output.text(&emit(&escape(absolute_paths(tree, &files.directory.to_string_lossy())))),
+        Some(tree) if config.skip_interpolation => output.text(&to_sorted_yaml(&tree)),
+        Some(tree) => {
+            output.text(&to_sorted_yaml(&escape_dollars(make_paths_absolute(tree, &files.directory.to_string_lossy()))))
+        }
         None => Ok(()),
     }
 }
@@ -237,7 +241,7 @@ fn report_deployed(stack: &str, output: &Output) {
 }
 
 fn belongs_to_stack(labels: &BTreeMap<String, String>, stack: &str) -> bool {
-    labels.get(NAMESPACE).is_some_and(|name| name == stack)
+    labels.get(NAMESPACE_LABEL).is_some_and(|name| name == stack)
 }
 
 fn labels(service: &v1::Service) -> BTreeMap<String, String> {
@@ -246,7 +250,7 @@ fn labels(service: &v1::Service) -> BTreeMap<String, String> {
 
 /// Refuses an invalid stack name, with the same message as Docker.
 fn check_name(stack: &str) -> Result<(), Report> {
-    if is_name(stack, 62, "-_") {
+    if is_valid_name(stack, 62, "-_") {
         return Ok(());
     }
     let hint = if std::path::Path::new(stack).is_file() {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_report::{Exit, Report};
-use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_spec::config_name::{CONFIG_PREFIX, display_name};
 use wardroom_view::Backend;
 use wardroom_view::format::{count, service_name};
 
@@ -23,7 +23,7 @@ pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report>
     }
     let mut removed = Vec::new();
     let outcome =
-        batch::each(stacks, session, async |session, stack| remove_stack(stack, &mut removed, session).await).await;
+        batch::for_each(stacks, session, async |session, stack| remove_stack(stack, &mut removed, session).await).await;
     if session.output.is_json() && !session.only_plans() {
         session.output.json(&Value::Array(removed))?;
     }
@@ -100,12 +100,12 @@ async fn removal_plan(
 
     let mut obstacles = Vec::new();
     for stack_secret in secrets {
-        let name = shown(&stack_secret.name);
+        let name = display_name(&stack_secret.name);
         let users = secret::remove::remaining_users(stack_secret, services, &view).join(", ");
         if !users.is_empty() {
             plan.step(PlanAction::Keep, name, format!("also used by {users}"));
             obstacles.push(PlanRefusal::InUse { name, services: &users }.to_string());
-        } else if let Some(text) = secret::remove::working_key(stack_secret) {
+        } else if let Some(text) = secret::remove::unretired_key_message(stack_secret) {
             plan.step(PlanAction::Keep, name, "has a key that still works");
             obstacles.push(format!("{text}, so {name} cannot be removed yet"));
         } else {
@@ -147,7 +147,7 @@ async fn removal_plan(
 
 /// Counts the objects of a stack, for example `2 services, 1 secret`.
 fn describe_contents(services: &[v1::Service], secrets: &[v1::Secret]) -> String {
-    let configs = secrets.iter().filter(|secret| secret.name.starts_with(CONFIG)).count();
+    let configs = secrets.iter().filter(|secret| secret.name.starts_with(CONFIG_PREFIX)).count();
     let mut parts = Vec::new();
     for (number, noun) in [(services.len(), "service"), (secrets.len() - configs, "secret"), (configs, "config")] {
         if number > 0 {
@@ -194,12 +194,12 @@ async fn remove_networks(stack: &str, session: &mut Session) -> Result<Vec<Value
 pub async fn remove_service(name: &str, reference: &str, session: &mut Session) -> Result<(), Report> {
     session.output.line_before_end(&format!("Removing service {name}"))?;
     let removed = session.call(v1::RemoveServiceRequest { reference: reference.to_owned() }).await;
-    removed.map(drop).map_err(|error| Report::from(error).after(format!("failed to remove service {name}")))
+    removed.map(drop).map_err(|error| Report::from(error).with_context(format!("failed to remove service {name}")))
 }
 
 /// Removes a secret, and prints the same progress line as Docker.
 pub async fn remove_secret(secret: v1::Secret, session: &mut Session) -> Result<RemovedSecret, Report> {
     session.output.line_before_end(&format!("Removing secret {}", secret.name))?;
     let removed = RemovedSecret::remove(secret.clone(), &secret.id, session).await;
-    removed.map_err(|error| Report::from(error).after(format!("failed to remove secret {}", secret.name)))
+    removed.map_err(|error| Report::from(error).with_context(format!("failed to remove secret {}", secret.name)))
 }

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1;
-use wardroom_docker::earlier_values::DEPLOYED;
-use wardroom_spec::compose::{At, NAMESPACE, OF_EVERY_ENGINE, Origin, Problems, Stack, StackSecret};
+use wardroom_docker::earlier_values::DEPLOYED_LABEL;
+use wardroom_spec::compose::{BUILT_IN_NETWORKS, Located, NAMESPACE_LABEL, Origin, Problems, Stack, StackSecret};
 use wardroom_view::format::service_name;
 
 use super::{belongs_to_stack, labels};
@@ -91,7 +91,7 @@ fn add_secret_steps(
         (Some(_), Origin::External) => {}
         (None, Origin::External) => {
             let text = format!("secret not found: {name}; it is external, so create it before you deploy the stack");
-            problems.refuse(&definition.place, text);
+            problems.refuse(&definition.location, text);
         }
         (None, _) => steps.push(Step::CreateSecret(index)),
         (Some(secret), _) if !belongs_to_stack(&secret.labels, stack) => {
@@ -99,14 +99,14 @@ fn add_secret_steps(
                 "secret {name} exists and does not belong to this stack; set `external: true` to use it, or set a \
                  different `name:`"
             );
-            problems.refuse(&definition.place, text);
+            problems.refuse(&definition.location, text);
         }
         (Some(secret), _) if secret.template_driver != definition.template_driver => {
             let text = format!(
                 "secret {name} exists with a different template_driver, which cannot be changed; set a different \
                  `name:`"
             );
-            problems.refuse(&definition.place, text);
+            problems.refuse(&definition.location, text);
         }
         (Some(secret), _) => {
             steps.push(Step::CompareSecret(index));
@@ -121,7 +121,7 @@ fn add_secret_steps(
 /// Computes the labels to add and to remove. The label that records the deployed version is never removed.
 fn label_change(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> LabelChange {
     let added = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
-    let removed = before.keys().filter(|key| !after.contains_key(*key) && *key != DEPLOYED);
+    let removed = before.keys().filter(|key| !after.contains_key(*key) && *key != DEPLOYED_LABEL);
     LabelChange {
         add: added.map(|(key, value)| (key.clone(), value.clone())).collect(),
         remove: removed.cloned().collect(),
@@ -132,7 +132,7 @@ fn label_change(before: &BTreeMap<String, String>, after: &BTreeMap<String, Stri
 /// exists, `definition` inherits the settings that the compose files leave open.
 fn service_step(
     index: usize,
-    definition: &mut At<v1::ServiceSpec>,
+    definition: &mut Located<v1::ServiceSpec>,
     stack: &str,
     existing: &ExistingObjects<'_>,
     problems: &mut Problems,
@@ -143,14 +143,14 @@ fn service_step(
     let Some(service @ v1::Service { spec: Some(before), .. }) = existing_service else {
         return Some(Step::CreateService(index));
     };
-    if before.labels.get(NAMESPACE).map(String::as_str) != Some(stack) {
+    if before.labels.get(NAMESPACE_LABEL).map(String::as_str) != Some(stack) {
         let text = format!("service {} exists and does not belong to this stack; choose another name", spec.name);
-        problems.refuse(&definition.place, text);
+        problems.refuse(&definition.location, text);
         return None;
     }
     if before.global != spec.global {
         let text = format!("service {}: service mode change is not allowed; remove it first", spec.name);
-        problems.refuse(&definition.place, text);
+        problems.refuse(&definition.location, text);
         return None;
     }
 
@@ -194,7 +194,7 @@ fn normalized(spec: &v1::ServiceSpec) -> v1::ServiceSpec {
         && let Some(options) = &mut run.options
     {
         for network in options.networks.iter_mut().filter_map(|network| network.own.as_mut()) {
-            network.labels.remove(NAMESPACE);
+            network.labels.remove(NAMESPACE_LABEL);
         }
     }
     spec
@@ -271,7 +271,7 @@ pub fn external_networks(stack: &Stack) -> BTreeSet<&str> {
     for run in stack.services.iter().filter_map(|service| service.value.run.as_ref()) {
         for name in run.networks.iter().map(String::as_str) {
             // `network_mode: default` names a built-in network, too.
-            let is_built_in = OF_EVERY_ENGINE.contains(&name) || name == "default";
+            let is_built_in = BUILT_IN_NETWORKS.contains(&name) || name == "default";
             if !is_built_in && !is_defined_by_stack(run, name) {
                 names.insert(name);
             }

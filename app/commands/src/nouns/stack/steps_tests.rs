@@ -1,18 +1,19 @@
 //! Tests that only missing changes are made, and that objects of other stacks are not changed.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
-use wardroom_spec::compose::{DeployContext, convert, read, shape};
+use wardroom_spec::compose::{DeployContext, convert_to_stack, parse_file, read_compose};
 use wardroom_view::testing;
 
 use super::*;
 
 fn stack(text: &str) -> Stack {
     let mut problems = Problems::default();
-    let tree = read("c.yml", text.as_bytes(), &mut problems).unwrap();
-    let compose = shape(&tree, &mut problems);
-    let context = DeployContext { stack: "shop", folder: "/", lookup: &|_| None, file: &|_| Ok(Vec::new()) };
-    let stack = convert(&compose, &context, &mut problems);
-    assert_eq!(problems.lines(), Vec::<String>::new());
+    let tree = parse_file("c.yml", text.as_bytes(), &mut problems).unwrap();
+    let compose = read_compose(&tree, &mut problems);
+    let context =
+        DeployContext { stack: "shop", directory: "/", lookup_variable: &|_| None, read_env_file: &|_| Ok(Vec::new()) };
+    let stack = convert_to_stack(&compose, &context, &mut problems);
+    assert_eq!(problems.all_error_lines(), Vec::<String>::new());
     stack
 }
 
@@ -51,7 +52,7 @@ fn steps_and_problems(
     let mut problems = Problems::default();
     let existing = ExistingObjects { services, secrets };
     let steps = list_steps(&mut stack(text), "shop", &existing, prune, &mut problems);
-    (steps, problems.lines())
+    (steps, problems.all_error_lines())
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn an_unchanged_deployment_restarts_nothing() {
 
     let mut earlier = services.clone();
     let options = earlier[0].spec.as_mut().unwrap().run.as_mut().unwrap().options.as_mut().unwrap();
-    assert!(options.networks[0].own.as_mut().unwrap().labels.remove(NAMESPACE).is_some());
+    assert!(options.networks[0].own.as_mut().unwrap().labels.remove(NAMESPACE_LABEL).is_some());
     assert_eq!(steps_and_problems(TEXT, &earlier, &secrets, false).0, unchanged, "an earlier release has deployed it");
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use wardroom_api::CONFIG;
 use wardroom_api::v1::{self, VersionState};
-use wardroom_docker::{labels_of, shown};
+use wardroom_docker::{display_name, version_labels};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::{Stack, StackSecret, Version};
 
@@ -55,7 +55,7 @@ pub async fn choose(
             versions.insert((section, definition.key.clone()), version);
         }
     }
-    compare::note_removed(&new_names, session).await?;
+    compare::note_recreated_secrets(&new_names, session).await?;
     Ok((versions, steps))
 }
 
@@ -68,13 +68,13 @@ fn choose_external(
     note: &mut dyn FnMut(&str),
 ) -> Result<Choice, Report> {
     let subject = subject(&definition.name);
-    let name = shown(&definition.name);
+    let name = display_name(&definition.name);
     let Some((secret, version)) = find_secret_or_version(existing_secrets, &definition.name) else {
-        return Err(Report::usage(format!("{}: {} not found: {name}", definition.place, noun(&definition.name)))
+        return Err(Report::usage(format!("{}: {} not found: {name}", definition.location, noun(&definition.name)))
             .hint("nothing was changed; it is external, so create it before you deploy the stack"));
     };
 
-    let secret_name = shown(&secret.name);
+    let secret_name = display_name(&secret.name);
     let mut version = match version {
         Some(version) if version.state() != VersionState::Revoked => version,
         _ => {
@@ -121,7 +121,7 @@ fn find_secret_or_version<'a>(
         return Some((secret, secret.current_version()));
     }
     for secret in secrets.iter().filter(|secret| noun(&secret.name) == noun(name)) {
-        if let Some(version) = secret.versions.iter().find(|version| version.name == shown(name)) {
+        if let Some(version) = secret.versions.iter().find(|version| version.name == display_name(name)) {
             return Some((secret, Some(version)));
         }
     }
@@ -131,7 +131,7 @@ fn find_secret_or_version<'a>(
 /// Whether a service of the stack uses the current version, by the name of the secret or by that of the version.
 fn uses_current_version(stack: &Stack, secret: &v1::Secret, current: &v1::Version) -> bool {
     stack.secrets.iter().any(|entry| {
-        let names_current = entry.name == secret.name || shown(&entry.name) == current.name;
+        let names_current = entry.name == secret.name || display_name(&entry.name) == current.name;
         names_current && is_used(stack, &entry.name)
     })
 }
@@ -144,7 +144,7 @@ async fn choose_by_value(
     is_used: bool,
     session: &mut Session,
 ) -> Result<Choice, Report> {
-    let secret_name = shown(&secret.name);
+    let secret_name = display_name(&secret.name);
     let current_name = match secret.current_version() {
         Some(current) => current.name.as_str(),
         None => secret_name,
@@ -174,7 +174,7 @@ fn labelled_version(secret_name: &str, version_name: &str, number: u32) -> Optio
     if version_name == secret_name {
         return None;
     }
-    Some(Version { name: version_name.to_owned(), labels: Some(labels_of(secret_name, number)) })
+    Some(Version { name: version_name.to_owned(), labels: Some(version_labels(secret_name, number)) })
 }
 
 #[cfg(test)]
@@ -182,7 +182,7 @@ mod tests {
     use VersionState::{Current, Revoked, Superseded};
 
     use super::*;
-    use wardroom_spec::compose::{Origin, Problems, read};
+    use wardroom_spec::compose::{Origin, Problems, parse_file};
     use wardroom_view::testing;
 
     fn secret(states: &[(u32, VersionState)]) -> v1::Secret {
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn an_external_name_means_the_current_version_and_never_a_revoked_one() {
-        let place = read("c.yml", b"a: b", &mut Problems::default()).expect("valid YAML").place;
+        let place = parse_file("c.yml", b"a: b", &mut Problems::default()).expect("valid YAML").location;
         for (name, states, expected, notes) in [
             ("db", &[(1, Current)][..], Ok(None), 0),
             ("db", &[(1, Superseded), (2, Current)], Ok(Some("db_v2")), 0),
@@ -209,7 +209,7 @@ mod tests {
             let definition = StackSecret {
                 key: "key".into(),
                 name: name.into(),
-                place: place.clone(),
+                location: place.clone(),
                 origin: Origin::External,
                 labels: BTreeMap::new(),
                 template_driver: String::new(),

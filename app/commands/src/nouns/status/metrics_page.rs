@@ -7,10 +7,10 @@ use std::time::Duration;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, FileRecordState, LogStatus, ManagerStatus, NodeState, StatusResponse};
 use wardroom_report::sanitize;
-use wardroom_view::attention::{About, Severity, is_shown};
-use wardroom_view::due::{self, Due, Renewal};
+use wardroom_view::attention::{About, Severity, is_visible};
+use wardroom_view::due::{self, DueItem, Renewal};
 use wardroom_view::managers::managers;
-use wardroom_view::secrets::ends_at_ms;
+use wardroom_view::secrets::expires_at_ms;
 use wardroom_view::{copies, members, rotations};
 
 use super::{ClusterStatus, findings};
@@ -69,13 +69,14 @@ fn add_object_counts(page: &mut String, view: &ClusterView) {
     gauge(page, "workers", "Workers in the cluster.", &workers);
     gauge(page, "secrets", "Secrets and configs.", &[("", view.secret_count())]);
     gauge(page, "services", "Services.", &[("", view.services.len())]);
-    let running = view.tasks.values().filter(|task| members::is_running(view, task)).count();
+    let running = view.tasks.values().filter(|task| members::is_task_running(view, task)).count();
     gauge(page, "tasks_running", "Running tasks.", &[("", running)]);
 
     let present = view.file_records.values().filter(|file| file.state() == FileRecordState::Present).count();
     let erasure_pending = view.file_records.values().filter(|file| file.erasure_pending).count();
     let lost_copies = view.unconfirmed_copies.values().filter(|copy| is_lost(copy)).count();
-    let removed_machines = copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)).count();
+    let removed_machines =
+        copies::suspect_machines(view).filter(|machine| copies::is_machine_removed(view, machine)).count();
     let files = [
         ("{state=\"present\"}", present),
         ("{state=\"erasure_unproved\"}", erasure_pending),
@@ -90,14 +91,15 @@ fn add_object_counts(page: &mut String, view: &ClusterView) {
 /// Whether an unconfirmed copy counts as lost. A copy that was made on purpose counts only if all that remains of it is
 /// on unreachable nodes of a Docker Swarm.
 fn is_lost(copy: &FileRecord) -> bool {
-    copies::swarm::copy_of(copy).is_some_and(copies::swarm::is_out_of_reach) || !copies::is_intended(copy)
+    copies::swarm::copy_of(copy).is_some_and(copies::swarm::is_only_on_unreachable_nodes)
+        || !copies::is_intentional(copy)
 }
 
 fn add_findings(page: &mut String, status: &ClusterStatus) {
     let view = &status.view;
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for entry in status.findings.iter().filter(|entry| is_shown(view, entry)) {
-        let labels = format!("{{name=\"{}\",severity=\"{}\"}}", entry.check.name(), entry.severity.word());
+    for entry in status.findings.iter().filter(|entry| is_visible(view, entry)) {
+        let labels = format!("{{name=\"{}\",severity=\"{}\"}}", entry.check.name(), entry.severity.label());
         *counts.entry(labels).or_default() += 1;
     }
     family(page, "findings", "gauge", "Findings that are not muted, by check.", counts);
@@ -115,7 +117,7 @@ fn add_dates(page: &mut String, view: &ClusterView, now_ms: i64) {
     let calendar = due::calendar(view);
     let manual_expiries = calendar.items.iter().filter(|due| is_manual_expiry(due)).map(|due| due.at_ms);
     let value_expiries =
-        view.secrets.values().filter(|secret| !due::is_replaced_in_time(secret)).filter_map(ends_at_ms);
+        view.secrets.values().filter(|secret| !due::is_replaced_in_time(secret)).filter_map(expires_at_ms);
     let next_expiry = manual_expiries.chain(value_expiries).min().map(|at_ms| ("", at_ms / 1000));
     let help = "Time of the next expiry that requires a manual renewal.";
     family(page, "next_end_timestamp_seconds", "gauge", help, next_expiry);
@@ -127,8 +129,8 @@ fn add_dates(page: &mut String, view: &ClusterView, now_ms: i64) {
 
 /// Whether the calendar item expires and has to be renewed by a person. Items about a secret are excluded, because
 /// their date may be the secret's maximum age, which is a policy and not an expiry.
-fn is_manual_expiry(due: &Due) -> bool {
-    !matches!(due.about, About::Secret(_)) && due.renewal == Renewal::ByPerson
+fn is_manual_expiry(due: &DueItem) -> bool {
+    !matches!(due.about, About::Secret(_)) && due.renewal == Renewal::Manual
 }
 
 /// The data of one reachable manager from which its metrics are computed.
@@ -141,7 +143,7 @@ struct ManagerSample<'a> {
 
 fn add_managers(page: &mut String, view: &ClusterView) {
     let mut samples = Vec::new();
-    for manager in managers(view).iter().filter(|manager| manager.answers()) {
+    for manager in managers(view).iter().filter(|manager| manager.is_reachable()) {
         let Some(status) = manager.status else { continue };
         let Some(log) = status.log else { continue };
         // The id is a label too, because two managers can have the same hostname.

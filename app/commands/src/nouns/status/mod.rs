@@ -16,9 +16,9 @@ use wardroom_api::{Client, ClusterView, NO_LEADER};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::enum_names;
 use wardroom_view::attention::Severity;
-use wardroom_view::attention::{self, Attention};
+use wardroom_view::attention::{self, ClusterFinding};
 use wardroom_view::managers::Quorum;
-use wardroom_view::states::States;
+use wardroom_view::secret_index::SecretIndex;
 use wardroom_view::{copies, members, rotations};
 
 use crate::arguments::Choice;
@@ -63,16 +63,16 @@ pub struct ClusterStatus {
     pub raft: v1::StatusResponse,
     pub view: ClusterView,
     /// All findings, including the muted ones.
-    pub findings: Vec<Attention>,
+    pub findings: Vec<ClusterFinding>,
 }
 
 /// Reads the state from the connected manager, even if the cluster has no leader.
 pub async fn read(session: &mut Session) -> Result<ClusterStatus, Report> {
     let status = session.status().await?;
-    session.stale = may_be_old(&status);
+    session.stale = may_be_stale(&status);
     let view = with_managers(session.summary(&attention::KINDS).await?, &status);
     let now_ms = time::now_ms();
-    let findings = attention::findings(&view, &States::of(&view, now_ms), now_ms);
+    let findings = attention::all_findings(&view, &SecretIndex::build(&view, now_ms), now_ms);
     Ok(ClusterStatus { raft: status, view, findings })
 }
 
@@ -104,7 +104,7 @@ pub async fn run(arguments: &Status, session: &mut Session) -> Result<(), Report
 /// Adds the managers' status to the view. The console receives it as events; this command requests it once.
 pub fn with_managers(mut view: ClusterView, status: &v1::StatusResponse) -> ClusterView {
     view.managers = status.managers.iter().map(|manager| (manager.node_id.clone(), manager.clone())).collect();
-    view.lost_managers = status.lost.iter().map(|lost| (lost.node_id.clone(), lost.reason.clone())).collect();
+    view.unreachable_managers = status.lost.iter().map(|lost| (lost.node_id.clone(), lost.reason.clone())).collect();
     view
 }
 
@@ -120,7 +120,7 @@ fn counts(view: &ClusterView) -> Counts {
     Counts {
         ready_workers: members::workers(view).filter(|node| node.state() == NodeState::Ready).count(),
         workers: members::workers(view).count(),
-        running_tasks: view.tasks.values().filter(|task| members::is_running(view, task)).count(),
+        running_tasks: view.tasks.values().filter(|task| members::is_task_running(view, task)).count(),
         files: present_files(view).count(),
     }
 }
@@ -140,7 +140,7 @@ fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&s
         ("Managers:", format!("{reachable_managers} of {} reachable", reachable_managers + status.lost.len())),
     ];
     if let Some(cluster) = &view.cluster {
-        lines.push(("Autolock:", swarm::autolock(cluster)));
+        lines.push(("Autolock:", swarm::autolock_text(cluster)));
     }
 
     let Counts { ready_workers, workers, running_tasks, files } = counts(view);
@@ -152,10 +152,10 @@ fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&s
     let running = view.rotations.values().filter(|rotation| rotations::is_running(rotation));
     let rotating: Vec<String> = running.map(|rotation| rotation.secret_name.clone()).collect();
     if !rotating.is_empty() {
-        lines.push(("Rotating:", copies::list(&rotating)));
+        lines.push(("Rotating:", copies::abbreviated_list(&rotating)));
     }
     let quorum = Quorum::of(view);
-    if quorum.members > 0 && !quorum.holds() {
+    if quorum.voters > 0 && !quorum.is_met() {
         lines.push(("As of:", format!("index {}; without a quorum, newer changes are unknown", status.index)));
     }
 
@@ -215,7 +215,7 @@ fn summary_json(status: &v1::StatusResponse, view: &ClusterView, client: &Client
 
 pub async fn raft(session: &mut Session) -> Result<(), Report> {
     let status = session.status().await?;
-    session.stale |= may_be_old(&status);
+    session.stale |= may_be_stale(&status);
     let nodes = session.view(&[Kind::Node]).await?;
     if session.output.is_json() {
         session.output.json(&status_json(&status, &nodes))?;
@@ -226,8 +226,7 @@ pub async fn raft(session: &mut Session) -> Result<(), Report> {
 }
 
 /// Whether the connected manager may have outdated data, because there is no leader or the manager reports problems.
-// RENAME: may_be_stale
-pub fn may_be_old(status: &v1::StatusResponse) -> bool {
+pub fn may_be_stale(status: &v1::StatusResponse) -> bool {
     let connected_manager = status.managers.iter().find(|manager| manager.node_id == status.answered_by);
     status.leader.is_empty() || connected_manager.is_some_and(|manager| !manager.troubles.is_empty())
 }
@@ -353,7 +352,7 @@ mod tests {
             ..testing::node("w", "worker-1")
         };
         view.nodes.insert("w".into(), worker);
-        let found = attention::attention(&view, 1);
+        let found = attention::visible_findings(&view, 1);
         let page = summary_page(
             &status,
             &view,

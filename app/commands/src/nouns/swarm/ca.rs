@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind, NodeState};
 use wardroom_api::{ClusterView, WatchFeed};
-use wardroom_ca::key_id_of;
+use wardroom_ca::root_key_id;
 use wardroom_report::Report;
 use wardroom_spec::duration;
 
@@ -88,7 +88,7 @@ async fn show(session: &mut Session) -> Result<(), Report> {
 
 /// Prepares a certificate for printing. Valid PEM has no control characters, so any that appear are replaced.
 fn pem_text(pem: &str) -> String {
-    format!("{}\n", wardroom_report::sanitize::clean_lines(pem.trim_end()))
+    format!("{}\n", wardroom_report::sanitize::sanitize_lines(pem.trim_end()))
 }
 
 fn retiring_root_json(root: &v1::RetiringRoot) -> Value {
@@ -169,7 +169,7 @@ async fn wait_for_rotation(
     session: &mut Session,
 ) -> Result<Progress, Report> {
     let mut issuers = vec![response.fingerprint.clone()];
-    if let Ok(key_id) = key_id_of(&response.root_certificate) {
+    if let Ok(key_id) = root_key_id(&response.root_certificate) {
         issuers.push(key_id);
     }
     // A Docker Swarm reveals its new root only when the rotation has ended.

@@ -68,7 +68,7 @@ async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
         return session.output.line_or_json(&message, &document);
     }
 
-    let target = KeyTarget { index: response.index, order: response.order, ..KeyTarget::default() };
+    let target = KeyTarget { index: response.index, dek_order: response.order, ..KeyTarget::default() };
     let parts = follow::keys::wait(target, false, session).await;
     if session.output.is_json() {
         document["complete"] = parts.is_complete().into();
@@ -227,7 +227,7 @@ impl Deks<'_> {
     fn order_json(&self, order: &v1::DekOrder) -> Value {
         json!({
             "number": order.number,
-            "reason": enum_names::dek_reason(order),
+            "reason": enum_names::describe_dek_reason(order),
             "at": time::rfc3339(order.at_ms),
             "by": order.by,
             "index": order.index,

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, LocalState, Role};
 use wardroom_report::{Report, sanitize};
 
@@ -44,7 +44,7 @@ async fn read_lock(info: &v1::InfoResponse, session: &mut Session) -> Lock {
 fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
     let is_control_available = info.state() == LocalState::Active && info.role() == Role::Manager;
     let mut document = json!({
-        "LocalNodeState": info.state().word(),
+        "LocalNodeState": info.state().label(),
         "Error": info.error,
         "NodeID": info.node_id,
         "NodeAddr": info.address,
@@ -52,7 +52,7 @@ fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
         "RemoteManagers": info.managers.iter().map(|address| json!({ "Addr": address })).collect::<Value>(),
         "Cluster": { "ID": info.cluster_id },
         "Hostname": info.hostname,
-        "Role": if info.role() == Role::Unspecified { "" } else { info.role().word() },
+        "Role": if info.role() == Role::Unspecified { "" } else { info.role().label() },
         "ListenAddr": info.listen,
         "CertificateNotAfter": time::rfc3339(info.certificate_not_after_ms),
         "Version": info.version,
@@ -70,15 +70,15 @@ fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
 }
 
 fn render_page(info: &v1::InfoResponse, lock: &Lock, now_ms: i64) -> String {
-    let role = if info.role() == Role::Unspecified { "" } else { info.role().word() };
+    let role = if info.role() == Role::Unspecified { "" } else { info.role().label() };
     let waits = if let Lock::Locked(status) = lock { unlock::describe_waiting(status) } else { String::new() };
     let autolock = match lock {
         Lock::Unknown => String::new(),
         Lock::Locked(_) => "on".to_owned(),
-        Lock::Unlocked(cluster) => swarm::autolock(cluster),
+        Lock::Unlocked(cluster) => swarm::autolock_text(cluster),
     };
     let lines = [
-        ("Swarm", info.state().word()),
+        ("Swarm", info.state().label()),
         ("Error", info.error.as_str()),
         ("Lock", &waits),
         ("Autolock", &autolock),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use wardroom_api::{Method, PORT, Word, manager_address, v1};
+use wardroom_api::{Labeled, Method, PORT, manager_address, v1};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::duration;
 
@@ -159,7 +159,7 @@ pub async fn join(join: &SwarmJoin, session: &mut Session) -> Result<(), Report>
     };
     let answer = enter_cluster(message, &join.addresses, session).await;
     let answer = answer.map_err(|report| explain_default_port(report, &join.remotes))?;
-    let role = answer.role().word();
+    let role = answer.role().label();
     let document = json!({ "node_id": answer.node_id, "role": role });
     session.output.line_or_json(&format!("This node joined a swarm as a {role}."), &document)
 }

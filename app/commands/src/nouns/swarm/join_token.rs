@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
-use wardroom_api::{Word, v1};
+use wardroom_api::{Labeled, v1};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::duration;
 use wardroom_spec::enum_names;
@@ -44,19 +44,19 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
             return Ok(());
         }
         let answer = session.call(message).await?;
-        session.output.done(format!("the {} token was replaced", role.word()));
+        session.output.done(format!("the {} token was replaced", role.label()));
         answer
     } else {
         let message = v1::GetJoinTokenRequest { role: role.into() };
         session.call(message).await?
     };
 
-    let role_name = role.word();
+    let role_name = role.label();
     let token = match &answer.token {
         Some(token) => key_text(token)?,
         None => "",
     };
-    let info = answer.facts.unwrap_or_default();
+    let info = answer.info.unwrap_or_default();
     if arguments.quiet {
         return session.output.line(token);
     }

@@ -111,8 +111,7 @@ fn check_plan_has_rotate(rotates: bool, session: &Session) -> Result<(), Report>
 }
 
 /// Describes the autolock setting, for example `off` or `on, unlock key epoch 2`.
-// RENAME: autolock_text
-pub fn autolock(cluster: &v1::Cluster) -> String {
+pub fn autolock_text(cluster: &v1::Cluster) -> String {
     if !cluster.autolock {
         return "off".to_owned();
     }
@@ -138,7 +137,7 @@ pub fn describe_unfinished_rotation(order: &v1::DekOrder, view: &ClusterView) ->
     Some(format!(
         "DEK rotation {} ({}) is not finished on {}",
         order.number,
-        enum_names::dek_reason(order),
+        enum_names::describe_dek_reason(order),
         hostnames.join(", ")
     ))
 }
@@ -150,7 +149,7 @@ pub async fn step_down(to: Option<&str>, session: &mut Session) -> Result<(), Re
         return Ok(());
     }
     let answer = session.client.call_within(LONG_DEADLINE, message).await;
-    let answer = session.explained(answer, Kind::Node, reference).await?;
+    let answer = session.explain_result(answer, Kind::Node, reference).await?;
     session.output.accepted(answer.index, Change::Leader { id: answer.leader.clone(), gap_ms: answer.gap_ms });
     let nodes = session.view(&[Kind::Node]).await?;
     let leader = nodes.hostname(&answer.leader);
@@ -210,7 +209,7 @@ mod lock_state_tests {
 
     #[test]
     fn the_text_says_whether_autolock_is_on() {
-        assert_eq!(autolock(&cluster(true, 3, 7)), "on, unlock key epoch 3");
-        assert_eq!(autolock(&cluster(false, 3, 7)), "off");
+        assert_eq!(autolock_text(&cluster(true, 3, 7)), "on, unlock key epoch 3");
+        assert_eq!(autolock_text(&cluster(false, 3, 7)), "off");
     }
 }

@@ -1,13 +1,13 @@
 //! Builds the plans for `swarm step-down`, `join-token --rotate`, `lock` and `leave`, which the leader does not plan.
 
 use wardroom_api::v1::{self, Kind, PlanAction, Role};
-use wardroom_api::{CallError, ClusterView, Word};
+use wardroom_api::{CallError, ClusterView, Labeled};
 use wardroom_report::{Exit, Report};
 use wardroom_view::format::{count, is_active};
 use wardroom_view::managers::{Quorum, managers};
 use wardroom_view::{keys, members, time};
 
-use crate::nouns::status::{may_be_old, with_managers};
+use crate::nouns::status::{may_be_stale, with_managers};
 use crate::output::Plan;
 use crate::session::{Calls, Session};
 
@@ -17,10 +17,10 @@ pub async fn managers_view(kinds: &[Kind], session: &Session) -> Result<(Cluster
     let status = session.status().await?;
     let mut snapshot = v1::Snapshot::default();
     for &kind in kinds {
-        let request = v1::ListRequest { kind: kind.into(), stale: may_be_old(&status), ..Default::default() };
+        let request = v1::ListRequest { kind: kind.into(), stale: may_be_stale(&status), ..Default::default() };
         snapshot.objects.extend(session.objects(request).await?.objects);
     }
-    Ok((with_managers(ClusterView::of(snapshot), &status), status.answered_by))
+    Ok((with_managers(ClusterView::from_snapshot(snapshot), &status), status.answered_by))
 }
 
 pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Report> {
@@ -36,7 +36,7 @@ pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Repo
         None => None,
     };
     let mut candidates = managers(&view);
-    candidates.retain(|manager| manager.answers() && !manager.learns && !manager.leads());
+    candidates.retain(|manager| manager.is_reachable() && !manager.is_learner && !manager.is_leader());
     if candidates.is_empty() {
         plan.refuse("no other manager is responding");
     } else if let Some(next) = &next {
@@ -48,7 +48,9 @@ pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Repo
     }
 
     let last_duration = match leader.elections.last() {
-        Some(last) if last.gap_ms > 0 => format!("; the last leader change took {}", time::precise(last.gap_ms)),
+        Some(last) if last.gap_ms > 0 => {
+            format!("; the last leader change took {}", time::precise_duration(last.gap_ms))
+        }
         _ => String::new(),
     };
     let successor = match next {
@@ -62,7 +64,7 @@ pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Repo
 
 pub async fn join_token(request: &v1::RotateJoinTokenRequest, session: &Session) -> Result<Plan, Report> {
     let role = request.role();
-    let role_name = role.word();
+    let role_name = role.label();
     let view = session.view(&[Kind::Cluster]).await?;
     let uses = members::join_token(&view, role).map_or(0, |token| token.uses);
     let mut plan = Plan::new(format!("New join token for {role_name}s"), "create it", role_name);
@@ -102,16 +104,16 @@ fn lock_plan(view: &ClusterView, connected_id: &str, is_embedded: bool) -> Plan 
     }
     plan.step(PlanAction::Keep, "disks", "unchanged; the unlock key decrypts them");
 
-    if !keys::autolock(view) {
+    if !keys::is_autolock_on(view) {
         plan.refuse("autolock is off, so the keys on disk are not protected; turn autolock on first");
     }
     let quorum = Quorum::of(view);
-    let still_running = quorum.answering.saturating_sub(locked.len());
-    if still_running * 2 <= quorum.members {
+    let still_running = quorum.reachable.saturating_sub(locked.len());
+    if still_running * 2 <= quorum.voters {
         let running = if still_running == 0 {
             "no manager".to_owned()
         } else {
-            format!("only {still_running} of {}", count(quorum.members, "manager"))
+            format!("only {still_running} of {}", count(quorum.voters, "manager"))
         };
         plan.warn(format!("{running} will keep running: the cluster will lose its quorum"));
     }

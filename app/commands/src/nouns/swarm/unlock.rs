@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::Value;
 use wardroom_api::{CallError, Cause, v1};
-use wardroom_report::sanitize::clean_lines;
+use wardroom_report::sanitize::sanitize_lines;
 use wardroom_report::{Exit, Report};
 
 use super::unlock_key_input::KeySource;
@@ -167,7 +167,7 @@ const EARLIER_KEY_HINT: &str =
 
 /// Explains why a key was refused. `status` is the state after the refusal.
 fn explain_refusal(error: CallError, status: &v1::LockStatus) -> Report {
-    let text = clean_lines(&error.to_string());
+    let text = sanitize_lines(&error.to_string());
     match error {
         CallError::Invalid(_) => {
             Report::usage(text).hint("a key starts with SWMKEY-1-, and a share starts with SWMSHARE-1-")
@@ -226,7 +226,7 @@ fn locked_message(status: &v1::LockStatus) -> String {
     if waits.is_empty() {
         return "Swarm locked.\n".to_owned();
     }
-    format!("Swarm locked.\n{}\n", clean_lines(&waits))
+    format!("Swarm locked.\n{}\n", sanitize_lines(&waits))
 }
 
 #[cfg(test)]

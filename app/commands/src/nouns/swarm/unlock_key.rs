@@ -201,10 +201,10 @@ fn document(answer: &v1::GetUnlockKeyResponse, printed_key: &PrintedKey<'_>) -> 
 pub async fn activate(epoch: u32, session: &Session) -> Result<KeyTarget, Report> {
     let message = v1::KeepUnlockKeyRequest { epoch };
     let response = session.call(message).await.map_err(|error| {
-        let report = Report::from(error).after("the printed unlock key is not active yet");
+        let report = Report::from(error).with_context("the printed unlock key is not active yet");
         report.hint("run `wardroom swarm unlock-key` to show and activate the new key")
     })?;
-    Ok(KeyTarget { index: response.index, order: response.order, unlock_key_epoch: epoch, locks: Some(true) })
+    Ok(KeyTarget { index: response.index, dek_order: response.order, unlock_key_epoch: epoch, locks: Some(true) })
 }
 
 /// Activates the key like [`activate`], and waits until every manager needs it.
@@ -222,7 +222,7 @@ pub fn key_not_shown_error(mut report: Report) -> Report {
     if report.quiet {
         report = Report::failure("the output is closed");
     }
-    let report = report.after("a new unlock key was created, but could not be shown and is not active");
+    let report = report.with_context("a new unlock key was created, but could not be shown and is not active");
     report.hint("run `wardroom swarm unlock-key` to show and activate it")
 }
 

@@ -145,12 +145,12 @@ fn translate_actions(mut steps: &[String]) -> Vec<String> {
 }
 
 fn keys_for_old_key(list: ListId, key_name: &str) -> Option<String> {
-    let old_action = action(list, Key::named(key_name)?)?;
+    let old_action = action(list, Key::from_name(key_name)?)?;
     keys_for_action(list, old_action)
 }
 
 fn keys_for_old_menu_entry(list: ListId, digit: &str) -> Option<String> {
-    let old_action = menu_entry(list, Key::named(digit)?, |_| false)?;
+    let old_action = menu_entry(list, Key::from_name(digit)?, |_| false)?;
     keys_for_action(list, old_action)
 }
 
@@ -160,6 +160,6 @@ fn keys_for_action(list: ListId, action: Action) -> Option<String> {
     let (keys, binding) = list_bindings.into_iter().find(|(_, binding)| binding.action == action)?;
     Some(match keys.first() {
         Some(key) => key.name(),
-        None => format!(". {}", binding.word),
+        None => format!(". {}", binding.label),
     })
 }

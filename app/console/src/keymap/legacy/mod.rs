@@ -23,7 +23,7 @@ const EVERY_LIST: &[ListId] = &[];
 /// What each letter did in version 0.3, and in which lists. The first matching row is used.
 const MEANINGS: &[(char, &[ListId], Action)] = &[
     ('l', WITH_LOGS, Action::Logs),
-    ('l', EVERY_LIST, Action::AuditOf),
+    ('l', EVERY_LIST, Action::ShowHistory),
     ('L', KEYS, Action::Change(OperationId::Lock)),
     ('L', WITH_LOGS, Action::Logs),
     ('L', &[ServiceGrants, Why, Versions, Readers], Action::Logs),
@@ -46,7 +46,7 @@ const MEANINGS: &[(char, &[ListId], Action)] = &[
     ('t', &[Nodes, Keys, KeyChanges], Action::ShowToken),
     ('s', &[Managers], Action::Change(OperationId::StepDown)),
     ('b', &[Attention], Action::Change(OperationId::BackUp)),
-    ('f', &[Logs], Action::Hold),
+    ('f', &[Logs], Action::PauseScrolling),
     ('w', &[Logs], Action::Wrap),
 ];
 
@@ -54,7 +54,7 @@ const MEANINGS: &[(char, &[ListId], Action)] = &[
 pub fn action(list: ListId, key: Key) -> Option<Action> {
     for (letter, lists, action) in MEANINGS {
         let applies_to_list = lists.is_empty() || lists.contains(&list);
-        if key.typed() == Some(*letter) && applies_to_list {
+        if key.typed_char() == Some(*letter) && applies_to_list {
             return Some(*action);
         }
     }
@@ -103,7 +103,7 @@ fn numbered_entries(list: ListId) -> &'static [Action] {
         Joined => &[Action::ShowToken],
         Backups => &[END_SCHEDULE, Action::Change(OperationId::ExportBackup)],
         Alerts => &[Action::Change(OperationId::EditAlertSettings)],
-        People => &[Action::Change(OperationId::GiveNodeToTeam)],
+        People => &[Action::Change(OperationId::AssignNodeToTeam)],
         Matrix | MatrixSecrets => &[Action::Undo],
         _ => &[],
     }
@@ -114,6 +114,6 @@ fn numbered_entries(list: ListId) -> &'static [Action] {
 pub fn menu_entry(list: ListId, key: Key, is_offered: impl Fn(Action) -> bool) -> Option<Action> {
     let entries = numbered_entries(list).iter().copied();
     let numbered = entries.filter(|action| ![WRITE_OFF, END_SCHEDULE].contains(action) || is_offered(*action));
-    let (action, _) = numbered.zip('1'..='9').find(|(_, digit)| key.typed() == Some(*digit))?;
+    let (action, _) = numbered.zip('1'..='9').find(|(_, digit)| key.typed_char() == Some(*digit))?;
     Some(action)
 }

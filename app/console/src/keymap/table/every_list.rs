@@ -18,7 +18,9 @@ pub static BINDINGS: &[Binding] = &[
     actions::SHOW_LEAK,
     Binding::new("logs", &[char_key('l')], Action::Logs).bar("logs").help("show the logs of the task or service"),
     Binding::new("why", &[char_key('w')], Action::Why).bar("why").help("trace each step from the grant to the program"),
-    Binding::new("audit", &[char_key('h')], Action::AuditOf).bar("history").help("show the audit records for this row"),
+    Binding::new("audit", &[char_key('h')], Action::ShowHistory)
+        .bar("history")
+        .help("show the audit records for this row"),
     Binding::new("slow-motion", &[char_key('Z')], Action::SlowMotion)
         .writing()
         .bar("slow motion")

@@ -7,19 +7,26 @@ mod pages;
 use super::{Binding, Context};
 use crate::rows::lists;
 
-pub const PAGES: [Context; 7] =
-    [Context::Change, Context::Text, Context::Menu, Context::Columns, Context::Reveal, Context::Line, Context::Lock];
+pub const PAGES: [Context; 7] = [
+    Context::Operation,
+    Context::Text,
+    Context::Menu,
+    Context::Columns,
+    Context::Reveal,
+    Context::Prompt,
+    Context::Lock,
+];
 
 /// The bindings that only this context has.
 pub fn own(context: Context) -> &'static [Binding] {
     match context {
-        Context::List(list) => lists::of(list).actions,
-        Context::Change => pages::CHANGE,
+        Context::List(list) => lists::description(list).actions,
+        Context::Operation => pages::CHANGE,
         Context::Text => pages::TEXT,
         Context::Menu => pages::MENU,
         Context::Columns => pages::COLUMNS,
         Context::Reveal => pages::SHOWN,
-        Context::Line => pages::LINE,
+        Context::Prompt => pages::LINE,
         Context::Lock => pages::LOCK,
     }
 }

@@ -46,7 +46,7 @@ fn by_lesson(mut play: Play) -> Play {
 }
 
 fn command(play: &Play) -> String {
-    play.model.operation.as_ref().unwrap().page.shell().join("\n")
+    play.model.operation.as_ref().unwrap().page.shell_commands().join("\n")
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn former_ways_lead_to_the_screens_that_conditions_name() {
             play.model.history.visit(ScreenId::Raft);
             let mut play = do_it(play);
             let screen = play.screen();
-            assert_eq!(play.model.lesson_state.unwrap().reached, 1, "{keys}\n{screen}");
+            assert_eq!(play.model.lesson_state.unwrap().goals_reached, 1, "{keys}\n{screen}");
         }
     }
 }
@@ -107,8 +107,8 @@ fn former_keys_open_the_same_pages() {
 #[test]
 fn tab_leads_to_the_same_part() {
     for do_it in [by_learner, by_lesson] {
-        assert_eq!(do_it(with_keys("3 tab")).model.focused(), ListId::Certificates);
-        assert_eq!(do_it(with_keys("3 tab tab")).model.focused(), ListId::Tokens);
+        assert_eq!(do_it(with_keys("3 tab")).model.focused_list(), ListId::Certificates);
+        assert_eq!(do_it(with_keys("3 tab tab")).model.focused_list(), ListId::Tokens);
     }
 }
 
@@ -139,7 +139,7 @@ fn the_lessons_of_that_version_open_their_pages() {
     ] {
         let mut play = learning(SIZE, text);
         let lesson_state = play.model.lesson_state.as_mut().unwrap();
-        lesson_state.reached = goal;
+        lesson_state.goals_reached = goal;
         // The hand-made cluster must not reach the goal before its keys are pressed.
         lesson_state.lesson.goals[goal].until = with_keys("1").model.lesson_state.unwrap().lesson.goals.remove(0).until;
         let line = command(&by_learner(play));

@@ -6,9 +6,9 @@ mod training;
 
 use std::collections::BTreeSet;
 
-use super::file::{Format, Line, Outcome, read};
+use super::file::{CommandLine, Format, Outcome, read};
 use super::prepare::Request;
-use super::{LESSONS, Opened, facts, numbered};
+use super::{LESSONS, OpenedLesson, by_number, facts};
 use crate::effect::Effect;
 use crate::model::lesson_state::LessonStage;
 use crate::msg::Msg;
@@ -46,7 +46,7 @@ fn every_file_in_the_folder_is_a_lesson_with_help_for_each_goal() {
             assert!(goal.keys.is_empty() || !goal.hint.0.is_empty(), "{name}: {}", goal.task);
         }
     }
-    assert!(numbered(0).is_none() && numbered(LESSONS.len() + 1).is_none());
+    assert!(by_number(0).is_none() && by_number(LESSONS.len() + 1).is_none());
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_lesson_is_read_in_the_forms_in_which_editors_save_it() {
     for text in [SMALL.to_owned(), SMALL.replace('\n', "\r\n")] {
         let lesson = read(&text).unwrap();
         let create = ["secret", "create", "pin", "pin.txt"].map(str::to_owned).to_vec();
-        assert_eq!(lesson.start[0], Line { words: create, outcome: Outcome::Success });
+        assert_eq!(lesson.start[0], CommandLine { args: create, outcome: Outcome::Success });
         assert_eq!(lesson.start[1].outcome, Outcome::Refusal);
         assert_eq!((lesson.goals.len(), lesson.files[0].0.as_str()), (2, "pin.txt"));
     }
@@ -156,7 +156,7 @@ fn a_lesson_asks_before_it_empties_a_demo_and_follows_the_screens() {
         press(&mut play, 4);
         let (request_id, request) = request(&play);
         let Request::Prepare { lines, .. } = request else { panic!("{request:?}") };
-        let commands: Vec<String> = lines.iter().map(|line| line.words.join(" ")).collect();
+        let commands: Vec<String> = lines.iter().map(|line| line.args.join(" ")).collect();
         assert!(commands.iter().any(|line| line.starts_with("secret rm ")), "{commands:?}");
         assert_eq!(commands.last().unwrap(), "secret rm pin");
         // Another lesson has to wait until this one is prepared.
@@ -175,7 +175,7 @@ fn a_lesson_asks_before_it_empties_a_demo_and_follows_the_screens() {
         play.shows("There are 2 workers.");
         assert_eq!(play.model.next_lesson_key_ms(), None);
         play.keys("1");
-        assert_eq!(play.model.lesson_state.as_ref().unwrap().reached, 2);
+        assert_eq!(play.model.lesson_state.as_ref().unwrap().goals_reached, 2);
         press(&mut play, 5);
         play.hides("There are 2 workers.");
         assert_eq!(play.model.size, size.into());
@@ -186,7 +186,7 @@ fn a_lesson_asks_before_it_empties_a_demo_and_follows_the_screens() {
 fn learning(size: (u16, u16), text: &str) -> Play {
     let mut play = sized(size, "");
     play.model.is_demo = true;
-    play.model.options.lesson = Some(Opened { lesson: read(text).unwrap(), number: None });
+    play.model.options.lesson = Some(OpenedLesson { lesson: read(text).unwrap(), number: None });
     crate::update::lesson::open(&mut play.model, BTreeSet::new());
     play.model.lesson_state.as_mut().unwrap().stage = LessonStage::Running;
     play

@@ -1,6 +1,6 @@
 //! Tests what a trainer uses: the list of lessons, answers, slow motion, and the room that a lesson takes.
 
-use super::{LESSONS, Msg, Play, SMALL, learning, lesson_beside, numbered, press, request, sized};
+use super::{LESSONS, Msg, Play, SMALL, by_number, learning, lesson_beside, press, request, sized};
 
 fn marked_rows(play: &mut Play) -> Vec<String> {
     play.screen().lines().filter(|line| line.starts_with('>')).map(str::to_owned).collect()
@@ -17,7 +17,7 @@ fn the_list_has_minutes_and_a_route() {
 #[test]
 fn every_lesson_has_minutes_and_an_answer_that_fits_a_small_terminal() {
     for (at, (name, _)) in LESSONS.iter().enumerate() {
-        let lesson = numbered(at + 1).unwrap();
+        let lesson = by_number(at + 1).unwrap();
         assert!(lesson.minutes.is_some(), "{name}");
         let mut play = learning((80, 24), SMALL);
         play.keys("61");

@@ -1,12 +1,12 @@
 //! Builds the pages that rotate a join token and create a backup.
 
 use wardroom_api::v1::Role;
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_view::members;
 
 use crate::operations::Page;
 use crate::operations::form::{Form, choice, hidden, line, new_path};
-use crate::operations::page::{PassphraseFields, args, option};
+use crate::operations::page::{PassphraseFields, args, option_args};
 
 pub fn token_page(role: Role) -> Page {
     let mut form = Form::default();
@@ -14,9 +14,9 @@ pub fn token_page(role: Role) -> Page {
     let max_uses = form.add(line("Machines", "").hint("how many may join; empty: no limit"));
     Page::new(form, move |form| {
         let mut line = args(["swarm", "join-token", "--rotate"]);
-        line.extend(option("--ttl", ttl.text(form)));
-        line.extend(option("--max-uses", max_uses.text(form)));
-        line.push(role.word().to_owned());
+        line.extend(option_args("--ttl", ttl.text(form)));
+        line.extend(option_args("--max-uses", max_uses.text(form)));
+        line.push(role.label().to_owned());
         line
     })
 }
@@ -38,7 +38,7 @@ pub fn backup_page(view: &ClusterView, file: Option<&str>) -> Page {
     let repeated = form.add(repeated.only_with(&key, &BackupKey::Passphrase));
     let recipients = line("Recipients", "")
         .required()
-        .checked(super::monitoring::backups::check_recipients)
+        .with_rule(super::monitoring::backups::check_recipients)
         .hint("age1..., separated by spaces");
     let recipients = form.add(recipients.only_with(&key, &BackupKey::Recipients));
 

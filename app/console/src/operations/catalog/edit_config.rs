@@ -5,7 +5,7 @@ use std::time::Duration;
 use similar::{ChangeTag, TextDiff};
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
-use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_spec::config_name::{CONFIG_PREFIX, display_name};
 
 use crate::operations::page::args;
 use crate::operations::{ConsoleChange, EditError, Operation, OperationError, Page};
@@ -22,23 +22,23 @@ pub struct EditedConfig {
 }
 
 pub fn is_config(secret: &Secret) -> bool {
-    secret.name.starts_with(CONFIG)
+    secret.name.starts_with(CONFIG_PREFIX)
 }
 
 pub fn page(edited: EditedConfig, view: &ClusterView) -> Page {
     let name = match view.secrets.get(&edited.id) {
-        Some(config) => shown(&config.name),
+        Some(config) => display_name(&config.name),
         None => "NAME",
     };
     let line = args(["config", "rotate", name, "FILE"]);
-    Page::of_console_change(ConsoleChange::Config(edited), line).titled("Change a config")
+    Page::from_console_change(ConsoleChange::Config(edited), line).titled("Change a config")
 }
 
 /// Creates the operation that stores the edited text. Fails if the config has changed or been removed in the meantime,
 /// or if the text is unchanged or empty.
 pub fn operation(edited: &EditedConfig, view: &ClusterView) -> Result<Operation, OperationError> {
     let config = view.secrets.get(&edited.id).ok_or(EditError::ConfigRemoved)?;
-    let name = shown(&config.name);
+    let name = display_name(&config.name);
     if config.current != edited.version {
         return Err(EditError::ConfigChanged(name.to_owned()).into());
     }
@@ -48,7 +48,7 @@ pub fn operation(edited: &EditedConfig, view: &ClusterView) -> Result<Operation,
     if edited.text.is_empty() {
         return Err(EditError::Empty.into());
     }
-    let operation = Operation::of_lines(vec![args(["config", "rotate", name, "-"])])?;
+    let operation = Operation::from_lines(vec![args(["config", "rotate", name, "-"])])?;
     // The text comes from the editor, not from a field.
     Ok(Operation { reads_input: false, details: diff_lines(&edited.before, &edited.text), ..operation })
 }

@@ -15,36 +15,34 @@ const FILE_HEADER: &str = "\
 
 /// A service's settings as the text of a stack file, and the version of the service that the text is based on.
 #[derive(Debug, PartialEq, Eq)]
-// RENAME: EditedService
-pub struct Edited {
+pub struct EditedService {
     pub service_id: String,
     pub version: u64,
     pub text: Vec<u8>,
 }
 
 pub fn stack_file(spec: &ServiceSpec) -> String {
-    compose::emit_as_it_is(&compose::write_service(spec))
+    compose::to_yaml(&compose::write_service(spec))
 }
 
 /// Writes the service's settings as a stack file for the editor. Fails if the file would lose any setting.
-// RENAME: begin_edit
-pub fn begin(service: &Service) -> Result<Edited, EditError> {
+pub fn begin_edit(service: &Service) -> Result<EditedService, EditError> {
     let spec = service.spec.clone().unwrap_or_default();
     let text = format!("{FILE_HEADER}{}", stack_file(&spec)).into_bytes();
     let is_lossless = parse_spec(&text, &spec).is_ok_and(|parsed_spec| parsed_spec == spec);
     if !is_lossless {
         return Err(EditError::NoStackFile { service: service_name(service).to_owned() });
     }
-    Ok(Edited { service_id: service.id.clone(), version: service.version_index, text })
+    Ok(EditedService { service_id: service.id.clone(), version: service.version_index, text })
 }
 
-pub fn page(edited: Edited) -> Page {
-    Page::of_console_change(ConsoleChange::Edited(edited), Vec::new()).titled("Change a service")
+pub fn page(edited: EditedService) -> Page {
+    Page::from_console_change(ConsoleChange::Edited(edited), Vec::new()).titled("Change a service")
 }
 
 /// Creates the operation that applies the edited text. Fails if the service has changed or been removed in the
 /// meantime, or if the text is invalid or changes nothing.
-pub fn operation(edited: &Edited, view: &ClusterView) -> Result<Operation, OperationError> {
+pub fn operation(edited: &EditedService, view: &ClusterView) -> Result<Operation, OperationError> {
     let service = view.services.get(&edited.service_id).ok_or(EditError::ServiceRemoved)?;
     let name = service_name(service).to_owned();
     if service.version_index != edited.version {
@@ -55,7 +53,11 @@ pub fn operation(edited: &Edited, view: &ClusterView) -> Result<Operation, Opera
     if spec == before {
         return Err(EditError::Unchanged.into());
     }
-    Ok(Operation::of_services(Request::Spec { id: service.id.clone(), spec: Box::new(spec), expected: edited.version }))
+    Ok(Operation::from_service_request(Request::Spec {
+        id: service.id.clone(),
+        spec: Box::new(spec),
+        expected: edited.version,
+    }))
 }
 
 /// Parses a stack file that must define only the service `before`, and returns the new spec of that service.
@@ -63,16 +65,16 @@ fn parse_spec(text: &[u8], before: &ServiceSpec) -> Result<ServiceSpec, EditErro
     let mut problems = Problems::default();
     let context = DeployContext {
         stack: "",
-        folder: "",
-        lookup: &|_| None,
-        file: &|path| Err(compose::EnvFileError::NoFolder { path: path.to_owned() }),
+        directory: "",
+        lookup_variable: &|_| None,
+        read_env_file: &|path| Err(compose::EnvFileError::NoDirectory { path: path.to_owned() }),
     };
-    let Some(tree) = compose::read("service.yml", text, &mut problems) else {
+    let Some(tree) = compose::parse_file("service.yml", text, &mut problems) else {
         return Err(EditError::InvalidStackFile(problems));
     };
-    let compose_file = compose::shape(&tree, &mut problems);
-    let mut stack = compose::convert(&compose_file, &context, &mut problems);
-    if !problems.is_empty() {
+    let compose_file = compose::read_compose(&tree, &mut problems);
+    let mut stack = compose::convert_to_stack(&compose_file, &context, &mut problems);
+    if !problems.has_no_errors() {
         return Err(EditError::InvalidStackFile(problems));
     }
 

@@ -8,7 +8,7 @@ use wardroom_commands::nouns::grammar::Noun;
 use wardroom_commands::nouns::service::requests::create_spec;
 use wardroom_spec::compose;
 
-use super::begin;
+use super::begin_edit;
 
 /// The spec that the command line creates.
 fn spec(line: &str) -> ServiceSpec {
@@ -18,7 +18,7 @@ fn spec(line: &str) -> ServiceSpec {
     else {
         panic!("{line}")
     };
-    create_spec::spec(&create).unwrap()
+    create_spec::build_spec(&create).unwrap()
 }
 
 #[test]
@@ -53,11 +53,11 @@ fn every_option_of_a_service_is_written_and_read_back() {
     ] {
         let spec = spec(line);
         let service = Service { spec: Some(spec), ..Service::default() };
-        let begun = begin(&service);
+        let begun = begin_edit(&service);
         assert!(
             begun.is_ok(),
             "{line}: {begun:?}\n{}",
-            compose::emit_as_it_is(&compose::write_service(service.spec.as_ref().unwrap()))
+            compose::to_yaml(&compose::write_service(service.spec.as_ref().unwrap()))
         );
     }
 }
@@ -65,6 +65,6 @@ fn every_option_of_a_service_is_written_and_read_back() {
 #[test]
 fn a_service_that_a_stack_file_cannot_contain_is_not_edited() {
     let service = Service { spec: Some(spec("--name web --secret source=db@2,target=db nginx")), ..Service::default() };
-    let refused = begin(&service).unwrap_err().to_string();
+    let refused = begin_edit(&service).unwrap_err().to_string();
     assert!(refused.contains("a stack file cannot contain"), "{refused}");
 }

@@ -64,7 +64,7 @@ pub fn page(view: &ClusterView, selected: Option<&Node>) -> Page {
         form.add(choice(LABEL, options).only_with_any(&node, &names))
     });
     // The focus starts on the fault, because the user has already selected the node in the list.
-    form.step(true);
+    form.move_focus(true);
 
     Page::new(form, move |form| {
         let fault = match fault_fields.iter().find(|field| field.is_visible(form)) {
@@ -76,8 +76,7 @@ pub fn page(view: &ClusterView, selected: Option<&Node>) -> Page {
 }
 
 /// Builds the page with the older layout, which the recorded keys of lessons in format 1 rely on.
-// RENAME: legacy_page
-pub fn former_page(view: &ClusterView, selected: Option<&Node>) -> Page {
+pub fn legacy_page(view: &ClusterView, selected: Option<&Node>) -> Page {
     let node = default_node(view, selected);
     let is_unreachable = node.is_some_and(|node| members::is_node_unreachable(view, node));
     let (default_fault, _) = if is_unreachable { START } else { STOP };

@@ -2,7 +2,7 @@
 
 use crate::operations::Page;
 use crate::operations::form::{Form, choice, line, path, switch};
-use crate::operations::page::{args, option};
+use crate::operations::page::{args, option_args};
 
 /// Derives a stack's name from its file name. For a generic name such as `compose.yml`, uses the directory's name.
 fn default_stack_name(path: &str) -> &str {
@@ -42,7 +42,7 @@ pub fn environment_page() -> Page {
     let dollar = form.add(choice("A $ in a value", meanings));
     let page = Page::new(form, move |form| {
         let mut line = args(["env", "import", name.text(form), file.text(form)]);
-        line.extend(option("--dollar", dollar.chosen(form)));
+        line.extend(option_args("--dollar", dollar.chosen(form)));
         line
     });
     page.titled("Import an environment").with_slow_plan()
@@ -56,7 +56,7 @@ pub fn config_page() -> Page {
     let page = Page::new(form, move |form| {
         let mut line = args(["config", "create", name.text(form), file.text(form)]);
         if is_template.is_on(form) {
-            line.extend(option("--template-driver", "golang"));
+            line.extend(option_args("--template-driver", "golang"));
         }
         line
     });

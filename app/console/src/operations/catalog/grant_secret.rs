@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::{Grant, GrantChange, OnChange};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_view::format::{self, service_name};
 
 use crate::operations::Request;
-use crate::operations::form::{Choice, FieldRef, Form, Line, NewField, choice, line, proposal};
+use crate::operations::form::{Choice, FieldRef, Form, Line, NewField, choice, line, proposed_line};
 use crate::operations::page::args;
 use crate::operations::{ConsoleChange, Operation, Page, PageError, Selected};
 
@@ -34,11 +34,11 @@ impl FileFields {
     fn add(form: &mut Form, grant: &Grant) -> Self {
         let target = line("File", &grant.target).hint("name in /run/secrets; empty: the secret's name");
         let target = form.add(target);
-        let mode = form.add(proposal("Mode", &format::mode(grant.mode)).hint("permission bits, such as 0400"));
-        let owner = form.add(proposal("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid"));
+        let mode = form.add(proposed_line("Mode", &format::mode(grant.mode)).hint("permission bits, such as 0400"));
+        let owner = form.add(proposed_line("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid"));
         let on_change = form.add(choice("On rotation", ON_ROTATION).choose(&grant.on_change()));
         let signal = if grant.signal.is_empty() { "SIGHUP" } else { &grant.signal };
-        let signal = form.add(proposal("Signal", signal).only_with(&on_change, &OnChange::Signal));
+        let signal = form.add(proposed_line("Signal", signal).only_with(&on_change, &OnChange::Signal));
         Self { target, mode, owner, on_change, signal }
     }
 
@@ -61,7 +61,7 @@ impl FileFields {
         match self.on_change.chosen(form) {
             OnChange::Auto => {}
             OnChange::Signal => settings.push(format!("on-change=signal:{}", self.signal.text(form))),
-            other => settings.push(format!("on-change={}", other.word())),
+            other => settings.push(format!("on-change={}", other.label())),
         }
 
         if settings.is_empty() && pinned == 0 {
@@ -88,8 +88,7 @@ pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
 }
 
 /// Builds the page with the older defaults, which the recorded keys of lessons in format 1 rely on.
-// RENAME: legacy_page
-pub fn former_page(selected: &Selected<'_>) -> Result<Page, PageError> {
+pub fn legacy_page(selected: &Selected<'_>) -> Result<Page, PageError> {
     build_page(selected, Preselection::ProposePair)
 }
 
@@ -181,13 +180,12 @@ fn name_choice(label: &'static str, names: &[&str], preselected: &str) -> NewFie
 
 /// A service and a secret: one cell of the matrix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-// RENAME: GrantCell
-pub struct Pair {
+pub struct GrantCell {
     pub service_id: String,
     pub secret_id: String,
 }
 
-impl Pair {
+impl GrantCell {
     pub fn new(service_id: &str, secret_id: &str) -> Self {
         Self { service_id: service_id.to_owned(), secret_id: secret_id.to_owned() }
     }
@@ -195,13 +193,12 @@ impl Pair {
 
 /// A staged change to one cell of the matrix of grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: GrantEdit
-pub enum Edit {
+pub enum GrantEdit {
     Add(Grant),
     Remove,
 }
 
-impl Edit {
+impl GrantEdit {
     /// The grant that the cell will contain once the edit is applied.
     pub fn grant(&self) -> Option<&Grant> {
         match self {
@@ -212,27 +209,26 @@ impl Edit {
 }
 
 /// Groups the edits by service, because a request may contain each service only once.
-fn changes(edits: &BTreeMap<Pair, Edit>) -> Vec<GrantChange> {
+fn changes(edits: &BTreeMap<GrantCell, GrantEdit>) -> Vec<GrantChange> {
     let mut by_service: BTreeMap<&str, GrantChange> = BTreeMap::new();
-    for (Pair { service_id, secret_id }, edit) in edits {
+    for (GrantCell { service_id, secret_id }, edit) in edits {
         let change = by_service.entry(service_id).or_default();
         change.service.clone_from(service_id);
         match edit {
-            Edit::Add(grant) => change.add.push(grant.clone()),
-            Edit::Remove => change.remove.push(secret_id.clone()),
+            GrantEdit::Add(grant) => change.add.push(grant.clone()),
+            GrantEdit::Remove => change.remove.push(secret_id.clone()),
         }
     }
     by_service.into_values().collect()
 }
 
 pub fn staged_page() -> Page {
-    Page::of_console_change(ConsoleChange::Staged, Vec::new()).titled("Change access to secrets")
+    Page::from_console_change(ConsoleChange::Staged, Vec::new()).titled("Change access to secrets")
 }
 
 /// Creates the operation that sends all staged changes of the matrix in one request.
-// RENAME: staged_operation
-pub fn staged(edits: &BTreeMap<Pair, Edit>) -> Operation {
-    Operation::of_services(Request::Grants(changes(edits)))
+pub fn staged_operation(edits: &BTreeMap<GrantCell, GrantEdit>) -> Operation {
+    Operation::from_service_request(Request::Grants(changes(edits)))
 }
 
 #[cfg(test)]
@@ -242,9 +238,9 @@ mod tests {
     #[test]
     fn a_request_contains_every_service_once() {
         let edits = BTreeMap::from([
-            (Pair::new("web", "a"), Edit::Remove),
-            (Pair::new("web", "b"), Edit::Add(Grant::default())),
-            (Pair::new("api", "b"), Edit::Remove),
+            (GrantCell::new("web", "a"), GrantEdit::Remove),
+            (GrantCell::new("web", "b"), GrantEdit::Add(Grant::default())),
+            (GrantCell::new("api", "b"), GrantEdit::Remove),
         ]);
         let changes = changes(&edits);
         let shape = changes.iter().map(|change| (change.service.as_str(), change.add.len(), change.remove.len()));

@@ -15,9 +15,10 @@ pub fn find_page() -> Page {
 pub fn report_page(leak: &Exposure) -> Page {
     let version = leak.versions[0];
     let mut form = Form::default();
-    let proposed = format!("leak-{}-v{version}.md", leak.secret.replace('/', "-"));
+    let proposed = format!("leak-{}-v{version}.md", leak.secret_name.replace('/', "-"));
     let file = form.add(new_path("File", &proposed).required().hint("a new file on this machine"));
-    let reference = if leak.is_whole { leak.secret.clone() } else { format!("{}@{version}", leak.secret) };
+    let reference =
+        if leak.covers_all_versions { leak.secret_name.clone() } else { format!("{}@{version}", leak.secret_name) };
     Page::new(form, move |form| args(["secret", "exposure", &reference, "--report", file.text(form)]))
         .titled("Save the report")
 }

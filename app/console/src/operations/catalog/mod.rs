@@ -72,8 +72,7 @@ pub enum OperationId {
     CreateTeam,
     EditTeam,
     AddMember,
-    // RENAME: AssignNodeToTeam
-    GiveNodeToTeam,
+    AssignNodeToTeam,
     RemoveTeam,
     BackUp,
     VerifyBackup,
@@ -94,8 +93,7 @@ pub enum OperationId {
     CreateConfig,
     ImportEnvironment,
     AddSource,
-    // RENAME: ReplaceCredentials
-    ReplaceLogin,
+    ReplaceCredentials,
     ImportFromSource,
     RemoveSource,
     DeployStack,
@@ -115,7 +113,7 @@ impl OperationId {
             | Self::AddOperator
             | Self::EditOperator
             | Self::RenewOperator
-            | Self::GiveNodeToTeam
+            | Self::AssignNodeToTeam
             | Self::CreateTeam
             | Self::EditTeam
             | Self::AddMember
@@ -131,7 +129,7 @@ impl OperationId {
             | Self::EditAlertSettings
             | Self::MuteOrUnmute => capabilities.has_monitoring,
             Self::FindLeak => capabilities.reads_stored_values,
-            Self::AddSource | Self::ReplaceLogin | Self::ImportFromSource | Self::RemoveSource => {
+            Self::AddSource | Self::ReplaceCredentials | Self::ImportFromSource | Self::RemoveSource => {
                 capabilities.has_sources
             }
             Self::CreateSecret
@@ -200,14 +198,13 @@ impl OperationId {
     }
 
     /// Like [`Self::page`], but with the older layouts that the recorded keys of lessons in format 1 rely on.
-    // RENAME: legacy_page
-    pub fn former_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
+    pub fn legacy_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let page = match self {
-            Self::CauseFault => fault::former_page(selected.view, selected.without_marks()?.node),
+            Self::CauseFault => fault::legacy_page(selected.view, selected.without_marks()?.node),
             Self::RevokeSecret if selected.marked.is_none() && selected.version.is_none() => {
                 revoke::old_versions_page(selected.view, selected.secret()?)
             }
-            Self::GrantSecret => grant_secret::former_page(selected.without_marks()?)?,
+            Self::GrantSecret => grant_secret::legacy_page(selected.without_marks()?)?,
             _ => self.build_page(selected)?,
         };
         Ok(self.with_origin_and_subjects(selected, page))
@@ -218,7 +215,7 @@ impl OperationId {
         page.origin = Some(Origin::Key(self));
         let uses_selection = self == Self::GrantSecret || !self.needs_no_row();
         if uses_selection {
-            page.subjects = Subject::selected(selected);
+            page.subjects = Subject::from_selection(selected);
         }
         page
     }
@@ -253,20 +250,20 @@ impl OperationId {
             Self::RemoveNode => nodes::remove_page(&unambiguous_nodes(selected)?),
             Self::StepDown => nodes::step_down_page(view, selected.manager),
             Self::CauseFault => fault::page(view, selected.without_marks()?.node),
-            Self::RotateUnlockKey => Page::of_line(args(["swarm", "unlock-key", "--rotate"])),
+            Self::RotateUnlockKey => Page::from_line(args(["swarm", "unlock-key", "--rotate"])),
             Self::ToggleAutolock => {
-                Page::of_line(args(["swarm", "update", &format!("--autolock={}", !keys::autolock(view))]))
+                Page::from_line(args(["swarm", "update", &format!("--autolock={}", !keys::is_autolock_on(view))]))
             }
-            Self::RotateDiskKeys => Page::of_line(args(["swarm", "dek", "--rotate"])),
-            Self::Lock => Page::of_line(args(["swarm", "lock"])),
-            Self::RotateRoot => Page::of_line(args(["swarm", "ca", "--rotate"])),
+            Self::RotateDiskKeys => Page::from_line(args(["swarm", "dek", "--rotate"])),
+            Self::Lock => Page::from_line(args(["swarm", "lock"])),
+            Self::RotateRoot => Page::from_line(args(["swarm", "ca", "--rotate"])),
             Self::RotateJoinToken => cluster::token_page(selected.token_role),
-            Self::RemoveOperator => Page::of_line(args(["operator", "rm", &selected.operator()?.name])),
+            Self::RemoveOperator => Page::from_line(args(["operator", "rm", &selected.operator()?.name])),
             Self::BackUp => cluster::backup_page(view, None),
             Self::VerifyBackup => backups::verify_page(view, selected.backup, selected.is_read_only),
             Self::ExportBackup => backups::export_page(view, selected.backup),
             Self::ScheduleBackups => backups::schedule_page(view),
-            Self::EndBackupSchedule => Page::of_line(args(["backup", "schedule", "--off"])),
+            Self::EndBackupSchedule => Page::from_line(args(["backup", "schedule", "--off"])),
             Self::AddReceiver => alerts::add_page(),
             Self::ReplaceReceiver => alerts::edit_page(selected.receiver.ok_or(PageError::NoReceiverSelected)?),
             Self::RemoveReceiver => alerts::remove_page(selected)?,
@@ -275,11 +272,11 @@ impl OperationId {
             Self::AddOperator => operators::add_page(view, ""),
             Self::EditOperator => operators::update_page(view, selected.operator()?, selected.now_ms),
             Self::RenewOperator => operators::renew_page(selected.operator()?, selected.now_ms)?,
-            Self::GiveNodeToTeam => operators::assign_node_page(view, selected.team()?)?,
+            Self::AssignNodeToTeam => operators::assign_node_page(view, selected.team()?)?,
             Self::CreateTeam => operators::create_team_page(),
             Self::EditTeam => operators::edit_team_page(selected.team()?),
             Self::AddMember => operators::member_page(view, selected.team()?),
-            Self::RemoveTeam => Page::of_line(args(["team", "rm", &selected.team()?.name])),
+            Self::RemoveTeam => Page::from_line(args(["team", "rm", &selected.team()?.name])),
             Self::RollBackSecret => {
                 cancel_or_rollback_page(view, selected.without_marks()?.secret()?, selected.version)?
             }
@@ -289,12 +286,12 @@ impl OperationId {
             Self::CreateConfig => from_files::config_page(),
             Self::ImportEnvironment => from_files::environment_page(),
             Self::AddSource => sources::add_page(view, ""),
-            Self::ReplaceLogin => sources::add_page(view, selected.source()?),
+            Self::ReplaceCredentials => sources::add_page(view, selected.source()?),
             Self::ImportFromSource => sources::import_page(selected.source()?),
-            Self::RemoveSource => Page::of_line(args(["source", "rm", selected.source()?])),
+            Self::RemoveSource => Page::from_line(args(["source", "rm", selected.source()?])),
             Self::DeployStack => from_files::stack_page(""),
             Self::UpdateStack => from_files::stack_page(selected.stack()?),
-            Self::RemoveStack => Page::of_line(args(["stack", "rm", selected.stack()?])),
+            Self::RemoveStack => Page::from_line(args(["stack", "rm", selected.stack()?])),
         })
     }
 }
@@ -316,7 +313,7 @@ fn without_form(command: &[&str], names: &Targets<'_, str>) -> Page {
         line.push(name.to_owned());
         lines.push(line);
     }
-    Page::of_lines(lines)
+    Page::from_lines(lines)
 }
 
 /// Returns the marked or selected nodes. Fails if one of them shares its hostname with another node, because the

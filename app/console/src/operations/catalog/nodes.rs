@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::{Availability, Node, Role};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_commands::advice::quoted;
 use wardroom_view::managers::managers;
 
@@ -17,7 +17,7 @@ use crate::operations::selected::Targets;
 
 /// The page that makes a manager a worker, and a worker a manager.
 pub fn role_page(nodes: &Targets<'_, Node>) -> Page {
-    Page::of_lines(nodes.iter().map(toggle_role_line).collect())
+    Page::from_lines(nodes.iter().map(toggle_role_line).collect())
 }
 
 fn toggle_role_line(node: &Node) -> Vec<String> {
@@ -34,15 +34,15 @@ pub fn availability_page(nodes: &Targets<'_, Node>) -> Page {
     // The user wants to change the availability, so the default differs from the current one.
     let is_active = nodes.first().availability() == Availability::Active;
     let default = if is_active { Availability::Drain } else { Availability::Active };
-    let hint = match nodes.common(Node::availability) {
-        Some(current) => format!("{} now", current.word()),
+    let hint = match nodes.common_value(Node::availability) {
+        Some(current) => format!("{} now", current.label()),
         None => String::new(),
     };
 
     let mut form = Form::default();
     let availability = form.add(choice("Availability", options).choose(&default).hint(hint));
     Page::for_each(form, nodes.map(node_reference).to_vec(), move |form, name| {
-        args(["node", "update", "--availability", availability.chosen(form).word(), name])
+        args(["node", "update", "--availability", availability.chosen(form).label(), name])
     })
 }
 
@@ -85,7 +85,7 @@ fn editable_labels(labels: &BTreeMap<String, String>) -> (String, BTreeMap<Strin
     for (key, value) in labels.iter().filter(|(key, _)| !key.contains('=')) {
         let label = format!("{key}={value}");
         let extended_text = format!("{text} {}", quoted(&label)).trim_start().to_owned();
-        if !label.contains(char::is_control) && LineInput::with(&extended_text).text() == extended_text {
+        if !label.contains(char::is_control) && LineInput::with_text(&extended_text).text() == extended_text {
             text = extended_text;
             included_labels.insert(key.clone(), value.clone());
         }
@@ -97,7 +97,7 @@ fn editable_labels(labels: &BTreeMap<String, String>) -> (String, BTreeMap<Strin
 pub fn step_down_page(view: &ClusterView, selected: Option<&Node>) -> Page {
     let managers = managers(view);
     let mut options = vec![(None, "the most up-to-date manager")];
-    for manager in managers.iter().filter(|manager| !manager.leads() && !manager.learns) {
+    for manager in managers.iter().filter(|manager| !manager.is_leader() && !manager.is_learner) {
         options.push((Some(node_reference(manager.node).to_owned()), manager.node.hostname.as_str()));
     }
     let preselected = selected.map(|node| node_reference(node).to_owned());

@@ -2,13 +2,13 @@
 
 use wardroom_api::teams::NODE_LABEL;
 use wardroom_api::v1::{Operator, OperatorRole, Role, Team};
-use wardroom_api::{ClusterView, Word};
-use wardroom_view::due::SOON_MS;
+use wardroom_api::{ClusterView, Labeled};
+use wardroom_view::due::WARNING_PERIOD_MS;
 use wardroom_view::{access, members};
 
 use crate::operations::form::{Choice, Form, NewField, Words, choice, line, new_path, word_list};
 use crate::operations::lookup::node_reference;
-use crate::operations::page::{args, option};
+use crate::operations::page::{args, option_args};
 use crate::operations::{Page, PageError};
 
 const RUNNER: &str = "runner";
@@ -54,16 +54,16 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
         if role != ADMIN
             && let Some(team) = &team
         {
-            line.extend(option("--team", team.chosen(form)));
+            line.extend(option_args("--team", team.chosen(form)));
         }
-        line.extend(option("--unix-user", user.text(form)));
-        line.extend(option("--out", file.text(form)));
-        line.extend(option("--expiry", expiry.text(form)));
-        line.extend(option("--ttl", ttl.text(form)));
-        line.extend(option("--issuer", issuer.text(form)));
+        line.extend(option_args("--unix-user", user.text(form)));
+        line.extend(option_args("--out", file.text(form)));
+        line.extend(option_args("--expiry", expiry.text(form)));
+        line.extend(option_args("--ttl", ttl.text(form)));
+        line.extend(option_args("--issuer", issuer.text(form)));
         if role == RUNNER {
-            line.extend(secrets.words(form).iter().flat_map(|pattern| option("--secret", pattern)));
-            line.extend(claims.words(form).iter().flat_map(|claim| option("--claim", claim)));
+            line.extend(secrets.words(form).iter().flat_map(|pattern| option_args("--secret", pattern)));
+            line.extend(claims.words(form).iter().flat_map(|claim| option_args("--claim", claim)));
         }
         line
     });
@@ -71,7 +71,7 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
 }
 
 fn person_role_field(operator: &Operator) -> NewField<Choice<OperatorRole>> {
-    let roles = [OperatorRole::Viewer, OperatorRole::Operator, OperatorRole::Admin].map(|role| (role, role.word()));
+    let roles = [OperatorRole::Viewer, OperatorRole::Operator, OperatorRole::Admin].map(|role| (role, role.label()));
     choice("Role", roles).choose(&operator.role())
 }
 
@@ -97,7 +97,7 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
     // would soon expire too, the focus starts on the expiry.
     let (_, expires_at_ms) = members::operator_lifetime(operator);
     let lifetime_ms = expires_at_ms - operator.created_at_ms;
-    form.focus = if (1..SOON_MS).contains(&lifetime_ms) { 0 } else { form.fields.len() };
+    form.focus = if (1..WARNING_PERIOD_MS).contains(&lifetime_ms) { 0 } else { form.fields.len() };
 
     let old_role = operator.role();
     let page = Page::new(form, move |form| {
@@ -105,11 +105,11 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
         if let Some((role, _)) = &person_fields
             && *role.chosen(form) != old_role
         {
-            line.extend(option("--role", role.chosen(form).word()));
+            line.extend(option_args("--role", role.chosen(form).label()));
         }
-        line.extend(option("--expiry", expiry.text(form)));
+        line.extend(option_args("--expiry", expiry.text(form)));
         if let Some((_, file)) = &person_fields {
-            line.extend(option("--out", file.text(form)));
+            line.extend(option_args("--out", file.text(form)));
         }
         line
     });
@@ -141,7 +141,7 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
     let title = format!("{} of {}", if is_person { "Role and team" } else { "Team" }, operator.name);
     let name = operator.name.clone();
     let page = Page::new(form, move |form| {
-        let role = role.as_ref().map(|role| role.chosen(form).word()).unwrap_or_default();
+        let role = role.as_ref().map(|role| role.chosen(form).label()).unwrap_or_default();
         if let Some(key_file) = key_file
             && key_file.is_visible(form)
         {
@@ -150,13 +150,13 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
 
         let mut line = args(["operator", "update", &name]);
         if !has_certificate {
-            line.extend(option("--role", role));
+            line.extend(option_args("--role", role));
         }
         let team = if team.is_visible(form) { team.chosen(form).as_str() } else { "" };
         line.extend(if team.is_empty() { args(["--no-team"]) } else { args(["--team", team]) });
         line
     });
-    page.titled(title).editing()
+    page.titled(title).requiring_change()
 }
 
 /// Returns a file name for a renewed bundle. It contains the time, because the previous bundle may still exist.
@@ -171,7 +171,7 @@ pub fn assign_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageErr
     for node in view.nodes.values() {
         let is_worker = node.role() == Role::Worker && !node.runner && !node.has_left();
         if is_worker && !node.labels.contains_key(NODE_LABEL) {
-            let text = format!("{} ({})", node.hostname, node.availability().word());
+            let text = format!("{} ({})", node.hostname, node.availability().label());
             options.push((node_reference(node).to_owned(), text));
         }
     }
@@ -224,7 +224,7 @@ pub fn member_page(view: &ClusterView, team: &Team) -> Page {
             return args(["operator", "update", existing_operator, "--team", &team]);
         }
         let mut line = args(["operator", "add", name.text(form), "--role", role.chosen(form), "--team", &team]);
-        line.extend(option("--out", file.text(form)));
+        line.extend(option_args("--out", file.text(form)));
         line
     });
     page.titled(title)
@@ -255,12 +255,12 @@ pub fn edit_team_page(team: &Team) -> Page {
         let new_patterns = patterns.words(form);
         let mut line = args(["team", "update", &name]);
         for added in new_patterns.iter().filter(|pattern| !old_patterns.contains(pattern)) {
-            line.extend(option("--add", added));
+            line.extend(option_args("--add", added));
         }
         for removed in old_patterns.iter().filter(|pattern| !new_patterns.contains(pattern)) {
-            line.extend(option("--rm", removed));
+            line.extend(option_args("--rm", removed));
         }
         line
     });
-    page.titled(format!("Patterns of team {}", team.name)).editing()
+    page.titled(format!("Patterns of team {}", team.name)).requiring_change()
 }

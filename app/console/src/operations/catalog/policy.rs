@@ -8,7 +8,7 @@ use wardroom_spec::duration;
 use wardroom_view::{Capabilities, secrets, time};
 
 use crate::operations::Page;
-use crate::operations::form::{FieldRef, Form, Line, Switch, number, proposal, switch, word_list};
+use crate::operations::form::{FieldRef, Form, Line, Switch, number, proposed_line, switch, word_list};
 use crate::operations::page::args;
 
 /// The length of the values that a new schedule generates, if the secret has no current value to take it from.
@@ -27,11 +27,11 @@ struct PolicyFields {
 }
 
 fn max_age_text(secret: &Secret) -> String {
-    if secret.max_age_ms == 0 { String::new() } else { duration::text(secret.max_age_ms) }
+    if secret.max_age_ms == 0 { String::new() } else { duration::format(secret.max_age_ms) }
 }
 
 fn expiry_text(secret: &Secret) -> String {
-    secrets::ends_at_ms(secret).map(time::date).unwrap_or_default()
+    secrets::expires_at_ms(secret).map(time::date_and_time).unwrap_or_default()
 }
 
 fn retire_hook_name(secret: &Secret) -> &str {
@@ -55,15 +55,16 @@ fn automatic_rotation_text(secret: &Secret) -> Option<String> {
 
 impl PolicyFields {
     fn add(form: &mut Form, secret: &Secret) -> Self {
-        let max_age = form.add(proposal("Maximum age", &max_age_text(secret)).hint("such as 90d; empty: none"));
+        let max_age = form.add(proposed_line("Maximum age", &max_age_text(secret)).hint("such as 90d; empty: none"));
         let is_automatic =
             automatic_rotation_text(secret).map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
-        let hours = proposal("Hours", &secret.rotate_hours).hint("such as 02:00-05:00; empty: any");
+        let hours = proposed_line("Hours", &secret.rotate_hours).hint("such as 02:00-05:00; empty: any");
         let hours = if secret.due_at_ms > 0 { Some(form.add(hours)) } else { None };
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions to keep for rollback"));
-        let expires = form.add(proposal("Expires", &expiry_text(secret)).hint("such as 2027-03-01; empty: unknown"));
+        let expires =
+            form.add(proposed_line("Expires", &expiry_text(secret)).hint("such as 2027-03-01; empty: unknown"));
         let retire_hook =
-            form.add(proposal("Retire hook", retire_hook_name(secret)).hint("revokes old values; empty: none"));
+            form.add(proposed_line("Retire hook", retire_hook_name(secret)).hint("revokes old values; empty: none"));
         Self { max_age, expires, is_automatic, hours, keep, retire_hook }
     }
 
@@ -94,7 +95,7 @@ impl PolicyFields {
         if let Some(hours) = self.hours
             && hours.text(form) != secret.rotate_hours
         {
-            line.extend(args(["--rotate-hours", wardroom_view::alerts::or_any(hours.text(form))]));
+            line.extend(args(["--rotate-hours", wardroom_view::alerts::setting_or_any(hours.text(form))]));
         }
 
         let hook = self.retire_hook.text(form);
@@ -139,5 +140,5 @@ pub fn page(view: &ClusterView, secret: &Secret) -> Page {
         line.push(secret.name.clone());
         line
     });
-    page.titled(title).editing()
+    page.titled(title).requiring_change()
 }

@@ -39,15 +39,14 @@ pub fn all_versions_page(view: &ClusterView, names: &Targets<'_, str>) -> Page {
 
 /// Whether `version` names a specific version (not 0) whose value the managers do not have. Such a version gets no
 /// form, so that the leader can explain why it cannot be revoked.
-// RENAME: is_version_gone
-pub fn is_gone(view: &ClusterView, secret: &Secret, version: u32) -> bool {
-    version > 0 && !secrets::is_encrypted(view, &secret.id, version)
+pub fn is_version_gone(view: &ClusterView, secret: &Secret, version: u32) -> bool {
+    version > 0 && !secrets::is_value_stored(view, &secret.id, version)
 }
 
 /// Builds the page that revokes the selected `version`, or the whole secret if `version` is 0.
 pub fn version_page(view: &ClusterView, secret: &Secret, version: u32) -> Page {
-    if is_gone(view, secret, version) {
-        return Page::of_line(args(["secret", "revoke", &format!("{}@{version}", secret.name)]));
+    if is_version_gone(view, secret, version) {
+        return Page::from_line(args(["secret", "revoke", &format!("{}@{version}", secret.name)]));
     }
     let scope = if version == 0 { Scope::WholeSecret } else { Scope::Version(version) };
     scope_page(view, secret, &scope)
@@ -66,7 +65,7 @@ fn scope_options(view: &ClusterView, secret: &Secret) -> Vec<(Scope, String)> {
     };
     let newest_first = secret.versions.iter().rev().map(|version| version.number);
     let old_versions: Vec<u32> = newest_first
-        .filter(|number| secrets::is_encrypted(view, &secret.id, *number) && *number != secret.current)
+        .filter(|number| secrets::is_value_stored(view, &secret.id, *number) && *number != secret.current)
         .collect();
 
     let mut options = Vec::new();

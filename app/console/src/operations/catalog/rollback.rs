@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Secret, Version};
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::{Capabilities, secrets, time};
 
 use super::edit_config::is_config;
@@ -22,7 +22,7 @@ pub fn candidates<'a>(view: &ClusterView, secret: &'a Secret) -> Result<Vec<&'a 
         .filter(|version| version.has_value() && Some(version.first_with_value()) != current_value)
         .collect();
     if candidates.is_empty() {
-        return Err(PageError::NothingKept(shown(&secret.name).to_owned()));
+        return Err(PageError::NoEarlierValue(display_name(&secret.name).to_owned()));
     }
     Ok(candidates)
 }
@@ -30,7 +30,7 @@ pub fn candidates<'a>(view: &ClusterView, secret: &'a Secret) -> Result<Vec<&'a 
 /// Builds the page that restores an earlier value. `selected` is the version of the selected row, if any.
 pub fn page(view: &ClusterView, secret: &Secret, selected: Option<u32>) -> Result<Page, PageError> {
     let noun = if is_config(secret) { "config" } else { "secret" };
-    let name = shown(&secret.name).to_owned();
+    let name = display_name(&secret.name).to_owned();
 
     // If the selected version has no value, the page must not offer another version in its place. The command is sent
     // as it is, so that the leader explains why that version cannot be restored.
@@ -38,7 +38,7 @@ pub fn page(view: &ClusterView, secret: &Secret, selected: Option<u32>) -> Resul
         && let Some(version) = secret.version(number)
         && !version.has_value()
     {
-        return Ok(Page::of_line(rollback_line(noun, &name, version.number)));
+        return Ok(Page::from_line(rollback_line(noun, &name, version.number)));
     }
 
     let options = candidates(view, secret)?.into_iter().map(|version| {

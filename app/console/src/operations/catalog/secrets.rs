@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
 use wardroom_api::v1::schedule::Source;
-use wardroom_commands::nouns::secret::requests::followed;
+use wardroom_commands::nouns::secret::requests::follow_settings;
 use wardroom_view::secrets::next_version;
 use wardroom_view::sources;
 use wardroom_view::{Capabilities, environments};
@@ -198,7 +198,7 @@ fn generated_length(secret: &Secret) -> Option<u32> {
 
 /// Whether the value is generated or follows a source. A manual value is not replaceable: it may exist nowhere else.
 fn is_replaceable(secret: &Secret) -> bool {
-    followed(secret).is_some() || generated_length(secret).is_some()
+    follow_settings(secret).is_some() || generated_length(secret).is_some()
 }
 
 /// Whether the form of a rotation starts with the switch that erases the old value turned on.
@@ -214,7 +214,7 @@ pub enum OldValue {
 /// random value nor erase the old one.
 pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value: OldValue) -> Page {
     let mut form = Form::default();
-    let value = if let Some(follow) = followed(secrets.first()) {
+    let value = if let Some(follow) = follow_settings(secrets.first()) {
         form.add(choice(SOURCE_LABEL, [((), format!("the current value of {}", follow.from))]));
         None
     } else {
@@ -225,7 +225,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
     let erase_switches = add_erase_switches(&mut form, view, secrets, value.as_ref(), old_value);
 
     let hidden_field = value.as_ref().map(|value| value.typed);
-    let targets = secrets.iter().map(|secret| (secret.name.clone(), followed(secret).is_some())).collect();
+    let targets = secrets.iter().map(|secret| (secret.name.clone(), follow_settings(secret).is_some())).collect();
     let page = Page::for_each(form, targets, move |form, (name, follows_source)| {
         let mut line = args(["secret", "rotate", name]);
         if !follows_source && let Some(value) = &value {
@@ -272,8 +272,8 @@ fn add_erase_switches(
 
 /// Returns the text beside the switch for `--erase-old`. It names the versions if they are the same for all secrets.
 fn erase_old_text(view: &ClusterView, secrets: &Targets<'_, Secret>) -> String {
-    if let Some(old) = secrets.common(|secret| secret.current)
-        && let Some(new) = secrets.common(|secret| next_version(view, secret))
+    if let Some(old) = secrets.common_value(|secret| secret.current)
+        && let Some(new) = secrets.common_value(|secret| next_version(view, secret))
     {
         format!("erase v{old} everywhere once every task has v{new}; no rollback")
     } else {
@@ -299,6 +299,6 @@ mod tests {
         };
         let view = ClusterView { secrets: [("s".to_owned(), secret.clone())].into(), ..ClusterView::default() };
         let page = rotate_page(&view, &Targets::one(&secret), OldValue::ByKindOfSecret);
-        assert_eq!(page.lines(), [["secret", "rotate", "db"]], "the line gives no value");
+        assert_eq!(page.command_lines(), [["secret", "rotate", "db"]], "the line gives no value");
     }
 }

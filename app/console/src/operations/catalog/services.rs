@@ -75,7 +75,7 @@ fn replica_count(service: &Service) -> u32 {
 
 /// Builds the page for `service scale`. `typed_count` is the number of tasks, if the typed command has one.
 pub fn scale_page(services: &Targets<'_, Service>, typed_count: Option<u32>) -> Page {
-    let hint = match services.common(replica_count) {
+    let hint = match services.common_value(replica_count) {
         Some(replicas) => format!("{replicas} now"),
         None => String::new(),
     };

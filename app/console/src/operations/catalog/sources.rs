@@ -5,7 +5,7 @@ use wardroom_view::sources::Source;
 
 use crate::operations::Page;
 use crate::operations::form::{Form, choice, hidden, line, path, switch, word_list};
-use crate::operations::page::{args, option};
+use crate::operations::page::{args, option_args};
 
 const KINDS: [(&str, &str); 8] = [
     ("vault", "Vault or OpenBao"),
@@ -60,12 +60,12 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let page = Page::new(form, move |form| {
         let kind = *kind.chosen(form);
         let mut line = args(["source", "add", name.text(form), kind, if replaces { "--replace" } else { "" }]);
-        line.extend(option("--endpoint", address.text(form)));
-        line.extend(option("--program", program.text(form)));
-        line.extend(option("--region", region.text(form)));
-        line.extend(option("--user", user.text(form)));
-        line.extend(option("--role-id", role.text(form)));
-        line.extend(option("--ca-file", ca.text(form)));
+        line.extend(option_args("--endpoint", address.text(form)));
+        line.extend(option_args("--program", program.text(form)));
+        line.extend(option_args("--region", region.text(form)));
+        line.extend(option_args("--user", user.text(form)));
+        line.extend(option_args("--role-id", role.text(form)));
+        line.extend(option_args("--ca-file", ca.text(form)));
         if !role.text(form).is_empty() {
             line.extend(args(["--secret-id-file", "-"]));
         } else if !credentials.secret(form).is_empty() {
@@ -90,7 +90,7 @@ pub fn import_page(source: &str) -> Page {
     let source = source.to_owned();
     let page = Page::new(form, move |form| {
         let mut line = args(["source", "import", &format!("{source}:{}", path.text(form))]);
-        line.extend(option("--prefix", prefix.text(form)));
+        line.extend(option_args("--prefix", prefix.text(form)));
         line
     });
     page.titled(title).with_slow_plan()

@@ -9,12 +9,12 @@ use crate::operations::{Page, PageError};
 
 pub fn pause_or_resume_page(view: &ClusterView, secret: &Secret) -> Result<Page, PageError> {
     let verb = if require_running_rotation(view, secret)?.paused { "resume" } else { "pause" };
-    Ok(Page::of_line(args(["rotation", verb, &secret.name])))
+    Ok(Page::from_line(args(["rotation", verb, &secret.name])))
 }
 
 pub fn cancel_page(view: &ClusterView, secret: &Secret) -> Result<Page, PageError> {
     require_running_rotation(view, secret)?;
-    Ok(Page::of_line(args(["rotation", "cancel", &secret.name])))
+    Ok(Page::from_line(args(["rotation", "cancel", &secret.name])))
 }
 
 fn require_running_rotation<'a>(view: &'a ClusterView, secret: &Secret) -> Result<&'a v1::Rotation, PageError> {

@@ -1,7 +1,7 @@
 //! Finds the form for a typed command that omits arguments, such as `secret rotate db`. The parser would refuse such
 //! a line, or give it defaults that the user has not seen.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{Role, Secret};
 
 use super::monitoring::{alerts, backups};
@@ -19,10 +19,10 @@ pub fn page(typed_args: &[String], selected: &Selected<'_>) -> Result<Page, Page
     let line: Vec<&str> = typed_args.iter().map(String::as_str).collect();
     let mut page = match form(&line, selected)? {
         Some(page) => page,
-        None => Page::of_typed(&shlex::try_join(line).unwrap_or_default()).titled(typed_args.join(" ")),
+        None => Page::from_typed_command(&shlex::try_join(line).unwrap_or_default()).titled(typed_args.join(" ")),
     };
     page.origin = Some(Origin::Typed(typed_args.to_vec()));
-    page.subjects = Subject::named(typed_args, selected.view);
+    page.subjects = Subject::from_command_line(typed_args, selected.view);
     Ok(page)
 }
 
@@ -53,7 +53,7 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
             let (name, version) = reference.split_once('@').unwrap_or((reference, "0"));
             let Ok(version) = version.parse() else { return Ok(None) };
             let secret = find_secret(selected, name)?;
-            if revoke::is_gone(view, secret, version) {
+            if revoke::is_version_gone(view, secret, version) {
                 return Ok(None);
             }
             revoke::version_page(view, secret, version)
@@ -99,7 +99,7 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["node", "update", name] => nodes::availability_page(&Targets::one(lookup::node(view, name)?)),
         ["node", "rm", name] => nodes::remove_page(&Targets::one(lookup::node(view, name)?)),
         ["swarm", "step-down"] => nodes::step_down_page(view, selected.manager),
-        ["swarm", "join-token", "--rotate", role] => return Ok(Role::of_word(role).map(cluster::token_page)),
+        ["swarm", "join-token", "--rotate", role] => return Ok(Role::from_label(role).map(cluster::token_page)),
         ["backup", "create"] => cluster::backup_page(view, None),
         ["backup", "create", file] if !file.starts_with('-') => cluster::backup_page(view, Some(file)),
         ["demo", "fault"] => fault::page(view, selected.node),

@@ -42,7 +42,7 @@ pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Pa
 
 /// Whether a service puts the secret into a Docker Swarm.
 pub fn is_synced(view: &ClusterView, secret_id: &str) -> bool {
-    let mut syncing_services = view.services.values().filter(|service| swarm::syncs(service));
+    let mut syncing_services = view.services.values().filter(|service| swarm::is_sync_service(service));
     syncing_services.any(|service| service.spec.as_ref().is_some_and(|spec| spec.grants_secret(secret_id)))
 }
 
@@ -52,7 +52,7 @@ pub fn needs_write_off(view: &ClusterView, secret: &Secret) -> bool {
 }
 
 fn is_watched_swarm_copy(view: &ClusterView, copy: &FileRecord) -> bool {
-    swarm::copy_of(copy).is_some() && copies::is_watched(view, copy)
+    swarm::copy_of(copy).is_some() && copies::can_confirm_erasure(view, copy)
 }
 
 fn hosts_to_write_off<'a>(view: &'a ClusterView, secret_name: &str) -> BTreeSet<&'a str> {
@@ -74,8 +74,8 @@ fn hosts_with_copies<'a>(
         }
     }
     if let Some(secret) = secret {
-        for machine in Copies::of(view, &secret.id, 0).machines {
-            if copies::is_removed(view, machine) {
+        for machine in Copies::find(view, &secret.id, 0).suspect_machines {
+            if copies::is_machine_removed(view, machine) {
                 hostnames.insert(machine.hostname.as_str());
             }
         }

@@ -47,8 +47,7 @@ pub struct Field {
     /// Extracts the part of a hidden text that may be displayed, such as the host of a webhook address.
     public_part: Option<PublicPart>,
     /// Whether the field has received any input since it got the focus.
-    // RENAME: has_input_since_focus
-    pub(super) touched: bool,
+    pub(super) has_input_since_focus: bool,
     /// Whether the user has ever typed or pasted into the field.
     pub is_edited: bool,
 }
@@ -78,8 +77,8 @@ impl Field {
             self.is_edited = true;
         }
 
-        let replaces_proposal = self.is_proposal && is_text && !self.touched;
-        self.touched = true;
+        let replaces_proposal = self.is_proposal && is_text && !self.has_input_since_focus;
+        self.has_input_since_focus = true;
         if replaces_proposal && let Input::Line(line) | Input::Number(line) = &mut self.input {
             line.clear();
         }
@@ -87,9 +86,9 @@ impl Field {
 
     /// Applies a key press: edits the text, chooses an option or toggles the switch.
     pub(super) fn handle_key(&mut self, key: Key) -> Result<(), SecretInputError> {
-        self.begin_input(key.typed().is_some());
+        self.begin_input(key.typed_char().is_some());
         match &mut self.input {
-            Input::Line(line) | Input::Number(line) => line.input(key),
+            Input::Line(line) | Input::Number(line) => line.handle_key(key),
             Input::Choice { options, chosen } => {
                 if let Some(option) = option_after_key(key, options, *chosen, &mut self.search) {
                     *chosen = option;
@@ -102,8 +101,8 @@ impl Field {
             }
             Input::Hidden(secret) => {
                 if key.code == Code::Backspace {
-                    secret.erase();
-                } else if let Some(character) = key.typed() {
+                    secret.erase_last_char();
+                } else if let Some(character) = key.typed_char() {
                     secret.push(character)?;
                 }
             }
@@ -217,7 +216,7 @@ fn option_after_key(key: Key, options: &[String], chosen: usize, search: &mut Se
             Some((chosen + 1) % options.len())
         }
         Code::Backspace => search.pop(options),
-        _ => search.push(key.typed()?, options),
+        _ => search.push(key.typed_char()?, options),
     }
 }
 
@@ -272,12 +271,11 @@ pub struct Hidden;
 pub struct Choice<T>(Vec<T>);
 
 pub fn line(label: &'static str, text: &str) -> NewField<Line> {
-    NewField::new(label, Input::Line(LineInput::with(text)), Line)
+    NewField::new(label, Input::Line(LineInput::with_text(text)), Line)
 }
 
 /// A line with a proposed text, which the first typed character replaces.
-// RENAME: proposed_line
-pub fn proposal(label: &'static str, text: &str) -> NewField<Line> {
+pub fn proposed_line(label: &'static str, text: &str) -> NewField<Line> {
     let mut new = line(label, text);
     new.field.is_proposal = true;
     new
@@ -285,7 +283,7 @@ pub fn proposal(label: &'static str, text: &str) -> NewField<Line> {
 
 /// A path on this machine. Typing replaces the proposed one.
 pub fn path(label: &'static str, proposed: &str) -> NewField<Line> {
-    let mut new = proposal(label, proposed).hint("a path on this machine; tab completes it");
+    let mut new = proposed_line(label, proposed).hint("a path on this machine; tab completes it");
     new.field.path = Some(PathUse::Existing);
     new.field.is_proposal = !proposed.is_empty();
     new
@@ -299,13 +297,13 @@ pub fn new_path(label: &'static str, proposed: &str) -> NewField<Line> {
 }
 
 pub fn word_list(label: &'static str, text: &str) -> NewField<Words> {
-    let mut new = NewField::new(label, Input::Line(LineInput::with(text)), Words);
+    let mut new = NewField::new(label, Input::Line(LineInput::with_text(text)), Words);
     new.field.has_words = true;
     new
 }
 
 pub fn number(label: &'static str, number: u32) -> NewField<Line> {
-    let mut new = NewField::new(label, Input::Number(LineInput::with(&number.to_string())), Line);
+    let mut new = NewField::new(label, Input::Number(LineInput::with_text(&number.to_string())), Line);
     new.field.is_proposal = true;
     new
 }
@@ -341,7 +339,7 @@ impl<K> NewField<K> {
             is_required: false,
             rule: None,
             public_part: None,
-            touched: false,
+            has_input_since_focus: false,
             is_edited: false,
         };
         Self { field, kind }
@@ -370,8 +368,7 @@ impl<K> NewField<K> {
     }
 
     /// Makes the form invalid while `rule` rejects the text of this field.
-    // RENAME: with_rule
-    pub fn checked(mut self, rule: Rule) -> Self {
+    pub fn with_rule(mut self, rule: Rule) -> Self {
         self.field.rule = Some(rule);
         self
     }
@@ -409,13 +406,12 @@ impl<T: PartialEq> NewField<Choice<T>> {
 
 impl<K> FieldRef<K> {
     pub fn is_visible(&self, form: &Form) -> bool {
-        self.place(form).is_some()
+        self.visible_position(form).is_some()
     }
 
     /// Returns the field's position among the visible fields, or `None` if it is invisible.
-    // RENAME: visible_position
-    pub fn place(&self, form: &Form) -> Option<usize> {
-        form.visible().iter().position(|index| *index == self.index)
+    pub fn visible_position(&self, form: &Form) -> Option<usize> {
+        form.visible_indexes().iter().position(|index| *index == self.index)
     }
 
     fn input<'a>(&self, form: &'a Form) -> &'a Input {

@@ -6,7 +6,7 @@ mod search;
 use crate::input::{Key, LineInput, SecretInputError};
 pub use field::{
     Choice, Field, FieldRef, Hidden, Input, Line, NewField, PathUse, Switch, Words, choice, hidden, line, new_path,
-    number, path, proposal, switch, word_list,
+    number, path, proposed_line, switch, word_list,
 };
 use field::{OptionsRef, Visibility};
 use search::Search;
@@ -58,13 +58,12 @@ impl Form {
 
     /// Returns the error of the first visible field whose input is missing or invalid.
     pub fn check(&self) -> Result<(), FormError> {
-        self.visible().into_iter().try_for_each(|index| self.fields[index].check())
+        self.visible_indexes().into_iter().try_for_each(|index| self.fields[index].check())
     }
 
     /// Whether the focus is on a choice with an option that starts with `letter`. The letter then searches the options,
     /// even if it is also bound to an action of the page.
-    // RENAME: searches_with_letter
-    pub fn claims(&self, letter: char) -> bool {
+    pub fn searches_with_letter(&self, letter: char) -> bool {
         let Some(index) = self.focused_index() else { return false };
         let Input::Choice { options, .. } = &self.fields[index].input else { return false };
         !self.controls_hidden_field(index) && options.iter().any(|option| option.starts_with(letter))
@@ -72,15 +71,14 @@ impl Form {
 
     /// Whether the focus is on a choice such as "type or paste", and the hidden field below it is still empty.
     pub fn awaits_value_below(&self) -> bool {
-        let visible = self.visible();
+        let visible = self.visible_indexes();
         let Some(index_below) = visible.get(self.focus + 1) else { return false };
         let Input::Hidden(secret) = &self.fields[*index_below].input else { return false };
         secret.is_empty() && self.controls_hidden_field(visible[self.focus])
     }
 
     /// Whether the focus is on the choice that selects where a secret value comes from.
-    // RENAME: is_on_value_source_choice
-    pub fn chooses_value(&self) -> bool {
+    pub fn is_on_value_source_choice(&self) -> bool {
         self.focused_index().is_some_and(|index| self.controls_hidden_field(index))
     }
 
@@ -90,8 +88,7 @@ impl Form {
     }
 
     /// Whether the focused field accepts this character as input.
-    // RENAME: accepts_character
-    pub fn takes(&self, character: char) -> bool {
+    pub fn accepts_character(&self, character: char) -> bool {
         let Some(field) = self.focused_field() else { return false };
         match field.input {
             Input::Line(_) | Input::Hidden(_) | Input::Choice { .. } => true,
@@ -102,7 +99,7 @@ impl Form {
 
     /// Returns the paths of the files that the command would create, each with its position among the visible fields.
     pub fn new_paths(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.visible().into_iter().enumerate().filter_map(|(position, index)| match &self.fields[index] {
+        self.visible_indexes().into_iter().enumerate().filter_map(|(position, index)| match &self.fields[index] {
             Field { input: Input::Line(line), path: Some(PathUse::New), .. } => Some((position, line.text().trim())),
             _ => None,
         })
@@ -143,11 +140,10 @@ impl Form {
     }
 
     /// Replaces the text of the focused field.
-    // RENAME: set_focused_text
-    pub fn set_focused(&mut self, text: &str) {
+    pub fn set_focused_text(&mut self, text: &str) {
         if let Some(index) = self.focused_index() {
-            self.fields[index].input = Input::Line(LineInput::with(text));
-            self.fields[index].touched = true;
+            self.fields[index].input = Input::Line(LineInput::with_text(text));
+            self.fields[index].has_input_since_focus = true;
         }
     }
 
@@ -157,7 +153,7 @@ impl Form {
         if self.fields[index].is_edited {
             return false;
         }
-        self.fields[index].input = Input::Line(LineInput::with(text));
+        self.fields[index].input = Input::Line(LineInput::with_text(text));
         true
     }
 
@@ -175,7 +171,7 @@ impl Form {
 
     /// Returns the label of the first visible field whose text is `text`.
     pub fn label_of(&self, text: &str) -> Option<&'static str> {
-        for index in self.visible() {
+        for index in self.visible_indexes() {
             let field = &self.fields[index];
             if let Input::Line(line) = &field.input
                 && line.text().trim() == text
@@ -201,7 +197,7 @@ impl Form {
         if let Visibility::With(OptionsRef { field: choice_index, .. }) = self.fields[field.index].visibility {
             self.choose_hidden_input(choice_index);
         }
-        let Some(position) = field.place(self) else { return false };
+        let Some(position) = field.visible_position(self) else { return false };
         self.focus = position;
         true
     }
@@ -216,17 +212,15 @@ impl Form {
     }
 
     /// Wipes the hidden fields and focuses the first one, so that a retyped value is not interpreted as commands.
-    // RENAME: reset_hidden_fields
-    pub fn ask_again(&mut self) {
+    pub fn reset_hidden_fields(&mut self) {
         self.wipe();
-        if let Some(position) = self.visible().iter().position(|index| self.fields[*index].is_hidden()) {
+        if let Some(position) = self.visible_indexes().iter().position(|index| self.fields[*index].is_hidden()) {
             self.focus = position;
         }
     }
 
     /// Returns the indexes of the visible fields.
-    // RENAME: visible_indexes
-    pub fn visible(&self) -> Vec<usize> {
+    pub fn visible_indexes(&self) -> Vec<usize> {
         let mut visible = Vec::new();
         for (index, field) in self.fields.iter().enumerate() {
             let is_visible = match &field.visibility {
@@ -248,7 +242,7 @@ impl Form {
     }
 
     fn focused_index(&self) -> Option<usize> {
-        self.visible().get(self.focus).copied()
+        self.visible_indexes().get(self.focus).copied()
     }
 
     fn focused_field(&self) -> Option<&Field> {
@@ -262,11 +256,10 @@ impl Form {
 
     /// Moves the focus to the next or previous field. The cycle includes one position past the last field, where no
     /// field is focused.
-    // RENAME: move_focus
-    pub fn step(&mut self, forward: bool) {
-        let past_last = self.visible().len();
+    pub fn move_focus(&mut self, forward: bool) {
+        let past_last = self.visible_indexes().len();
         for field in &mut self.fields {
-            field.touched = false;
+            field.has_input_since_focus = false;
             // A failed search keeps the form invalid, so that the previously chosen option is not used by mistake.
             if !field.search.has_failed() {
                 field.search = Search::default();
@@ -282,42 +275,41 @@ impl Form {
 
     /// Moves the focus to the next field that must be filled in, unless the focused field is invalid. If there is no
     /// such field, the focus goes past the last field if `may_leave` is set, and otherwise to the first invalid field.
-    // RENAME: focus_next_required
-    pub fn go_on(&mut self, may_leave: bool) {
+    pub fn focus_next_required(&mut self, may_leave: bool) {
         if self.focused_field().is_some_and(|field| field.check().is_err()) {
             return;
         }
 
         let original_focus = self.focus;
         while self.focused_field().is_some() {
-            self.step(true);
+            self.move_focus(true);
             if self.focused_field().is_some_and(Field::needs_input) {
                 return;
             }
         }
 
         if !may_leave {
-            let first_invalid = self.visible().iter().position(|index| self.fields[*index].check().is_err());
+            let first_invalid = self.visible_indexes().iter().position(|index| self.fields[*index].check().is_err());
             self.focus = first_invalid.unwrap_or(original_focus);
         }
     }
 
     /// Applies a key to the focused field. An error says why the key was refused.
-    // RENAME: handle_key
-    pub fn key(&mut self, key: Key) -> Result<(), FormError> {
+    pub fn handle_key(&mut self, key: Key) -> Result<(), FormError> {
         // A character that is typed on the choice "type or paste" is the start of the value in the field below.
-        if key.typed().is_some_and(|character| character != ' ') && self.awaits_value_below() && !self.takes_text() {
-            self.step(true);
+        if key.typed_char().is_some_and(|character| character != ' ') && self.awaits_value_below() && !self.takes_text()
+        {
+            self.move_focus(true);
         }
         let Some(index) = self.focused_index() else { return Ok(()) };
-        if key.typed().is_some_and(|character| !self.takes(character)) {
+        if key.typed_char().is_some_and(|character| !self.accepts_character(character)) {
             return Ok(());
         }
 
-        let visible_before = self.visible();
+        let visible_before = self.visible_indexes();
         let result = self.fields[index].handle_key(key);
         // If the key has chosen another option, a value that was typed for the previous one must not be sent.
-        if self.visible() != visible_before {
+        if self.visible_indexes() != visible_before {
             self.wipe();
         }
         Ok(result?)
@@ -341,9 +333,10 @@ impl Form {
 
         // Text that is pasted on a choice such as "type or paste" belongs in the hidden field below it.
         let is_choice = matches!(self.fields[index].input, Input::Choice { .. });
-        let is_hidden_below = self.visible().get(self.focus + 1).is_some_and(|below| self.fields[*below].is_hidden());
+        let is_hidden_below =
+            self.visible_indexes().get(self.focus + 1).is_some_and(|below| self.fields[*below].is_hidden());
         if is_choice && is_hidden_below {
-            self.step(true);
+            self.move_focus(true);
             return self.paste(text);
         }
         self.fields[index].paste(text)
@@ -370,19 +363,19 @@ mod tests {
 
     fn press(form: &mut Form, script: &str) {
         for key in Key::script(script) {
-            assert_eq!(form.key(key), Ok(()));
+            assert_eq!(form.handle_key(key), Ok(()));
         }
     }
 
     #[test]
     fn a_choice_selects_the_visible_fields_and_wipes_the_others() {
         let Example { mut form, value, .. } = example();
-        assert_eq!(form.visible(), [0, 1]);
+        assert_eq!(form.visible_indexes(), [0, 1]);
         press(&mut form, "<right>");
-        form.step(true);
+        form.move_focus(true);
         press(&mut form, "hunter2");
         assert_eq!(value.secret(&form).len(), 7);
-        form.step(false);
+        form.move_focus(false);
         press(&mut form, " ");
         assert_eq!(value.secret(&form).len(), 0);
     }
@@ -390,7 +383,7 @@ mod tests {
     #[test]
     fn a_number_accepts_only_digits() {
         let Example { mut form, length, .. } = example();
-        form.step(true);
+        form.move_focus(true);
         press(&mut form, "<bksp>y6");
         assert_eq!((length.text(&form), form.takes_text()), ("36", false));
         assert!(form.paste("1 or 2").is_err());
@@ -399,11 +392,11 @@ mod tests {
     #[test]
     fn the_first_digit_replaces_the_number() {
         let Example { mut form, length, .. } = example();
-        form.step(true);
+        form.move_focus(true);
         press(&mut form, "64");
         assert_eq!(length.text(&form), "64");
-        form.step(false);
-        form.step(true);
+        form.move_focus(false);
+        form.move_focus(true);
         assert_eq!(form.paste("100"), Ok(()));
         press(&mut form, "0");
         assert_eq!(length.text(&form), "1000");

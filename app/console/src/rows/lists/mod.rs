@@ -58,8 +58,7 @@ macro_rules! registry {
         pub const IDS: &[ListId] = &[$(ListId::$id),*];
 
         /// Returns the description of a list.
-        // RENAME: description
-        pub fn of(id: ListId) -> &'static Description {
+        pub fn description(id: ListId) -> &'static Description {
             match id {
                 $(ListId::$id => &$description,)*
             }
@@ -114,20 +113,18 @@ registry! {
 }
 
 pub fn all() -> impl Iterator<Item = &'static Description> {
-    IDS.iter().copied().map(of)
+    IDS.iter().copied().map(description)
 }
 
 /// Returns the descriptions of the lists on the current screen.
-// RENAME: on_current_screen
-pub fn shown(model: &Model) -> impl Iterator<Item = &'static Description> {
-    model.screen().lists().iter().copied().map(of)
+pub fn on_current_screen(model: &Model) -> impl Iterator<Item = &'static Description> {
+    model.screen().lists().iter().copied().map(description)
 }
 
 /// Returns the list whose description applies to the selected row of list `id`. That is `id` itself, unless the row is
 /// a group heading, such as a stack among the services.
-// RENAME: list_for_selected_row
-pub fn of_selected_row(model: &Model, id: ListId) -> ListId {
-    if let Some(group_list) = of(id).groups
+pub fn list_for_selected_row(model: &Model, id: ListId) -> ListId {
+    if let Some(group_list) = description(id).group_list
         && let Some(key) = model.selected(id)
         && group_name(key).is_some()
     {
@@ -137,7 +134,7 @@ pub fn of_selected_row(model: &Model, id: ListId) -> ListId {
 }
 
 pub fn table(model: &Model, id: ListId) -> Table<'_> {
-    (of(id).table)(model)
+    (description(id).table)(model)
 }
 
 /// The titles of a list's columns, without the columns that have none.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Finding, Monitoring, Receiver, Severity};
 use wardroom_spec::duration;
-use wardroom_view::attention::{Check, mute_of};
+use wardroom_view::attention::{Check, find_active_mute};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, time};
 
@@ -55,7 +55,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         draw_deliveries(canvas, free_area, model, monitoring);
         free_area = free_space(canvas, area);
         // The details of a receiver that works would only repeat its row.
-        let selected_receiver = selection::of(model).receiver;
+        let selected_receiver = selection::current(model).receiver;
         let works = selected_receiver.is_some_and(|receiver| receiver.error.is_empty() && receiver.dropped == 0);
         if !works && let Some(row_details) = selection::details(model) {
             free_area = details::draw(canvas, free_area, &row_details);
@@ -72,7 +72,7 @@ fn draw_alert_path(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring,
         0 => good(symbol::GOOD) + plain(" nothing to send"),
         count => warning(symbol::WARNING) + plain(format!(" {}", format::count(count, "finding"))),
     };
-    let leader = ChainBox::new("leader", plain(format!("waits {}", duration::short(monitoring.delay_ms))));
+    let leader = ChainBox::new("leader", plain(format!("waits {}", duration::format_short(monitoring.delay_ms))));
     draw_chain(canvas, area, [ChainBox::new("checks", findings), leader, receivers_box(&monitoring.receivers)])
 }
 
@@ -93,7 +93,7 @@ fn receivers_box(receivers: &[Receiver]) -> ChainBox {
 fn alerting_findings(monitoring: &Monitoring, now_ms: i64) -> impl Iterator<Item = &Finding> {
     monitoring.findings.iter().filter(move |finding| {
         matches!(finding.severity(), Severity::Failure | Severity::Warning)
-            && mute_of(monitoring, &finding.name, now_ms).is_none()
+            && find_active_mute(monitoring, &finding.name, now_ms).is_none()
     })
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use ratatui::layout::Rect;
-use wardroom_view::time::{self, DAY};
+use wardroom_view::time::{self, DAY_MS};
 
 use crate::model::ListId;
 use crate::screens::Canvas;
@@ -17,7 +17,7 @@ const NOW: &str = "now";
 /// The labels of a shorter period include seconds, because minutes would not tell them apart.
 const MIN_PERIOD_WITHOUT_SECONDS_MS: i64 = 15 * 60_000;
 /// The labels of a period of at least this length show only the day.
-const MIN_PERIOD_WITHOUT_TIMES_MS: i64 = 10 * DAY;
+const MIN_PERIOD_WITHOUT_TIMES_MS: i64 = 10 * DAY_MS;
 
 /// Draws the axis into these columns of line `y`.
 pub fn draw(canvas: &mut Canvas<'_>, columns: Range<u16>, y: u16, period: &Range<i64>) {
@@ -42,8 +42,8 @@ pub fn labels(period: &Range<i64>, width: usize) -> Text {
     let length_ms = period.end.saturating_sub(period.start);
     let format_time = match length_ms {
         ..MIN_PERIOD_WITHOUT_SECONDS_MS => time::clock,
-        MIN_PERIOD_WITHOUT_SECONDS_MS..DAY => time::minute,
-        DAY..MIN_PERIOD_WITHOUT_TIMES_MS => time::day_and_minute,
+        MIN_PERIOD_WITHOUT_SECONDS_MS..DAY_MS => time::hour_and_minute,
+        DAY_MS..MIN_PERIOD_WITHOUT_TIMES_MS => time::day_and_minute,
         _ => time::day,
     };
 

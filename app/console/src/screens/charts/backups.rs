@@ -16,7 +16,7 @@ use crate::screens::parts::layout::{BLANK_LINE, TITLE_HEIGHT, first_lines, free_
 use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
-use crate::widgets::{Border, Column, Text, accent, below, dim, good, key, plain, spark, table, to_u16, warning};
+use crate::widgets::{Border, Column, Text, accent, below, dim, good, key, plain, sparkline, table, to_u16, warning};
 
 /// The height of the chart: its title, the changes, the backups, the axis and the legend.
 const CHART_HEIGHT: u16 = 5;
@@ -39,7 +39,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if model.cluster.monitoring.is_none() || free_area.height < CHART_HEIGHT {
         return;
     }
-    let Some(newest_ms) = backups::all(model).map(|backup| backup.at_ms).max() else {
+    let Some(newest_ms) = backups::newest_first(model).map(|backup| backup.at_ms).max() else {
         draw_without_backup(canvas, free_area, model);
         return;
     };
@@ -94,8 +94,8 @@ fn chart_period(model: &Model) -> Range<i64> {
         Some(cluster) => cluster.created_at_ms,
         None => model.now_ms,
     };
-    let oldest_ms = backups::all(model).map(|backup| backup.at_ms).min().unwrap_or(created_at_ms);
-    let lead_ms = (model.now_ms.saturating_sub(oldest_ms) / 8).max(time::DAY);
+    let oldest_ms = backups::newest_first(model).map(|backup| backup.at_ms).min().unwrap_or(created_at_ms);
+    let lead_ms = (model.now_ms.saturating_sub(oldest_ms) / 8).max(time::DAY_MS);
     let start_ms = oldest_ms.saturating_sub(lead_ms).max(created_at_ms).min(oldest_ms);
     start_ms..model.now_ms.max(start_ms + 1)
 }
@@ -111,10 +111,10 @@ fn draw_chart(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64
     let mut track = Track::new(period.clone(), width);
     track.fill(period.clone(), symbol::UNCOMMITTED.chars().next().unwrap_or(' '), Tone::Warning);
     track.fill(period.start..newest_ms, symbol::FULL, Tone::Good);
-    for backup in backups::all(model) {
+    for backup in backups::newest_first(model) {
         track.mark(backup.at_ms, if backup.verified_at_ms > 0 { symbol::GOOD } else { symbol::WAITING }, Tone::Good);
     }
-    if let Some(selected) = selection::of(model).backup {
+    if let Some(selected) = selection::current(model).backup {
         track.mark(selected.at_ms, symbol::DOWN, Tone::Accent);
     }
 
@@ -140,13 +140,13 @@ fn change_bars(model: &Model, track: &Track, period: &Range<i64>, width: usize) 
         None => model.now_ms,
     };
     let mut counts = vec![None; width];
-    counts[track.place(loaded_from_ms)..].fill(Some(0));
+    counts[track.cell_index(loaded_from_ms)..].fill(Some(0));
     for record in changes(model).filter(|record| record.at_ms >= period.start) {
-        if let Some(count) = counts.get_mut(track.place(record.at_ms)) {
+        if let Some(count) = counts.get_mut(track.cell_index(record.at_ms)) {
             *count = Some(count.unwrap_or(0) + 1);
         }
     }
-    spark(&counts, Tone::Accent)
+    sparkline(&counts, Tone::Accent)
 }
 
 /// Lists the newest changes after `since_ms`, which no backup contains. Draws nothing if there are none.
@@ -155,7 +155,11 @@ fn draw_changes_since(canvas: &mut Canvas<'_>, area: Rect, model: &Model, since_
     let mut rows = Vec::new();
     for record in changes(model).take_while(|record| record.at_ms > since_ms).take(max_rows) {
         let time = dim(time::clock_or_day(model.now_ms, record.at_ms));
-        rows.push(vec![time, plain(history::who(&model.cluster, &record.actor)), audit::sentence(model, record)]);
+        rows.push(vec![
+            time,
+            plain(history::actor_name(&model.cluster, &record.actor)),
+            audit::sentence(model, record),
+        ]);
     }
     if !rows.is_empty() {
         let inner = canvas.section(area, "Recent changes that are not backed up", Text::default(), false);

@@ -56,7 +56,7 @@ pub fn draw_chain<const N: usize>(canvas: &mut Canvas<'_>, area: Rect, boxes: [C
             }
             x += ARROW_WIDTH;
         }
-        let inner = canvas.boxed(Rect::new(x, area.y, width, height), border, title, Text::default());
+        let inner = canvas.draw_box(Rect::new(x, area.y, width, height), border, title, Text::default());
         canvas.lines(inner, lines);
         x += width;
     }

@@ -37,12 +37,12 @@ pub fn takes_whole_width(screen: &ScreenId) -> bool {
 
 /// Draws the preview of the selected row: a diagram if its list has one, and otherwise the row's details.
 pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let row = selection::of(model);
-    if let Some(fold) = prefixes::selected(model) {
+    let row = selection::current(model);
+    if let Some(fold) = prefixes::selected_fold(model) {
         secrets::draw_fold(canvas, area, model, row.key, fold);
         return;
     }
-    match model.focused() {
+    match model.focused_list() {
         ListId::Secrets => {
             let preview_area = secrets::draw_time_lines_at_bottom(canvas, area, model);
             preview::draw(canvas, preview_area, model);
@@ -75,7 +75,7 @@ fn draw_task(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selection
     if free_area.height < preview::MIN_HEIGHT {
         return;
     }
-    match (model.focused(), row.secret, row.service) {
+    match (model.focused_list(), row.secret, row.service) {
         (ListId::Tasks, ..) => tasks::draw_recent(canvas, free_area, model, &task.service_id),
         (ListId::RotationTasks, Some(secret), _) => {
             secret::draw_newest_versions(canvas, free_area, model, secret);

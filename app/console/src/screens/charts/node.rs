@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::{FileRecord, Node, Role, Service, Task};
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::history::index;
-use wardroom_view::managers::{Quorum, learns};
+use wardroom_view::managers::{Quorum, is_learner};
 use wardroom_view::order::Natural;
 use wardroom_view::{Capabilities, format, members, secrets};
 
@@ -17,7 +17,7 @@ use crate::rows::details::wrapped;
 use crate::rows::lists::cluster::files::{self, File, FileState};
 use crate::rows::lists::cluster::{nodes, raft, uptime};
 use crate::rows::lists::monitoring::audit;
-use crate::rows::lists::services::tasks::{recent_period, status};
+use crate::rows::lists::services::tasks::{recent_period, task_status};
 use crate::rows::selection;
 use crate::screens::parts::layout::{
     BLANK_LINE, BORDER, BOX_INSET, MARGIN, content_width, first_lines, free_space, rows_that_fit, split_columns,
@@ -53,7 +53,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
     let preview_area = below(area, list_area.height + BLANK_LINE);
     if preview_area.height >= MIN_PREVIEW_HEIGHT
-        && let Some(node) = selection::of(model).node
+        && let Some(node) = selection::current(model).node
     {
         draw_preview(canvas, preview_area, model, node);
     }
@@ -80,7 +80,7 @@ fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> 
         (Border::Solid(Tone::Line), Text::default())
     };
     let box_area = Rect { x: area.x + MARGIN, width: content_width(area), ..area };
-    let inner = canvas.boxed(box_area, border, strong(&node.hostname), remark);
+    let inner = canvas.draw_box(box_area, border, strong(&node.hostname), remark);
     if !node.runs_tasks {
         return inner;
     }
@@ -98,7 +98,7 @@ fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> 
 /// Draws a box with the details of a manager, and below it the table of all managers if that fits completely.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     let text_width = usize::from(content_width(area).saturating_sub(2 * BOX_INSET));
-    let details = raft::manager_details(model, &selection::of(model));
+    let details = raft::manager_details(model, &selection::current(model));
     let lines = details.map(|details| details.lines(text_width)).unwrap_or_default();
     let box_area = first_lines(area, to_u16(lines.len()).saturating_add(2 * BORDER));
     let inner = draw_box(canvas, box_area, model, node);
@@ -132,7 +132,7 @@ fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
 /// The rows for as many tasks as fit into the area, starting with those that have a problem. If everything fits, each
 /// file gets a row below its task.
 fn task_rows(model: &Model, mut tasks: Vec<&Task>, area: Rect) -> Vec<Vec<Text>> {
-    tasks.sort_by_cached_key(|task| (status(model, task).tone == Tone::Good, Natural(&task.name)));
+    tasks.sort_by_cached_key(|task| (task_status(model, task).tone == Tone::Good, Natural(&task.name)));
     let height = usize::from(area.height);
     let has_file_rows = tasks.iter().map(|task| 1 + task.files.len()).sum::<usize>() <= height;
     let max_name_width = usize::from(area.width) * 3 / 5;
@@ -164,8 +164,8 @@ fn pending_erasure_rows(model: &Model, node: &Node, max_rows: usize) -> Vec<Vec<
     if model.states.files_of_node(&node.id).erasure_pending == 0 {
         return Vec::new();
     }
-    let pending: Vec<&FileRecord> = secrets::file_records_on(view, &node.id)
-        .filter(|record| record.erasure_pending && secrets::is_in_memory(record))
+    let pending: Vec<&FileRecord> = secrets::file_records_of_node(view, &node.id)
+        .filter(|record| record.erasure_pending && secrets::may_be_in_memory(record))
         .filter(|record| !view.tasks.get(&record.task_id).is_some_and(format::is_active))
         .collect();
     let (visible_records, hidden_records) = pending.split_at(rows_that_fit(pending.len(), max_rows));
@@ -188,7 +188,7 @@ fn task_name(model: &Model, task: &Task, width: usize) -> Text {
         None => &task.name,
     };
     let name = names::shortened(name, width);
-    match status(model, task).tone {
+    match task_status(model, task).tone {
         Tone::Good => plain(name),
         tone => styled(name, tone),
     }
@@ -200,7 +200,7 @@ fn file_cells(file: &File<'_>) -> Vec<Text> {
         FileState::Failed => bad(&file.file_record.message),
         _ => Text::default(),
     };
-    let name = plain("  ") + file.state.symbol() + plain(format!(" {}", shown(&file.file_record.secret_name)));
+    let name = plain("  ") + file.state.symbol() + plain(format!(" {}", display_name(&file.file_record.secret_name)));
     vec![name, dim(format!("v{}", file.file_record.version)), remark]
 }
 
@@ -216,11 +216,11 @@ fn consequences_of_loss(model: &Model, node: &Node) -> Vec<Text> {
     }
 
     let files = model.states.files_of_node(&node.id);
-    if files.sum() == 0 {
+    if files.total() == 0 {
         lines.push(good(symbol::GOOD) + plain(" it has no secrets in memory"));
     } else {
         let verb = if members::is_node_unreachable(&model.cluster, node) { "may have" } else { "has" };
-        let file_count = format::count(files.sum(), "file");
+        let file_count = format::count(files.total(), "file");
         lines.push(warning(symbol::WARNING) + plain(format!(" it {verb} {file_count}: rotate those secrets")));
     }
     if files.erasure_pending > 0 {
@@ -247,12 +247,12 @@ fn name_or_count(services: &[&Service]) -> String {
 /// Says whether the other managers would still have a quorum without this one.
 fn quorum_without(model: &Model, node: &Node) -> Text {
     let view = &model.cluster;
-    let Quorum { members, answering, stalled, .. } = Quorum::of(view);
-    let is_reachable = view.managers.contains_key(&node.id) && !view.lost_managers.contains_key(&node.id);
+    let Quorum { voters: members, reachable: answering, stalled, .. } = Quorum::of(view);
+    let is_reachable = view.managers.contains_key(&node.id) && !view.unreachable_managers.contains_key(&node.id);
     let is_stalled = view.leader().is_some_and(|leader| leader.stalled.contains(&node.id));
 
     let mut working_voters = answering - stalled;
-    if is_reachable && !is_stalled && !learns(view, node) {
+    if is_reachable && !is_stalled && !is_learner(view, node) {
         working_voters = working_voters.saturating_sub(1);
     }
     if working_voters * 2 > members {

@@ -29,8 +29,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let note = if has_rows { dim("the secrets that each can read") } else { Text::default() };
     list::draw(canvas, list_area, model, ListId::People, "", note);
 
-    let free_area = canvas.unused(area);
-    canvas.lines(free_area, [people::unnamed_admins(model)]);
+    let free_area = canvas.unused_area(area);
+    canvas.lines(free_area, [people::unnamed_admins_note(model)]);
     let preview_area = below(free_area, ADMINS_LINE_HEIGHT + BLANK_LINE);
     if preview_area.height < preview::MIN_HEIGHT {
         return;
@@ -57,9 +57,9 @@ fn draw_access_and_refusals(canvas: &mut Canvas<'_>, area: Rect, model: &Model) 
     const RESERVED_HEIGHT: u16 = 2;
 
     let mut refusals_area = area;
-    if let Some(access) = teams::Reach::of(model, &selection::of(model)) {
+    if let Some(access) = teams::AccessScope::of_selection(model, &selection::current(model)) {
         let inner = canvas.section(area, "Services and secrets within reach", Text::default(), false);
-        canvas.lines(inner, teams::tree(model, access, inner.height.saturating_sub(RESERVED_HEIGHT).into()));
+        canvas.lines(inner, teams::access_tree(model, access, inner.height.saturating_sub(RESERVED_HEIGHT).into()));
         refusals_area = free_space(canvas, area);
     }
     tasks::draw_latest_records(canvas, refusals_area, model, "Latest refusals", AuditRecord::is_refusal);

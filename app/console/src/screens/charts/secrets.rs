@@ -6,10 +6,10 @@ use wardroom_api::v1::Secret;
 use wardroom_view::format;
 
 use super::axis;
-use crate::model::list::Prefix;
+use crate::model::list::PrefixFold;
 use crate::model::{List, ListId, Model};
 use crate::rows::lists::secrets::prefixes;
-use crate::rows::lists::secrets::secret::{name_in, own_team, shared_prefix, status_of};
+use crate::rows::lists::secrets::secret::{name_text, own_team, secret_status, shared_prefix};
 use crate::rows::lists::secrets::versions::lifetime;
 use crate::rows::{lists, selection};
 use crate::screens::Canvas;
@@ -48,7 +48,7 @@ fn title_note(model: &Model, list: &List) -> Text {
     if list.prefixes.is_empty() {
         return Text::default();
     }
-    match selection::secret(model).and_then(|secret| prefixes::around(model, &secret.name)) {
+    match selection::secret(model).and_then(|secret| prefixes::enclosing_fold(model, &secret.name)) {
         // The title names the fold around the selected secret, because the row of that fold may be out of view.
         Some((_, fold)) => key("left") + dim(format!(" closes {}*", fold.text)),
         None => dim(format::count(list.total, "secret")),
@@ -56,9 +56,9 @@ fn title_note(model: &Model, list: &List) -> Text {
 }
 
 /// Draws the preview of a folded prefix: how many of its secrets are in each state, and the first of those secrets.
-pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row_key: &str, fold: &Prefix) {
-    let inner = canvas.section(area, format!("{}*", fold.text), dim(prefixes::count(model, fold)), false);
-    let states_height = draw_flowing(canvas, inner, prefixes::states(model, fold));
+pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row_key: &str, fold: &PrefixFold) {
+    let inner = canvas.section(area, format!("{}*", fold.text), dim(prefixes::count_text(model, fold)), false);
+    let states_height = draw_flowing(canvas, inner, prefixes::state_counts(model, fold));
     let table_area = below(inner, states_height + blank_line_if(inner.height >= MIN_HEIGHT_FOR_STATES_GAP));
     let max_rows = usize::from(table_area.height.saturating_sub(HEADINGS_HEIGHT));
     if max_rows < 2 {
@@ -68,9 +68,11 @@ pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row_key: &s
     let secrets = lists::table(model, ListId::Secrets);
     let max_secrets = if fold.count > max_rows { max_rows - 1 } else { max_rows };
     let mut rows = Vec::new();
-    for secret in prefixes::members(model, row_key).take(max_secrets).filter_map(|id| model.cluster.secrets.get(id)) {
+    for secret in
+        prefixes::secret_ids_in_fold(model, row_key).take(max_secrets).filter_map(|id| model.cluster.secrets.get(id))
+    {
         let mut cells = secrets.cells(&secret.id);
-        cells[0] = name_in(model, secret, Some(fold));
+        cells[0] = name_text(model, secret, Some(fold));
         rows.push(cells);
     }
     if fold.count > max_secrets {
@@ -130,7 +132,7 @@ fn versions_track(model: &Model, secret: &Secret, mut track: Track) -> Text {
         track.span(version.created_at_ms, Some(version.state_since_ms), Tone::Line);
     }
     if let Some(current) = secret.current_version() {
-        track.span(current.created_at_ms, None, status_of(model.states.state(secret, model.now_ms)).tone);
+        track.span(current.created_at_ms, None, secret_status(model.states.state(secret, model.now_ms)).tone);
     }
     track.text()
 }

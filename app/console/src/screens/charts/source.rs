@@ -12,7 +12,9 @@ use crate::model::Model;
 use crate::model::size::WIDE;
 use crate::rows::details::Details;
 use crate::rows::lists::secrets::secret::file_dots;
-use crate::rows::lists::secrets::sources::{cause, facts, first_followers, followers, next_sync, path};
+use crate::rows::lists::secrets::sources::{
+    failure_cause, first_followers, follower_ids, next_sync, path_in_source, source_properties,
+};
 use crate::rows::lists::secrets::versions::history_table;
 use crate::screens::parts::layout::{BLANK_LINE, BORDER, table_height};
 use crate::screens::parts::{details, list};
@@ -39,7 +41,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
         note = dim("next sync ") + note;
     }
     let mut free_area = canvas.section(area, "From the source to the tasks", note, false);
-    let problem = cause(source, &synced_secrets);
+    let problem = failure_cause(source, &synced_secrets);
     if !problem.is_empty() {
         free_area = canvas.paragraph(free_area, problem, Tone::Warning);
     }
@@ -50,16 +52,17 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
 
     free_area = below(draw_value_paths(canvas, free_area, model, source, &synced_secrets), BLANK_LINE);
     if free_area.height >= MIN_HEIGHT_FOR_DETAILS {
-        let source_details = Details::new(format!("Source {}", source.name()), facts(model, source, &synced_secrets));
+        let source_details =
+            Details::new(format!("Source {}", source.name()), source_properties(model, source, &synced_secrets));
         free_area = details::draw(canvas, free_area, &source_details);
     }
-    if synced_secrets.iter().any(|secret| secrets::ends_at_ms(secret).is_some()) {
+    if synced_secrets.iter().any(|secret| secrets::expires_at_ms(secret).is_some()) {
         free_area = draw_validity(canvas, free_area, model, &synced_secrets);
     } else {
         free_area = draw_time_lines(canvas, free_area, model, &synced_secrets);
     }
 
-    let has_more_secrets = synced_secrets.len() < followers(model, source).len();
+    let has_more_secrets = synced_secrets.len() < follower_ids(model, source).len();
     let title = if has_more_secrets { "History of these secrets" } else { "History" };
     list::draw_static_filling(canvas, free_area, title, Text::default(), &history_table(model, &synced_secrets));
     if let [only_secret] = synced_secrets.as_slice() {
@@ -91,7 +94,7 @@ fn draw_validity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &[
 /// The row for the current value of a secret, with a bar for the elapsed part of its lifetime. `None` if the value does
 /// not expire.
 fn validity_cells(model: &Model, secret: &Secret, track_width: usize) -> Option<Vec<Text>> {
-    let lifetime = secrets::created_at_ms(secret)..secrets::ends_at_ms(secret)?;
+    let lifetime = secrets::value_created_at_ms(secret)..secrets::expires_at_ms(secret)?;
     let tone = if model.now_ms >= lifetime.end {
         Tone::Bad
     } else if secret.schedule_error.is_empty() {
@@ -105,7 +108,7 @@ fn validity_cells(model: &Model, secret: &Secret, track_width: usize) -> Option<
     track.fill(model.now_ms..model.now_ms, symbol::NOW, tone);
 
     let mut renewal = dim("not scheduled");
-    if let Some((renews_at_ms, Renewal::Automatic { .. })) = due::of_secret(secret) {
+    if let Some((renews_at_ms, Renewal::Automatic { .. })) = due::secret_due_date(secret) {
         track.mark(renews_at_ms, symbol::RENEWED, Tone::Accent);
         renewal = plain(time::relative(model.now_ms, renews_at_ms));
     }
@@ -132,11 +135,11 @@ fn draw_value_paths(
         return area;
     }
     let secrets = &secrets[..visible_count];
-    let paths = secrets.iter().map(|secret| plain(path(secret))).collect();
+    let paths = secrets.iter().map(|secret| plain(path_in_source(secret))).collect();
     let versions = secrets.iter().map(|secret| stored_version(model, secret)).collect();
     let readers = secrets.iter().map(|secret| reading_services(model, secret)).collect();
 
-    let total = followers(model, source).len();
+    let total = follower_ids(model, source).len();
     let managers_title = if visible_count < total {
         format!("managers {visible_count} of {}", format::number(total))
     } else {
@@ -157,7 +160,7 @@ fn stored_version(model: &Model, secret: &Secret) -> Text {
     if !secret.schedule_error.is_empty() {
         warning(format!("{} {name} keeps its last value", symbol::WARNING))
     } else if model.size.width >= WIDE {
-        plain(name) + dim(format!("  {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret))))
+        plain(name) + dim(format!("  {}", time::clock_or_day(model.now_ms, secrets::value_created_at_ms(secret))))
     } else {
         plain(name)
     }
@@ -165,9 +168,9 @@ fn stored_version(model: &Model, secret: &Secret) -> Text {
 
 /// Dots for the files of a secret, followed by the names of the services that read it.
 fn reading_services(model: &Model, secret: &Secret) -> Text {
-    let service_names = model.states.readers(&secret.id);
+    let service_names = model.states.granted_service_names(&secret.id);
     if service_names.is_empty() {
         return dim("no service");
     }
-    file_dots(model.states.files(&secret.id), MAX_FILE_DOTS) + plain(format!(" {service_names}"))
+    file_dots(model.states.files_of_secret(&secret.id), MAX_FILE_DOTS) + plain(format!(" {service_names}"))
 }

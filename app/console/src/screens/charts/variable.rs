@@ -9,9 +9,9 @@ use wardroom_view::{copies, format, history, time};
 
 use super::diagram::draw_fan;
 use crate::model::screen_cache::{Environments, Presence};
-use crate::model::size::{WIDEST, left_width};
+use crate::model::size::{WIDEST, lists_width};
 use crate::model::{List, ListId, Model};
-use crate::rows::lists::secrets::variables::{self, Comparison, USED_BY, symbol};
+use crate::rows::lists::secrets::variables::{self, Comparison, USED_BY, presence_symbol};
 use crate::rows::lists::secrets::versions::history_table;
 use crate::rows::lists::services::grants::people;
 use crate::rows::{Selection, lists, selection};
@@ -56,7 +56,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let has_many_variables = environments.variables.len() > usize::from(inner.height / 2);
     if inner.width >= WIDEST && has_many_variables {
         // The preview goes beside the grid, and the legend gets one line below it.
-        let [left, right] = split_columns(inner, left_width(inner.width));
+        let [left, right] = split_columns(inner, lists_width(inner.width));
         let grid_height = full_grid_height.min(left.height.saturating_sub(BLANK_LINE + 1));
         draw_grid(canvas, first_lines(left, grid_height), model, list);
         draw_flowing(canvas, below(left, grid_height + BLANK_LINE), legend());
@@ -113,10 +113,10 @@ fn differences_note(environments: &Environments) -> Text {
 
 fn legend() -> [Text; 4] {
     [
-        symbol(Presence::Set) + dim(" set"),
-        symbol(Presence::Shared) + dim(" same value as another"),
-        symbol(Presence::Missing) + dim(" missing"),
-        symbol(Presence::Absent) + dim(" not set"),
+        presence_symbol(Presence::Set) + dim(" set"),
+        presence_symbol(Presence::Shared) + dim(" same value as another"),
+        presence_symbol(Presence::Missing) + dim(" missing"),
+        presence_symbol(Presence::Absent) + dim(" not set"),
     ]
 }
 
@@ -156,7 +156,7 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
         canvas.text((readers_x, area.y), right - readers_x, heading(USED_BY));
     } else {
         let hint = scroll_hint(&enabled_environments, &columns);
-        canvas.right((columns_end, area.y), right.saturating_sub(columns_end), hint);
+        canvas.text_right_aligned((columns_end, area.y), right.saturating_sub(columns_end), hint);
     }
 
     let body = below(area, HEADINGS_HEIGHT);
@@ -168,14 +168,14 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
         let name = SafeText::new(variable).cut_middle(name_width.into());
         canvas.text((row.x + MARGIN, row.y), name_width, if is_selected { strong(name) } else { plain(name) });
         if has_readers {
-            canvas.text((readers_x, row.y), right - readers_x, variables::readers(model, variable));
+            canvas.text((readers_x, row.y), right - readers_x, variables::used_by_text(model, variable));
         }
         if is_selected {
             canvas.select(row);
         }
         for column in &columns {
             let index = environment_index(column);
-            let symbol = symbol(environments.presence(variable, &environments.names[index]));
+            let symbol = presence_symbol(environments.presence(variable, &environments.names[index]));
             let centre_x = column.x.start + to_u16(column.x.len().saturating_sub(1)) / 2;
             if is_selected && index == selected_environment {
                 draw_selected_cell(canvas, (centre_x, row.y), symbol, Tone::Key);
@@ -268,7 +268,7 @@ fn scroll_hint(enabled: &[usize], columns: &[Heading]) -> Text {
 
 /// Draws the selected cell: its state and who can read it, then the variable in all environments, and its history.
 fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let row = selection::of(model);
+    let row = selection::current(model);
     let environments = &model.screen_cache.environments;
     let environment = &environments.names[variables::selected_column(model)];
     let note = row.secret.map(|secret| value_summary(model, secret)).unwrap_or_default();
@@ -301,7 +301,7 @@ fn value_summary(model: &Model, secret: &Secret) -> Text {
     let Some(version) = secret.current_version() else { return Text::default() };
     // A Docker Swarm does not report the size.
     let size = if version.size == 0 { String::new() } else { format!("{}, ", format::size(version.size.into())) };
-    let age = time::long(model.now_ms.saturating_sub(version.created_at_ms).max(0));
+    let age = time::long_duration(model.now_ms.saturating_sub(version.created_at_ms).max(0));
     dim(format!("v{}, {size}{age} old", version.number))
 }
 
@@ -321,7 +321,8 @@ fn comparison_sentence(model: &Model, row: &Selection<'_>, environment: &str) ->
     match Comparison::of(model, row.key, secret) {
         Comparison::Equal(equal_secrets) => {
             let names: Vec<String> = equal_secrets.iter().map(|secret| secret.name.clone()).collect();
-            warning(symbol::WARNING) + plain(format!(" Whoever can read it also knows {}.", copies::list(&names)))
+            warning(symbol::WARNING)
+                + plain(format!(" Whoever can read it also knows {}.", copies::abbreviated_list(&names)))
         }
         Comparison::Different => dim("No other environment has a value of this length."),
         Comparison::Unknown => Text::default(),
@@ -330,9 +331,9 @@ fn comparison_sentence(model: &Model, row: &Selection<'_>, environment: &str) ->
 
 /// One line for the services that use the secret, and one for the people who can currently read it.
 fn access_lines(model: &Model, secret: &Secret) -> Vec<Text> {
-    let service_names = model.states.readers(&secret.id);
+    let service_names = model.states.granted_service_names(&secret.id);
     let services = if service_names.is_empty() { dim("no service") } else { plain(service_names) };
-    let people = people::of(model, secret).into_iter().filter(|person| person.kind != people::Kind::Former);
+    let people = people::with_access_to(model, secret).into_iter().filter(|person| person.kind != people::Kind::Former);
     let people_names: Vec<String> = people.map(|person| person.name).collect();
     vec![dim("used by  ") + services, dim("read by  ") + plain(people_names.join(", "))]
 }
@@ -371,5 +372,5 @@ fn environment_cells(model: &Model, environment: &str, secret: Option<&Secret>, 
         mask + plain(format!(" {}", format::size(version.size.into())))
     };
     let set_at = time::clock_or_day(model.now_ms, version.created_at_ms);
-    vec![name, value, dim(format!("set {set_at}{}", history::by(&model.cluster, &version.created_by)))]
+    vec![name, value, dim(format!("set {set_at}{}", history::by_actor(&model.cluster, &version.created_by)))]
 }

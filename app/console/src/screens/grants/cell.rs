@@ -5,7 +5,7 @@ use wardroom_api::v1::{Grant, Secret, Service, Task};
 use wardroom_view::{format, grants};
 
 use crate::model::Model;
-use crate::operations::{Edit, Pair};
+use crate::operations::{GrantCell, GrantEdit};
 use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::theme::symbol;
 use crate::widgets::{Text, accent, bad, dim, good, line, plain, warning};
@@ -30,9 +30,9 @@ impl CellState {
     /// The state of a secret for a service, whose active tasks are `tasks`. An edit that the user has marked takes
     /// precedence over the state in the cluster.
     pub fn new(model: &Model, service: &Service, tasks: &[&Task], secret: &Secret) -> Self {
-        match model.staged.get(&Pair::new(&service.id, &secret.id)) {
-            Some(Edit::Add(_)) => return Self::ToAdd,
-            Some(Edit::Remove) => return Self::ToRemove,
+        match model.staged.get(&GrantCell::new(&service.id, &secret.id)) {
+            Some(GrantEdit::Add(_)) => return Self::ToAdd,
+            Some(GrantEdit::Remove) => return Self::ToRemove,
             None => {}
         }
 
@@ -41,11 +41,13 @@ impl CellState {
         if secret_grants.is_empty() {
             return Self::NotGranted;
         }
-        if secret_grants.iter().any(|grant| is_revoked(secret, grants::version(secret, grant))) {
+        if secret_grants.iter().any(|grant| is_revoked(secret, grants::effective_version(secret, grant))) {
             return Self::Revoked;
         }
         let is_delivered = tasks.is_empty()
-            || secret_grants.iter().all(|grant| grants::is_settled(view, tasks, grant, grants::version(secret, grant)));
+            || secret_grants.iter().all(|grant| {
+                grants::is_verified_in_all_tasks(view, tasks, grant, grants::effective_version(secret, grant))
+            });
         if !is_delivered {
             return Self::Pending;
         }
@@ -97,7 +99,7 @@ impl CellState {
 }
 
 pub fn active_tasks<'a>(view: &'a ClusterView, service_id: &str) -> Vec<&'a Task> {
-    view.tasks.of(service_id).filter(|task| format::is_active(task)).collect()
+    view.tasks.owned_by(service_id).filter(|task| format::is_active(task)).collect()
 }
 
 /// The service's grants of one secret. There is one grant for each file that contains the secret.

@@ -106,7 +106,7 @@ impl<'a> Columns<'a> {
         let mut offsets = Vec::new();
         let mut total_width = 0;
         let mut selected_stack = 0..0;
-        for stack in services.chunk_by(|a, b| stacks::of_service(a) == stacks::of_service(b)) {
+        for stack in services.chunk_by(|a, b| stacks::stack_name(a) == stacks::stack_name(b)) {
             let stack_cells = total_width..total_width + stack.len() * STACKED_PITCH;
             if selected.is_some_and(|index| index >= offsets.len()) {
                 selected_stack = stack_cells.clone();
@@ -210,8 +210,8 @@ impl<'a> Columns<'a> {
         if !self.is_grouped_by_stack() {
             return SafeText::new(format::service_name(service));
         }
-        let omitted_stack = if self.is_selected(column) { None } else { stacks::of_service(service) };
-        let name = stacks::within(omitted_stack, format::service_name(service));
+        let omitted_stack = if self.is_selected(column) { None } else { stacks::stack_name(service) };
+        let name = stacks::strip_stack_prefix(omitted_stack, format::service_name(service));
 
         let bounds = label_bounds(self.area);
         let space_on_left = (x + 1).saturating_sub(bounds.start);
@@ -245,13 +245,13 @@ impl<'a> Columns<'a> {
     /// Draws the name of each stack with a rule above its columns. A stack with one of `granted_columns` is bold.
     fn draw_stack_names(&self, canvas: &mut Canvas<'_>, y: u16, granted_columns: &BTreeSet<usize>) {
         let mut first_column = 0;
-        for stack in self.visible.chunk_by(|a, b| stacks::of_service(a.service) == stacks::of_service(b.service)) {
+        for stack in self.visible.chunk_by(|a, b| stacks::stack_name(a.service) == stacks::stack_name(b.service)) {
             let columns = first_column..first_column + stack.len();
             first_column = columns.end;
             let has_grant = granted_columns.range(columns).next().is_some();
 
             let width = stack.len() * STACKED_PITCH;
-            let name = SafeText::new(stacks::of_service(stack[0].service).unwrap_or("no stack")).cut(width);
+            let name = SafeText::new(stacks::stack_name(stack[0].service).unwrap_or("no stack")).cut(width);
             // The rule has a space before it, and ends above the stack's last column.
             let rule = symbol::RULE.to_string().repeat(width.saturating_sub(name.width() + 2));
             let name = if has_grant { strong(name) } else { dim(name) };
@@ -267,11 +267,11 @@ impl<'a> Columns<'a> {
         {
             let width = first_column.x.saturating_sub(self.area.x + COLUMN_GAP);
             let text = dim(format!("{} {} more", symbol::LEFT, format::number(self.hidden_left)));
-            canvas.right((self.area.x, y), width, text);
+            canvas.text_right_aligned((self.area.x, y), width, text);
         }
         if self.hidden_right > 0 {
             let text = dim(format!("{} more {}", format::number(self.hidden_right), symbol::RIGHT));
-            canvas.right((self.area.x, y), self.area.width.saturating_sub(MARGIN), text);
+            canvas.text_right_aligned((self.area.x, y), self.area.width.saturating_sub(MARGIN), text);
         }
     }
 }

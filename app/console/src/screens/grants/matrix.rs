@@ -8,8 +8,8 @@ use wardroom_view::format;
 
 use super::cell::{CellState, active_tasks};
 use super::columns::Columns;
-use crate::model::{FOLD, List, ListId, Model, group_name};
-use crate::rows::lists::services::grants::{is_complete, secrets_of_row};
+use crate::model::{List, ListId, Model, OLDER_ROWS_KEY, group_name};
+use crate::rows::lists::services::grants::{is_default_view, secrets_of_row};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{COLUMN_GAP, MARGIN, content_width, draw_selected_cell};
 use crate::theme::{Tone, symbol};
@@ -125,12 +125,12 @@ impl<'a> Matrix<'a> {
                 legend = legend + GAP.into() + item;
             }
         }
-        canvas.right(self.footer_position(), content_width(self.area), legend);
+        canvas.text_right_aligned(self.footer_position(), content_width(self.area), legend);
     }
 
     fn draw_row(&self, canvas: &mut Canvas<'_>, y: u16, row: &Row<'_>) {
         let is_selected = self.is_selected(row);
-        let has_cells = row.key != FOLD && !self.secrets.open_folds.contains(row.key);
+        let has_cells = row.key != OLDER_ROWS_KEY && !self.secrets.open_folds.contains(row.key);
         let name_width = if has_cells { self.name_width } else { content_width(self.area) };
         let name = row_name(self.model, self.secrets, row.key, name_width.into());
         canvas.text((self.area.x + MARGIN, y), name_width, name);
@@ -152,7 +152,11 @@ impl<'a> Matrix<'a> {
         if row.hidden_service_count > 0 {
             let count = format!("+{}", format::number(row.hidden_service_count));
             let tone = if is_selected { Tone::Strong } else { Tone::Dim };
-            canvas.right((self.area.x, y), self.area.width.saturating_sub(COLUMN_GAP + MARGIN), styled(count, tone));
+            canvas.text_right_aligned(
+                (self.area.x, y),
+                self.area.width.saturating_sub(COLUMN_GAP + MARGIN),
+                styled(count, tone),
+            );
         }
     }
 
@@ -161,7 +165,7 @@ impl<'a> Matrix<'a> {
     fn remaining_rows_note(&self) -> Text {
         let (keys_so_far, keys_below) = self.secrets.keys.split_at(self.first_row + self.rows.len());
         let has_granted_row_below = keys_below.first().is_some_and(|key| is_granted(self.model, key));
-        if !is_complete(self.model, self.secrets) || has_granted_row_below {
+        if !is_default_view(self.model, self.secrets) || has_granted_row_below {
             if keys_below.is_empty() {
                 return Text::default();
             }
@@ -169,13 +173,14 @@ impl<'a> Matrix<'a> {
         }
 
         // The row of the closed fold already counts the secrets without a grant.
-        let is_fold_closed = self.secrets.folded.is_some() && !self.secrets.unfolded;
-        if is_fold_closed && keys_so_far.iter().any(|key| key == FOLD) {
+        let is_fold_closed = self.secrets.older_rows.is_some() && !self.secrets.shows_older_rows;
+        if is_fold_closed && keys_so_far.iter().any(|key| key == OLDER_ROWS_KEY) {
             return Text::default();
         }
 
         let granted_count = self.model.screen_cache.grants.services.len();
-        let ungranted_so_far = keys_so_far.iter().rev().take_while(|key| *key != FOLD && !is_granted(self.model, key));
+        let ungranted_so_far =
+            keys_so_far.iter().rev().take_while(|key| *key != OLDER_ROWS_KEY && !is_granted(self.model, key));
         let remaining_count = self.secrets.total.saturating_sub(granted_count + ungranted_so_far.count());
         if remaining_count == 0 {
             Text::default()
@@ -258,10 +263,11 @@ fn row_name(model: &Model, secrets: &List, key: &str, width: usize) -> Text {
         Tone::Dim
     };
 
-    if key == FOLD
-        && let Some(folded) = secrets.folded
+    if key == OLDER_ROWS_KEY
+        && let Some(folded) = secrets.older_rows
     {
-        return fold_arrow(secrets.unfolded) + styled(format!("{} not granted", format::number(folded.count)), tone);
+        return fold_arrow(secrets.shows_older_rows)
+            + styled(format!("{} not granted", format::number(folded.count)), tone);
     }
     if let Some(prefix) = group_name(key)
         && let Some(members) = index.groups.get(prefix)

@@ -18,9 +18,9 @@ use super::parts::layout::{
 };
 use super::parts::{list, tabs};
 use crate::model::size::WIDEST;
-use crate::model::{FOLD, List, ListId, Model, group_name};
+use crate::model::{List, ListId, Model, OLDER_ROWS_KEY, group_name};
 use crate::rows::lists::secrets::versions::history_table;
-use crate::rows::lists::services::grants::{is_complete, secrets_of_row, selected_pair};
+use crate::rows::lists::services::grants::{is_default_view, secrets_of_row, selected_pair};
 use crate::rows::lists::services::service::grants_table;
 use crate::widgets::{Column, Text, below, dim, plain, table, to_u16, warning};
 use matrix::Matrix;
@@ -85,7 +85,7 @@ fn draw_selected_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model, key: &s
         draw_related(canvas, free_space(canvas, area), model, secret);
     } else if let Some(prefix) = group_name(key) {
         draw_group(canvas, area, model, prefix, &secrets_of_row(model, key));
-    } else if key == FOLD {
+    } else if key == OLDER_ROWS_KEY {
         let inner = canvas.section(area, "Not granted to any service", Text::default(), false);
         canvas.lines(inner, [dim("enter lists the first of them, and / finds any of them")]);
     }
@@ -100,7 +100,7 @@ fn draw_group(canvas: &mut Canvas<'_>, area: Rect, model: &Model, prefix: &str, 
     let mut rows = Vec::new();
     for secret in &secrets[..visible_count] {
         let short_name = secret.name.strip_prefix(prefix).unwrap_or_default();
-        rows.push(vec![plain(short_name), dim(model.states.readers(&secret.id))]);
+        rows.push(vec![plain(short_name), dim(model.states.granted_service_names(&secret.id))]);
     }
     if visible_count < secrets.len() {
         rows.push(vec![dim(format!("{} more", format::number(secrets.len() - visible_count)))]);
@@ -123,7 +123,7 @@ fn draw_related(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model, secret: 
 
 /// The note in the title: the totals of the whole matrix, or how much of it is shown if it is filtered or sorted.
 fn summary(model: &Model, services: &List, secrets: &List) -> Text {
-    if is_complete(model, secrets) {
+    if is_default_view(model, secrets) {
         return dim(grant_totals(model));
     }
     let mut total_secrets = format::count(model.cluster.secret_count(), "secret");
@@ -132,13 +132,13 @@ fn summary(model: &Model, services: &List, secrets: &List) -> Text {
     }
     let filter = [services.filter.text(), secrets.filter.text()].concat();
     if filter.is_empty() {
-        return dim(format!("{} of {total_secrets}", secrets.count())) + list::settings_note(secrets, &[]);
+        return dim(format!("{} of {total_secrets}", secrets.count_label())) + list::settings_note(secrets, &[]);
     }
     let total_services = format::count(services.total, "service");
     warning(format!(
         "only '{filter}': {} of {total_secrets}, {} of {total_services}",
-        secrets.count(),
-        services.count()
+        secrets.count_label(),
+        services.count_label()
     ))
 }
 

@@ -7,7 +7,7 @@ use wardroom_view::{format, grants, time};
 use super::cell::{CellState, active_tasks, grants_of_secret};
 use crate::keymap::{self, Action};
 use crate::model::Model;
-use crate::operations::{Edit, Pair};
+use crate::operations::{GrantCell, GrantEdit};
 use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::rows::lists::services::grants::selected_pair;
 use crate::rows::lists::services::service;
@@ -58,7 +58,7 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
         return vec![dim("not granted"), key_hint(model, Action::Toggle, "marks the grant to be added")];
     };
     let tasks = active_tasks(view, &service.id);
-    let version = grants::version(secret, grant);
+    let version = grants::effective_version(secret, grant);
 
     let delivery = if is_revoked(secret, version) {
         bad("the value is revoked")
@@ -67,7 +67,7 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
     } else if tasks.is_empty() {
         dim("no running task")
     } else {
-        let verified_count = grants::verified(view, &tasks, grant, version);
+        let verified_count = grants::count_verified_tasks(view, &tasks, grant, version);
         let text = format!("v{version} is in {verified_count} of {}", format::count(tasks.len(), "task"));
         if verified_count < tasks.len() { warning(text) } else { plain(text) }
     };
@@ -76,7 +76,8 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
         Reads::None => warning("no running task has read it"),
         Reads::Unknown => dim("no known reads"),
     };
-    let rotation = if grant.pinned == 0 { service::on_rotation(service, grant) } else { format!("keeps v{version}") };
+    let rotation =
+        if grant.pinned == 0 { service::rotation_effect(service, grant) } else { format!("keeps v{version}") };
     vec![delivery, reads, dim("on rotation: ") + plain(rotation)]
 }
 
@@ -90,13 +91,13 @@ pub fn draw_marked_edits(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let height = usize::from(inner.height);
 
     let mut lines = Vec::new();
-    for (Pair { service_id, secret_id }, edit) in model.staged.iter().take(height) {
+    for (GrantCell { service_id, secret_id }, edit) in model.staged.iter().take(height) {
         let (Some(service), Some(secret)) = (view.services.get(service_id), view.secrets.get(secret_id)) else {
             continue;
         };
         let (state, verb) = match edit {
-            Edit::Add(_) => (CellState::ToAdd, "gets"),
-            Edit::Remove => (CellState::ToRemove, "loses"),
+            GrantEdit::Add(_) => (CellState::ToAdd, "gets"),
+            GrantEdit::Remove => (CellState::ToRemove, "loses"),
         };
         let change =
             state.symbol() + plain(format!(" {} {verb} ", format::service_name(service))) + strong(&secret.name);
@@ -119,16 +120,16 @@ pub fn draw_marked_edits(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 /// Says what an edit means for the running tasks of its service. Warns before it removes a secret that they read.
-fn edit_effect(model: &Model, tasks: &[&Task], secret: &Secret, edit: &Edit) -> Text {
+fn edit_effect(model: &Model, tasks: &[&Task], secret: &Secret, edit: &GrantEdit) -> Text {
     if tasks.is_empty() {
         return dim("no running task");
     }
     let task_count = format::count(tasks.len(), "task");
     match (edit, Reads::of(&model.cluster, tasks, &secret.id)) {
-        (Edit::Add(_), _) => dim(format!("a new file in {task_count}")),
-        (Edit::Remove, Reads::Last(at_ms)) => {
+        (GrantEdit::Add(_), _) => dim(format!("a new file in {task_count}")),
+        (GrantEdit::Remove, Reads::Last(at_ms)) => {
             warning(format!("a task read it {}", time::relative(model.now_ms, at_ms.min(model.now_ms))))
         }
-        (Edit::Remove, _) => dim(format!("the file is erased in {task_count}")),
+        (GrantEdit::Remove, _) => dim(format!("the file is erased in {task_count}")),
     }
 }

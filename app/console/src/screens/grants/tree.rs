@@ -50,9 +50,9 @@ struct Widths {
 
 /// Draws the tree with a row for each task if that fits, and otherwise with a row for each file.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, is_spacious: bool) {
-    let readers = readers::readers(model, &secret.id);
+    let readers = readers::find_readers(model, &secret.id);
     let files: Vec<&[Reader<'_>]> = readers.chunk_by(Reader::has_same_file).collect();
-    let people = people::of(model, secret);
+    let people = people::with_access_to(model, secret);
 
     // A narrow screen has no root, so the title line shows the version instead.
     let has_root = area.width >= WIDE;
@@ -320,9 +320,9 @@ fn task_cells(model: &Model, reader: &Reader<'_>, name_width: usize) -> Vec<Text
     let Some(task) = reader.task else { return vec![dim("no running task")] };
     vec![
         plain(names::shortened(&format::with_hostnames(&model.cluster, &task.name), name_width)),
-        readers::worker(model, task),
+        readers::worker_text(model, task),
         Delivery::of(model, reader, task).state,
-        readers::read(model, reader, task).text,
+        readers::read_cell(model, reader, task).text,
     ]
 }
 

@@ -3,7 +3,7 @@
 
 use ratatui::layout::{Margin, Position, Rect};
 use wardroom_api::v1::Secret;
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::{Capabilities, format, keys};
 
 use super::gap_below_title;
@@ -89,7 +89,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// it does not fit into `width`.
 fn secret_selector(model: &Model, width: usize) -> Text {
     let Some(list) = model.list(ListId::KeyValues) else { return Text::default() };
-    let (Some(secret), Some(index)) = (values::chosen(model), list.position()) else { return Text::default() };
+    let (Some(secret), Some(index)) = (values::selected_secret(model), list.position()) else { return Text::default() };
     let left_arrow = if index > 0 { key(symbol::LEFT) } else { line(symbol::LEFT) };
     let right_arrow = if index + 1 < list.keys.len() { key(symbol::RIGHT) } else { line(symbol::RIGHT) };
 
@@ -97,10 +97,10 @@ fn secret_selector(model: &Model, width: usize) -> Text {
     let position = if list.filter.is_empty() {
         dim(format!("{number} of {}", format::number(list.total)))
     } else {
-        warning(format!("/{}: {number} of {}", list.filter.text(), list.count()))
+        warning(format!("/{}: {number} of {}", list.filter.text(), list.count_label()))
     };
 
-    let with_name = strong(shown(&secret.name)) + "  ".into() + position.clone();
+    let with_name = strong(display_name(&secret.name)) + "  ".into() + position.clone();
     let long_text = join_texts([left_arrow.clone(), with_name, right_arrow.clone()], " ");
     if long_text.width() <= width { long_text } else { join_texts([left_arrow, position, right_arrow], " ") }
 }
@@ -210,8 +210,10 @@ impl<'a> Picture<'a> {
         inner = below(inner, blank_line_if(spacing.spare_lines >= min_spare_for_gap_above));
         let is_master_key = inner_box_count == 1 && Capabilities::of(&self.model.cluster).has_master_key;
         if is_master_key {
-            let is_open = self.theft.is_some_and(|theft| theft.opens == Opens::Everything && layer.is_opened_by(theft));
-            let versions = values::chosen(self.model).map(|secret| other_version_keys(secret, is_open, inner.width));
+            let is_open =
+                self.theft.is_some_and(|theft| theft.opens == Opens::Everything && layer.is_exposed_by(theft));
+            let versions =
+                values::selected_secret(self.model).map(|secret| other_version_keys(secret, is_open, inner.width));
             inner = draw_on_last_line(canvas, inner, versions.unwrap_or_default());
         } else if spacing.spare_lines >= min_spare_for_gap_below {
             inner.height = inner.height.saturating_sub(BLANK_LINE);
@@ -224,19 +226,19 @@ impl<'a> Picture<'a> {
         let Some(theft) = self.theft else { return false };
         // A thief has only one disk, which is the one among the nested layers.
         let is_nested = self.nested.iter().any(|nested| nested.key == layer.key);
-        if !is_nested || !layer.is_opened_by(theft) {
+        if !is_nested || !layer.is_exposed_by(theft) {
             return false;
         }
         // The thief may still lack this version's key. For example, a backup has only the versions that existed then.
         layer.key != layers::VERSION
-            || values::chosen(self.model).is_none_or(|secret| stolen::exposes(self.model, theft, secret))
+            || values::selected_secret(self.model).is_none_or(|secret| stolen::exposes(self.model, theft, secret))
     }
 
     /// Draws the border of a layer with its name and note. Returns the area inside.
     fn draw_border(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &str) -> Rect {
         let is_selected = self.selected_key == Some(layer.key.as_str());
         let inner = if self.is_opened_by_theft(layer) {
-            canvas.boxed(area, Border::Broken(Tone::Bad), bad(format!("{} {name}", symbol::BAD)), bad("open"))
+            canvas.draw_box(area, Border::Broken(Tone::Bad), bad(format!("{} {name}", symbol::BAD)), bad("open"))
         } else {
             let tone = if is_selected { Tone::Accent } else { layer.tone };
             let border = if layer.is_broken { Border::Broken(tone) } else { Border::Solid(tone) };
@@ -244,7 +246,7 @@ impl<'a> Picture<'a> {
             // A note that does not fit is cut at its semicolon.
             let note_fits = title.width() + note.len() + BOX_TITLE_SPACING <= usize::from(area.width);
             let note = if note_fits { note } else { note.split(';').next().unwrap_or_default() };
-            canvas.boxed(area, border, title, dim(note))
+            canvas.draw_box(area, border, title, dim(note))
         };
 
         if is_selected && area.height > 1 {
@@ -298,13 +300,15 @@ impl<'a> Picture<'a> {
         let gap = blank_line_if(spare_lines >= MIN_SPARE_LINES_FOR_GAP);
         let area = below(area, (spare_lines - gap) / 2);
 
-        match values::chosen(self.model) {
+        match values::selected_secret(self.model) {
             Some(secret) if secret.current != 0 => {
                 let is_exposed = self.theft.is_some_and(|theft| stolen::exposes(self.model, theft, secret));
                 let tint = if is_exposed { Tint::Bad } else { Tint::Good };
                 canvas.chip((area.x, area.y), area.width, value_label(secret, is_exposed, area.width), tint)
             }
-            Some(secret) => canvas.text((area.x, area.y), area.width, plain(shown(&secret.name)) + dim(": no value")),
+            Some(secret) => {
+                canvas.text((area.x, area.y), area.width, plain(display_name(&secret.name)) + dim(": no value"))
+            }
             None => canvas.text((area.x, area.y), area.width, dim(no_secret_message(self.model))),
         };
         draw_without_margins(canvas, below(area, VALUE_HEIGHT + gap), caption);
@@ -350,7 +354,7 @@ fn short_caption(layer: &Layer) -> Text {
 fn side_box_lines(disk: &Layer, width: u16) -> Vec<Text> {
     let mut lines = match &disk.alert {
         Some(Alert::Replacing(running_step)) => {
-            let progress = bar(running_step - 1, keys::STEPS.len() as u64, width.into(), Tone::Accent);
+            let progress = bar(running_step - 1, keys::DEK_ROTATION_STEPS.len() as u64, width.into(), Tone::Accent);
             vec![styled("changing key", Tone::Accent), progress]
         }
         Some(alert) => wrap_styled(&alert.text(), width.into(), alert.tone()),
@@ -406,7 +410,7 @@ fn other_version_keys(secret: &Secret, are_stolen: bool, width: u16) -> Text {
 /// dots that stand for the value, or by a warning that a thief can read it.
 fn value_label(secret: &Secret, is_exposed: bool, width: u16) -> Text {
     let text_width = usize::from(width.saturating_sub(2 * MARGIN));
-    let name = strong(shown(&secret.name)) + plain(format!(" v{}", secret.current));
+    let name = strong(display_name(&secret.name)) + plain(format!(" v{}", secret.current));
     if is_exposed {
         let label = bad(format!("{} ", symbol::BAD)) + name;
         let suffix = bad(" readable");

@@ -47,7 +47,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else {
         stolen::draw_list(canvas, thefts_area, model);
         // While the thefts have the focus, their explanation replaces the lower parts.
-        if model.focused() == ListId::Stolen {
+        if model.focused_list() == ListId::Stolen {
             stolen::draw_explanation(canvas, below(area, trusted_area.y - area.y), model);
             return;
         }
@@ -82,7 +82,7 @@ fn gap_below_title(area: Rect) -> u16 {
 
 /// Draws only the part that has the focus, for a screen that is too small for all parts.
 fn draw_focused_part(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    match model.focused() {
+    match model.focused_list() {
         ListId::Certificates | ListId::Tokens => trusted::draw(canvas, area, model),
         ListId::KeyChanges => draw_changes(canvas, area, model),
         ListId::Stolen => stolen::draw(canvas, area, model),
@@ -108,7 +108,7 @@ fn split_upper_part(area: Rect) -> [Rect; 2] {
 fn changes_height(model: &Model, area: Rect) -> u16 {
     let changes = &model.screen_cache.keys.changes;
     let has_running_change = changes.iter().any(|change| !change.is_done());
-    if model.focused() == ListId::KeyChanges || has_running_change {
+    if model.focused_list() == ListId::KeyChanges || has_running_change {
         list::full_height(model, ListId::KeyChanges)
     } else if area.height >= MIN_HEIGHT_FOR_PAST_CHANGES && !changes.is_empty() {
         list::full_height(model, ListId::KeyChanges).min(area.height / 10)

@@ -67,7 +67,7 @@ struct Explanation {
 impl Explanation {
     fn new(model: &Model, theft: &Theft, width: usize) -> Self {
         let mut heading = dim(if theft.fix.is_preventive { "To prevent it" } else { "Afterwards" });
-        if model.focused() == ListId::Stolen && stolen::first_step(model, theft).is_some() {
+        if model.focused_list() == ListId::Stolen && stolen::first_step(model, theft).is_some() {
             heading = heading + dim(": ") + key("f") + dim(" opens the fix");
         }
         let mut advice = vec![heading];

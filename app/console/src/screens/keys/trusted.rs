@@ -15,12 +15,16 @@ use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, below, dim, line, plain, strong, styled, to_u16};
 
-const HOUR_MS: i64 = time::DAY / 24;
+const HOUR_MS: i64 = time::DAY_MS / 24;
 /// The time at the end of the scale, which is the lifetime of a root certificate.
-const LONGEST_MS: i64 = 20 * 365 * time::DAY;
+const LONGEST_MS: i64 = 20 * 365 * time::DAY_MS;
 /// The labels of the axis, with the times that they stand for.
-const TICKS: &[(&str, i64)] =
-    &[("1 week", 7 * time::DAY), ("1 month", 30 * time::DAY), ("1 year", 365 * time::DAY), ("20 years", LONGEST_MS)];
+const TICKS: &[(&str, i64)] = &[
+    ("1 week", 7 * time::DAY_MS),
+    ("1 month", 30 * time::DAY_MS),
+    ("1 year", 365 * time::DAY_MS),
+    ("20 years", LONGEST_MS),
+];
 const FEW_TICKS: &[(&str, i64)] = &[TICKS[1], TICKS[3]];
 const MIN_WIDTH_FOR_ALL_TICKS: u16 = 52;
 
@@ -97,14 +101,14 @@ pub fn height(model: &Model) -> u16 {
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let has_focus = matches!(model.focused(), ListId::Certificates | ListId::Tokens);
+    let has_focus = matches!(model.focused_list(), ListId::Certificates | ListId::Tokens);
     let scale = Scale::fit(area, model);
     let has_axis_line = scale.is_some() && (area.height >= MIN_HEIGHT_FOR_AXIS_LINE || area.height >= height(model));
     let body = below(area, if has_axis_line { TITLE_HEIGHT + axis::HEIGHT } else { TITLE_HEIGHT });
 
     let mut title = strong("Who is trusted");
     if has_focus
-        && let Some(list) = model.list(model.focused())
+        && let Some(list) = model.list(model.focused_list())
         && !list.filter.is_empty()
     {
         title = title + "  ".into() + list::settings_note(list, &[]);
@@ -152,7 +156,7 @@ fn draw_tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<S
     };
     let first_token_row = certificates.keys.len();
     let total = row_count(model);
-    let selected_row = match model.focused() {
+    let selected_row = match model.focused_list() {
         ListId::Certificates => certificates.position(),
         ListId::Tokens => tokens.position().map(|index| first_token_row + index),
         _ => None,
@@ -182,7 +186,7 @@ fn draw_tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<S
 }
 
 fn certificate_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
-    let certificate = certificates::of_key(model, key)?;
+    let certificate = certificates::find_certificate(model, key)?;
     let name = if certificate.kind == CertificateKind::Root {
         styled(symbol::KEY, Tone::ThirdTask) + strong(format!(" {}", certificate.name))
     } else {
@@ -197,7 +201,7 @@ fn certificate_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
 }
 
 fn token_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
-    let token = tokens::of_key(&model.cluster, key)?;
+    let token = tokens::find_token(&model.cluster, key)?;
     Some(Branch {
         name: line(stem) + plain(format!("{key} token")),
         remark: tokens::remark(model, token),
@@ -220,7 +224,7 @@ fn draw_branch(canvas: &mut Canvas<'_>, area: Rect, model: &Model, branch: Branc
         if branch.needs_attention { (Tone::Warning, Tone::Warning) } else { (Tone::Plain, Tone::Good) };
     let remaining_time = match branch.expires_ms {
         0 => dim("no expiry"),
-        expires_ms => styled(time::long_left(model.now_ms, expires_ms), time_tone),
+        expires_ms => styled(time::long_remaining(model.now_ms, expires_ms), time_tone),
     };
     let Some(scale) = scale else {
         let text = remaining_time.padded(TIME_WIDTH.into()) + " ".into() + branch.remark;

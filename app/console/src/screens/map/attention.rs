@@ -1,14 +1,14 @@
 //! Draws what needs attention, and below it the most important checks that have passed.
 
 use ratatui::layout::Rect;
-use wardroom_view::attention::{Attention, Check, Severity};
+use wardroom_view::attention::{Check, ClusterFinding, Severity};
 use wardroom_view::copies::swarm;
 use wardroom_view::{Capabilities, format, keys, secrets, time};
 
 use crate::model::records::OlderRecords;
 use crate::model::size::WIDE;
 use crate::model::{Link, ListId, Model};
-use crate::rows::lists::cluster::overview::{first_fix, mark};
+use crate::rows::lists::cluster::overview::{first_fix, severity_symbol};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{MARGIN, MARKER_WIDTH, TITLE_HEIGHT, content_width, width_from};
 use crate::screens::parts::list;
@@ -38,7 +38,7 @@ pub fn height(model: &Model, area: Rect) -> u16 {
     to_u16(line_count.max(1)).saturating_add(TITLE_HEIGHT)
 }
 
-fn finding_text(finding: &Attention) -> String {
+fn finding_text(finding: &ClusterFinding) -> String {
     if finding.severity == Severity::Advice { format!("advice: {}", finding.what) } else { finding.text() }
 }
 
@@ -46,7 +46,7 @@ fn finding_text(finding: &Attention) -> String {
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(list) = model.list(ListId::Attention) else { return };
     let has_focus = list::is_focused(model, ListId::Attention);
-    let findings: Vec<&Attention> =
+    let findings: Vec<&ClusterFinding> =
         list.keys.iter().filter_map(|key| model.problems.iter().find(|finding| finding.name == *key)).collect();
 
     let height = usize::from(area.height.saturating_sub(TITLE_HEIGHT));
@@ -84,7 +84,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// Fits the findings from `first_row` on into `height` lines. The finding in `expanded_row` is wrapped in full. Each
 /// other finding gets one line, and any spare lines are used to wrap them too, starting at the top.
 fn lay_out(
-    findings: &[&Attention],
+    findings: &[&ClusterFinding],
     first_row: usize,
     expanded_row: Option<usize>,
     width: usize,
@@ -120,8 +120,8 @@ fn lay_out(
     visible
 }
 
-fn draw_finding(canvas: &mut Canvas<'_>, area: Rect, finding: &Attention, lines: Vec<String>, tone: Tone) {
-    canvas.text((area.x + MARGIN, area.y), 1, mark(finding.severity));
+fn draw_finding(canvas: &mut Canvas<'_>, area: Rect, finding: &ClusterFinding, lines: Vec<String>, tone: Tone) {
+    canvas.text((area.x + MARGIN, area.y), 1, severity_symbol(finding.severity));
     let text_x = area.x + MARGIN + MARKER_WIDTH;
     for (y, line) in (area.y..area.bottom()).zip(lines) {
         canvas.text((text_x, y), width_from(area, text_x), styled(line, tone));
@@ -140,7 +140,7 @@ fn title_note(model: &Model, hidden_count: usize, width: u16) -> Text {
     }
 
     let select_hint = key("tab") + dim(" selects");
-    let can_fix = model.focused() == ListId::Memory && !model.read_only() && first_fix(model).is_some();
+    let can_fix = model.focused_list() == ListId::Memory && !model.is_read_only() && first_fix(model).is_some();
     let long_note = more.clone() + key("f") + dim(" next step  ") + select_hint.clone();
     if can_fix && TITLE_WIDTH + to_u16(long_note.width()) <= width { long_note } else { more + select_hint }
 }
@@ -168,14 +168,15 @@ fn check_lines(model: &Model) -> Vec<CheckLine> {
         lines.push(files_line);
     }
 
-    let (certificate_count, expires_ms) = keys::certificates(&model.cluster);
+    let (certificate_count, expires_ms) = keys::certificate_count_and_first_expiry(&model.cluster);
     let has_certificate_problem = model.problems.iter().any(|problem| problem.check == Check::Certificate);
     if certificate_count > 0 && expires_ms > model.now_ms && !has_certificate_problem {
-        let figure = time::long_left(model.now_ms, expires_ms);
+        let figure = time::long_remaining(model.now_ms, expires_ms);
         lines.push(CheckLine { text: passed("certificates are valid"), figure });
     }
 
-    let older_broken_record = if let OlderRecords::Read(older) = &model.older_records { older.broken } else { None };
+    let older_broken_record =
+        if let OlderRecords::Read(older) = &model.older_records { older.broken_record } else { None };
     if let Some(record) = older_broken_record.or(model.broken_record) {
         let text = bad(symbol::BAD) + plain(format!(" the audit log's hash chain is broken at record {record}"));
         lines.insert(0, CheckLine { text, figure: String::new() });
@@ -187,8 +188,8 @@ fn check_lines(model: &Model) -> Vec<CheckLine> {
 
 /// Says how many files are on unreachable workers, or else how many are verified. `None` if there are no files.
 fn files_check(model: &Model) -> Option<CheckLine> {
-    let total = model.states.all.sum();
-    let unreachable_count = model.states.unreachable(&model.cluster).sum();
+    let total = model.states.total_files.total();
+    let unreachable_count = model.states.files_on_unreachable_nodes(&model.cluster).total();
     if unreachable_count > 0 {
         return Some(CheckLine {
             text: warning(symbol::WAITING) + plain(" files are on unreachable workers"),
@@ -199,8 +200,8 @@ fn files_check(model: &Model) -> Option<CheckLine> {
         return None;
     }
 
-    let verified_count = model.states.all.verified;
-    let verified_label = secrets::verified(&model.cluster);
+    let verified_count = model.states.total_files.verified;
+    let verified_label = secrets::verified_label(&model.cluster);
     let text = if verified_count == total {
         let has_swarm = model.cluster.unconfirmed_copies.values().any(|copy| swarm::copy_of(copy).is_some());
         passed(&format!("every file {} is {verified_label}", if has_swarm { "on a worker" } else { "in memory" }))

@@ -1,9 +1,9 @@
 //! Draws one worker as a card: a box with its tasks and their files. The files of the selected secret are highlighted.
 
 use ratatui::layout::Rect;
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{Availability, Node, NodeState, Reading, Task, TaskState};
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::{format, members, secrets, time};
 
 use super::DrawContext;
@@ -11,7 +11,7 @@ use crate::model::ListId;
 use crate::model::map::Machine;
 use crate::model::motion::{Motion, Progress};
 use crate::rows::lists::cluster::files::{self, Distribution, File, FileState};
-use crate::rows::lists::cluster::machines::{ShownTask, tasks_on};
+use crate::rows::lists::cluster::machines::{MapTask, tasks_on};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{
     BORDER, MARGIN, content_width, first_lines, line_at, rows_that_fit, scroll_offset,
@@ -63,7 +63,7 @@ pub fn preferred_height(context: &DrawContext<'_>, node: &Node) -> u16 {
 /// The highest level of detail that fits into the worker's card, if the card has this height.
 pub fn fitting_file_lines(context: &DrawContext<'_>, node: &Node, card_height: u16) -> FileLines {
     let tasks = tasks_on(context.model, &node.id, context.distribution.as_ref());
-    let (holders, other_tasks) = tasks.split_at(tasks.partition_point(|task| task.is_lit));
+    let (holders, other_tasks) = tasks.split_at(tasks.partition_point(|task| task.is_highlighted));
     let height = usize::from(card_height.saturating_sub(FRAME_HEIGHT));
     if height_with_all_files(context, &tasks) <= height {
         FileLines::All
@@ -77,19 +77,19 @@ pub fn fitting_file_lines(context: &DrawContext<'_>, node: &Node, card_height: u
 }
 
 /// The number of lines that these tasks need if each of their files has a line too.
-fn height_with_all_files(context: &DrawContext<'_>, tasks: &[ShownTask<'_>]) -> usize {
+fn height_with_all_files(context: &DrawContext<'_>, tasks: &[MapTask<'_>]) -> usize {
     let mut height = 0;
     for task in tasks {
         let file_count = find_task(context, task).map(|task| task.files.len()).unwrap_or_default();
         // A task that no longer exists still has a line for its file of the selected secret.
-        let file_lines = if task.is_lit { file_count.max(1) } else { file_count };
+        let file_lines = if task.is_highlighted { file_count.max(1) } else { file_count };
         height += 1 + file_lines;
     }
     height
 }
 
 /// Looks up the task in the cluster. `None` if the task is gone, and only the record of one of its files remains.
-fn find_task<'a>(context: &DrawContext<'a>, task: &ShownTask<'_>) -> Option<&'a Task> {
+fn find_task<'a>(context: &DrawContext<'a>, task: &MapTask<'_>) -> Option<&'a Task> {
     context.model.cluster.tasks.get(task.id)
 }
 
@@ -113,7 +113,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node
         && !needs_all_tasks
         && !tasks.is_empty()
     {
-        tasks.retain(|task| task.is_lit || unusual_task_state(context, task).is_some());
+        tasks.retain(|task| task.is_highlighted || unusual_task_state(context, task).is_some());
         empty_message = last_line;
         last_line = other_files_note(context, distribution, node);
         file_lines = FileLines::None;
@@ -138,7 +138,7 @@ fn draw_frame(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, no
         Border::Solid(Tone::Line)
     };
     let (marker, status) = node_status(node, is_unreachable);
-    let inner = canvas.boxed(area, border, marker + " ".into() + strong(&node.hostname), status);
+    let inner = canvas.draw_box(area, border, marker + " ".into() + strong(&node.hostname), status);
     if context.is_selected(Machine::Worker(&node.id)) {
         canvas.select(line_at(area, area.y));
     }
@@ -148,7 +148,9 @@ fn draw_frame(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, no
 /// Counts the worker's files that belong to other secrets than the selected one.
 pub fn other_files_note(context: &DrawContext<'_>, distribution: &Distribution<'_>, node: &Node) -> Text {
     let states = &context.model.states;
-    match states.files_of_node(&node.id).sum() - states.files_on(&distribution.secret.id, &node.id).sum() {
+    match states.files_of_node(&node.id).total()
+        - states.files_of_secret_on_node(&distribution.secret.id, &node.id).total()
+    {
         0 => dim("no other files"),
         count => dim(format::count(count, "other file")),
     }
@@ -159,12 +161,12 @@ fn draw_tasks(
     area: Rect,
     context: &DrawContext<'_>,
     node: &Node,
-    tasks: &[ShownTask<'_>],
+    tasks: &[MapTask<'_>],
     file_lines: FileLines,
 ) {
     let model = context.model;
     let is_entered = context.is_entered(node);
-    let has_focus = is_entered && model.focused() == ListId::MachineTasks;
+    let has_focus = is_entered && model.focused_list() == ListId::MachineTasks;
     let selected_index = match model.selected(ListId::MachineTasks) {
         Some(id) if has_focus => tasks.iter().position(|task| task.id == id),
         _ => None,
@@ -179,7 +181,7 @@ fn draw_tasks(
     let mut task_of_line = Vec::new();
     let mut current_task = None;
     for (y, line) in (area.y..area.bottom()).zip(lines) {
-        let right_x = canvas.right((x, y), content_width(area), line.right);
+        let right_x = canvas.text_right_aligned((x, y), content_width(area), line.right);
         let left_width = right_x.saturating_sub(x + 1);
         let left = if line.task_index.is_some() { shorten_task_name(line.left, left_width) } else { line.left };
         canvas.text((x, y), left_width, left);
@@ -216,7 +218,7 @@ fn shorten_task_name(name: Text, width: u16) -> Text {
 fn detailed_lines(
     context: &DrawContext<'_>,
     node: &Node,
-    tasks: &[ShownTask<'_>],
+    tasks: &[MapTask<'_>],
     area: Rect,
     requested: FileLines,
 ) -> Option<Vec<Line>> {
@@ -227,12 +229,13 @@ fn detailed_lines(
     for file_lines in [requested, FileLines::OfSelectedSecret] {
         let mut lines = Vec::new();
         for (index, task) in tasks.iter().enumerate() {
-            let wants_all_files = file_lines == FileLines::All || (file_lines == FileLines::OfHolders && task.is_lit);
+            let wants_all_files =
+                file_lines == FileLines::All || (file_lines == FileLines::OfHolders && task.is_highlighted);
             let all_files_fit = find_task(context, task).is_none_or(|task| task.files.len() < height);
             if wants_all_files && all_files_fit {
                 lines.extend(task_with_selected_files(context, node, task, index, area.width));
                 lines.extend(other_file_lines(context, task, area.width));
-            } else if task.is_lit {
+            } else if task.is_highlighted {
                 lines.extend(task_with_selected_files(context, node, task, index, area.width));
             } else {
                 lines.push(compact_task_line(context, node, task, index, area.width));
@@ -249,7 +252,7 @@ fn detailed_lines(
 fn compact_lines(
     context: &DrawContext<'_>,
     node: &Node,
-    tasks: &[ShownTask<'_>],
+    tasks: &[MapTask<'_>],
     area: Rect,
     selected_index: Option<usize>,
 ) -> Vec<Line> {
@@ -295,12 +298,12 @@ fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
         return first_that_fits(wordings.into_iter().map(bad), width.into()).unwrap_or_default();
     }
 
-    let file_count = model.states.files_of_node(&node.id).sum();
+    let file_count = model.states.files_of_node(&node.id).total();
     let wordings = if let Some(distribution) = &context.distribution
         && !distribution.is_on(&node.id)
     {
         let verb = if distribution.was_erased_on(&model.cluster, &node.id) { "has erased" } else { "does not have" };
-        vec![format!("{verb} {}", shown(&distribution.secret.name)), format!("{verb} it"), "no copy".to_owned()]
+        vec![format!("{verb} {}", display_name(&distribution.secret.name)), format!("{verb} it"), "no copy".to_owned()]
     } else if file_count == 0 {
         vec!["no secrets in memory".to_owned(), "no secrets".to_owned()]
     } else {
@@ -311,31 +314,31 @@ fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
 }
 
 /// The name of a task, dimmed if a secret is selected that the task does not have.
-fn task_name(context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_>) -> Text {
+fn task_name(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>) -> Text {
     // The name of a global service's task ends with the id of its node, which the card already names.
     let name = match task.name.strip_suffix(&node.id) {
         Some(service_name) => service_name.trim_end_matches('.'),
         None => task.name,
     };
-    if task.is_lit || context.distribution.is_none() { plain(name) } else { dim(name) }
+    if task.is_highlighted || context.distribution.is_none() { plain(name) } else { dim(name) }
 }
 
 /// The task's files of the selected secret.
-fn selected_files<'a>(context: &DrawContext<'a>, node: &Node, task: &ShownTask<'_>) -> Vec<File<'a>> {
+fn selected_files<'a>(context: &DrawContext<'a>, node: &Node, task: &MapTask<'_>) -> Vec<File<'a>> {
     context.selected_files_on(&node.id).iter().filter(|file| file.file_record.task_id == task.id).copied().collect()
 }
 
 /// A label for the task's state. `None` if the task is running and healthy, or if its state is unknown.
-fn unusual_task_state(context: &DrawContext<'_>, task: &ShownTask<'_>) -> Option<Text> {
+fn unusual_task_state(context: &DrawContext<'_>, task: &MapTask<'_>) -> Option<Text> {
     let Some(task) = find_task(context, task) else { return Some(dim("exited")) };
     // The last reported state of a task on a worker that is down may no longer be true.
     if context.model.cluster.nodes.get(&task.node_id).is_some_and(members::is_down) {
         return None;
     }
     match task.state() {
-        TaskState::Running if !format::is_well(&task.health) => Some(warning("unhealthy")),
+        TaskState::Running if !format::is_health_ok(&task.health) => Some(warning("unhealthy")),
         TaskState::Running => None,
-        TaskState::Failed | TaskState::Rejected => Some(bad(task.state().word())),
+        TaskState::Failed | TaskState::Rejected => Some(bad(task.state().label())),
         state if state < TaskState::Running => Some(accent("starting")),
         _ => Some(dim("exited")),
     }
@@ -350,7 +353,7 @@ fn file_status(context: &DrawContext<'_>, file: &File<'_>) -> Text {
         (FileState::Unknown, _) => warning("unknown"),
         (FileState::Arriving, _) => accent("receiving"),
         (FileState::Monitored, _) => accent("monitored"),
-        (FileState::Stopping, _) => accent(files::stopping_word(view, &file.file_record.secret_id)),
+        (FileState::Stopping, _) => accent(files::stopping_label(view, &file.file_record.secret_id)),
         (FileState::Old, _) if files::is_pinned(view, file.file_record) => warning("pinned"),
         (FileState::Old, _) => warning("old version"),
         (FileState::Erased, _) => good("erased"),
@@ -380,7 +383,7 @@ fn has_just_arrived(context: &DrawContext<'_>, file: &File<'_>) -> bool {
 fn file_tint(context: &DrawContext<'_>, file: &File<'_>, is_selected_secret: bool) -> Option<Tint> {
     if has_just_arrived(context, file) {
         Some(Tint::Accent)
-    } else if erasure_animation(context, file).is_some_and(|progress| progress.of(2) == 0) {
+    } else if erasure_animation(context, file).is_some_and(|progress| progress.current_step(2) == 0) {
         Some(Tint::Bad)
     } else if is_selected_secret || matches!(file.state, FileState::MustBeErased | FileState::Failed) {
         file.state.tint()
@@ -391,7 +394,7 @@ fn file_tint(context: &DrawContext<'_>, file: &File<'_>, is_selected_secret: boo
 
 /// Replaces the letters of a text with dots from left to right, as the erasure animation progresses.
 fn fade_out(text: &str, progress: Progress) -> String {
-    let dot_count = progress.of(text.chars().count()) + 1;
+    let dot_count = progress.current_step(text.chars().count()) + 1;
     symbol::NOTHING.repeat(dot_count) + &text.chars().skip(dot_count).collect::<String>()
 }
 
@@ -399,7 +402,7 @@ fn fade_out(text: &str, progress: Progress) -> String {
 fn task_with_selected_files(
     context: &DrawContext<'_>,
     node: &Node,
-    task: &ShownTask<'_>,
+    task: &MapTask<'_>,
     index: usize,
     width: u16,
 ) -> Vec<Line> {
@@ -418,7 +421,7 @@ fn task_with_selected_files(
 }
 
 /// A line for each of the task's files that belong to other secrets, and that are in memory or being erased.
-fn other_file_lines(context: &DrawContext<'_>, task: &ShownTask<'_>, width: u16) -> Vec<Line> {
+fn other_file_lines(context: &DrawContext<'_>, task: &MapTask<'_>, width: u16) -> Vec<Line> {
     let Some(task) = find_task(context, task) else { return Vec::new() };
     let mut lines = Vec::new();
     for file in files::of_task(&context.model.cluster, task) {
@@ -443,7 +446,7 @@ fn file_line(context: &DrawContext<'_>, file: &File<'_>, width: u16) -> Line {
         dim(symbol::NOTHING)
     };
 
-    let name = shown(&record.secret_name);
+    let name = display_name(&record.secret_name);
     let label = match erasure_animation(context, file) {
         Some(progress) => fade_out(name, progress),
         None => name.to_owned(),
@@ -459,7 +462,7 @@ fn file_line(context: &DrawContext<'_>, file: &File<'_>, width: u16) -> Line {
 }
 
 /// A single line for a task. If the task has the selected secret, the line shows its most urgent file of that secret.
-fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_>, index: usize, width: u16) -> Line {
+fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>, index: usize, width: u16) -> Line {
     let name = task_name(context, node, task);
     let free_width = usize::from(width).saturating_sub(name.width() + LINE_SPACING);
     let files = selected_files(context, node, task);
@@ -471,7 +474,7 @@ fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_
 }
 
 /// The version and the state of a task's file of the selected secret, preceded by a label if that fits.
-fn holder_status(context: &DrawContext<'_>, task: &ShownTask<'_>, file: &File<'_>, free_width: usize) -> Text {
+fn holder_status(context: &DrawContext<'_>, task: &MapTask<'_>, file: &File<'_>, free_width: usize) -> Text {
     let version = format!("v{}", file.file_record.version);
     if let Some(progress) = erasure_animation(context, file) {
         return dim(fade_out(&version, progress));
@@ -489,14 +492,14 @@ fn holder_status(context: &DrawContext<'_>, task: &ShownTask<'_>, file: &File<'_
 fn other_task_status(
     context: &DrawContext<'_>,
     node: &Node,
-    task: &ShownTask<'_>,
+    task: &MapTask<'_>,
     card_width: u16,
     free_width: usize,
 ) -> Text {
     let cluster_task = find_task(context, task);
     if members::is_down(node)
         && let Some(task) = cluster_task
-        && secrets::file_records_of(&context.model.cluster, task).any(|record| record.erasure_pending)
+        && secrets::file_records_of_task(&context.model.cluster, task).any(|record| record.erasure_pending)
     {
         return FileState::MustBeErased.symbol() + bad(" to erase");
     }
@@ -514,7 +517,7 @@ fn other_task_status(
 /// The names of a task's secrets, or their number if the names do not fit into `width`.
 fn secret_names(task: &Task, width: usize) -> Text {
     // More than `width` names can never fit, so there is no need to join them all.
-    let names: Vec<&str> = task.files.iter().take(width).map(|file| shown(&file.secret_name)).collect();
+    let names: Vec<&str> = task.files.iter().take(width).map(|file| display_name(&file.secret_name)).collect();
     let wordings = [names.join(", "), format::count(task.files.len(), "file")];
     dim(wordings.into_iter().find(|text| text.len() <= width).unwrap_or_default())
 }

@@ -39,16 +39,16 @@ fn latest_events(model: &Model, max_count: usize) -> Vec<Event<'_>> {
     let view = &model.cluster;
     let mut events = Vec::new();
     for run in newest_runs(model, max_count) {
-        let actor = history::who(view, &run[0].actor);
+        let actor = history::actor_name(view, &run[0].actor);
         events.push(Event { at_ms: run[0].at_ms, actor, description: describe_run(model, &run) });
     }
     for term in history::leader_terms(view) {
         let text = format!(" {} was elected for term {}", view.hostname(&term.leader), term.term);
         events.push(Event { at_ms: term.from_ms, actor: "cluster", description: accent(symbol::LEADER) + plain(text) });
     }
-    for RepeatedFailure { newest, times } in model.activity.repeated() {
+    for RepeatedFailure { newest, times } in model.activity.grouped_failures() {
         let task = format::with_hostnames(view, &newest.task);
-        let description = bad(format!("{task} failed")) + repetitions(times) + bad(format!(": {}", newest.why));
+        let description = bad(format!("{task} failed")) + repetitions(times) + bad(format!(": {}", newest.reason));
         events.push(Event { at_ms: newest.at_ms, actor: view.hostname(&newest.node_id), description });
     }
     events.sort_by_key(|event| std::cmp::Reverse(event.at_ms));

@@ -3,7 +3,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
-use wardroom_view::managers::{LAG_NOTED, Manager, Quorum, managers};
+use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, Quorum, managers};
 use wardroom_view::{format, secrets};
 
 use super::{DrawContext, record_position, wires};
@@ -40,7 +40,7 @@ pub struct ManagersLayout {
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> ManagersLayout {
     // Without a leader, the last one stays in the middle, so that the boxes do not move before the election is over.
     let by_name = managers(&context.model.cluster);
-    let middle_id = match by_name.iter().find(|manager| manager.leads()) {
+    let middle_id = match by_name.iter().find(|manager| manager.is_leader()) {
         Some(leader) => Some(leader.node.id.as_str()),
         None => context.model.leadership.last.as_ref().map(|leader| leader.node_id.as_str()),
     };
@@ -53,7 +53,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> M
     let Some(boxes) = box_areas(Rect { height, ..area }, managers.len()) else {
         return draw_in_one_box(canvas, area, context, &managers);
     };
-    let leader_x = managers.iter().position(Manager::leads).map(|index| boxes[index].x + boxes[index].width / 2);
+    let leader_x = managers.iter().position(Manager::is_leader).map(|index| boxes[index].x + boxes[index].width / 2);
 
     if let Some((old_leader_id, progress)) = election_animation(context, &by_name) {
         let old_order = with_one_in_middle(&by_name, Some(old_leader_id));
@@ -95,7 +95,7 @@ fn with_one_in_middle<'a>(by_name: &[Manager<'a>], middle_id: Option<&str>) -> V
 /// If a leader has just been replaced, returns its node id and the progress of the animation.
 fn election_animation<'a>(context: &DrawContext<'_>, managers: &[Manager<'a>]) -> Option<(&'a str, Progress)> {
     for manager in managers {
-        if let Some(progress) = context.animation(&Motion::Replaced { node_id: manager.node.id.clone() }) {
+        if let Some(progress) = context.animation(&Motion::LeaderReplaced { node_id: manager.node.id.clone() }) {
             return Some((&manager.node.id, progress));
         }
     }
@@ -110,11 +110,11 @@ fn replication_animation(context: &DrawContext<'_>) -> Option<Progress> {
 
 /// Connects neighbouring boxes. A connection is broken if it leads to an unreachable manager.
 fn draw_connections(canvas: &mut Canvas<'_>, context: &DrawContext<'_>, managers: &[Manager<'_>], boxes: &[Rect]) {
-    let leader_index = managers.iter().position(Manager::leads);
+    let leader_index = managers.iter().position(Manager::is_leader);
     for (index, pair) in boxes.windows(2).enumerate() {
         let gap = Rect::new(pair[0].right(), pair[0].y + BORDER, pair[1].x - pair[0].right(), 1);
-        let is_left_lost = managers[index].lost.is_some();
-        let is_right_lost = managers[index + 1].lost.is_some();
+        let is_left_lost = managers[index].unreachable_reason.is_some();
+        let is_right_lost = managers[index + 1].unreachable_reason.is_some();
         let points_right = leader_index.is_some_and(|leader_index| leader_index <= index);
         let is_broken = match leader_index {
             None => is_left_lost || is_right_lost,
@@ -138,7 +138,7 @@ fn draw_replication_arrow(canvas: &mut Canvas<'_>, area: Rect, context: &DrawCon
     let arrow = if points_right { shaft + symbol::RIGHT } else { format!("{}{shaft}", symbol::LEFT) };
     canvas.text((area.x, area.y), area.width, accent(arrow));
     if let Some(progress) = replication_animation(context) {
-        let distance = to_u16(progress.of(area.width.into()));
+        let distance = to_u16(progress.current_step(area.width.into()));
         let x = if points_right { area.x + distance } else { area.right() - 1 - distance };
         canvas.text((x, area.y), 1, strong(symbol::ENTRY));
     }
@@ -155,13 +155,13 @@ fn draw_sliding(
 ) {
     // The leader is drawn last, so that it passes in front of the others.
     let mut destinations: Vec<(&Manager<'_>, &Rect)> = new_order.iter().zip(boxes).collect();
-    destinations.sort_by_key(|(manager, _)| manager.leads());
+    destinations.sort_by_key(|(manager, _)| manager.is_leader());
     for (manager, destination) in destinations {
         let start_x = match old_order.iter().position(|old| old.node.id == manager.node.id) {
             Some(index) => boxes[index].x,
             None => destination.x,
         };
-        let distance = to_u16(progress.of(start_x.abs_diff(destination.x).into()));
+        let distance = to_u16(progress.current_step(start_x.abs_diff(destination.x).into()));
         let x = if start_x < destination.x { start_x + distance } else { start_x - distance };
         let area = Rect { x, ..*destination };
         canvas.clear(area);
@@ -170,9 +170,9 @@ fn draw_sliding(
 }
 
 fn border(manager: &Manager<'_>) -> Border {
-    if manager.lost.is_some() {
+    if manager.unreachable_reason.is_some() {
         Border::Broken(Tone::Bad)
-    } else if manager.leads() {
+    } else if manager.is_leader() {
         Border::Solid(Tone::Accent)
     } else {
         Border::Solid(Tone::Line)
@@ -182,15 +182,15 @@ fn border(manager: &Manager<'_>) -> Border {
 /// Draws the box of one manager. Its state goes to the first place where it fits: the top border, the bottom border,
 /// the line of the log, or the last line.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, manager: &Manager<'_>) {
-    let name = raft::name(manager);
-    let state = if manager.leads() { accent("leader") } else { raft::state_text(context.model, manager) };
+    let name = raft::manager_name(manager);
+    let state = if manager.is_leader() { accent("leader") } else { raft::state_text(context.model, manager) };
     let mut is_state_drawn = to_u16(name.width() + state.width()) + TITLE_SPACING <= area.width;
-    let inner = canvas.boxed(area, border(manager), name, state.clone());
+    let inner = canvas.draw_box(area, border(manager), name, state.clone());
 
     // Only the right half of the bottom border is free, because the connections to the workers leave from its middle.
     let padded_state = Text::from(" ") + state.clone() + " ".into();
     if !is_state_drawn && to_u16(padded_state.width()) + BOX_INSET <= area.width / 2 {
-        canvas.right((area.x, area.bottom() - BORDER), area.width - BOX_INSET, padded_state);
+        canvas.text_right_aligned((area.x, area.bottom() - BORDER), area.width - BOX_INSET, padded_state);
         is_state_drawn = true;
     }
 
@@ -206,7 +206,7 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, 
         let position = log_position(context.model, manager);
         let log_line = if let Some(bar) = log_bar(&position, manager, width) {
             bar
-        } else if is_state_drawn || manager.lost.is_some() {
+        } else if is_state_drawn || manager.unreachable_reason.is_some() {
             last_log_index(&position)
         } else {
             is_state_drawn = true;
@@ -230,7 +230,7 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, 
 }
 
 fn is_healthy_voter(manager: &Manager<'_>) -> bool {
-    manager.answers() && manager.lag < LAG_NOTED && !manager.lacks_quorum() && !manager.learns
+    manager.is_reachable() && manager.lag < LAG_WARNING_ENTRIES && !manager.lacks_quorum() && !manager.is_learner
 }
 
 /// A bar that shows how much of the cluster's log this manager has. Even a single missing entry is visible. `None` if
@@ -246,7 +246,7 @@ fn log_bar(position: &LogPosition, manager: &Manager<'_>, width: u16) -> Option<
     let missing_entries = position.last - stored_index;
     let empty_width = missing_entries.saturating_mul(bar_width as u64).div_ceil(position.last);
     let empty_width = usize::try_from(empty_width).unwrap_or(bar_width).min(bar_width);
-    let tone = if manager.lost.is_some() { Tone::Dim } else { Tone::FirstTask };
+    let tone = if manager.unreachable_reason.is_some() { Tone::Dim } else { Tone::FirstTask };
     let bar = styled(symbol::ENTRY.repeat(bar_width - empty_width), tone) + line(symbol::NOTHING.repeat(empty_width));
     Some(dim("log ") + bar + dim(index_label))
 }
@@ -267,7 +267,7 @@ fn draw_versions(
     secret: &Secret,
 ) {
     let Rect { x, y, width, .. } = area;
-    let is_behind = manager.lost.is_some() || manager.lag >= LAG_NOTED;
+    let is_behind = manager.unreachable_reason.is_some() || manager.lag >= LAG_WARNING_ENTRIES;
     if is_behind && log_position(context.model, manager).stored.is_some_and(|index| index < secret.version_index) {
         let long_text = "missing last change";
         canvas.text((x, y), width, warning(if long_text.len() <= usize::from(width) { long_text } else { "outdated" }));
@@ -277,7 +277,7 @@ fn draw_versions(
     let current = format!("v{}", secret.current);
     let current_end = if secret.current == 0 {
         canvas.text((x, y), width, dim("revoked"))
-    } else if manager.lost.is_some() {
+    } else if manager.unreachable_reason.is_some() {
         canvas.text((x, y), width, dim(format!(" {current} ")))
     } else {
         canvas.chip((x, y), width, accent(current), Tint::Accent)
@@ -285,7 +285,7 @@ fn draw_versions(
 
     let view = &context.model.cluster;
     let mut other_versions: Vec<u32> = secret.versions.iter().rev().map(|version| version.number).collect();
-    other_versions.retain(|number| *number != secret.current && secrets::is_encrypted(view, &secret.id, *number));
+    other_versions.retain(|number| *number != secret.current && secrets::is_value_stored(view, &secret.id, *number));
     if secret.current == 0 && other_versions.is_empty() {
         return;
     }
@@ -308,18 +308,18 @@ fn draw_in_one_box(
     managers: &[Manager<'_>],
 ) -> ManagersLayout {
     let available_width = area.width - 2 * BOX_INSET;
-    let widest_name = managers.iter().map(|manager| raft::name(manager).width()).max().unwrap_or(0);
+    let widest_name = managers.iter().map(|manager| raft::manager_name(manager).width()).max().unwrap_or(0);
     let pitch = (to_u16(widest_name) + COLUMN_GAP).min(available_width);
     let names_per_line = available_width / pitch;
     let height = (to_u16(managers.len()).div_ceil(names_per_line) + 2 * BORDER).min(area.height / 2);
 
     let title = plain(format::count(managers.len(), "manager"));
     let note = fault_tolerance_note(Quorum::of(&context.model.cluster));
-    let inner = canvas.boxed(Rect { height, ..area }, Border::Solid(Tone::Accent), title, note);
+    let inner = canvas.draw_box(Rect { height, ..area }, Border::Solid(Tone::Accent), title, note);
     for (index, manager) in (0..names_per_line * inner.height).zip(managers) {
         let x = inner.x + MARGIN + (index % names_per_line) * pitch;
         let name_area = Rect::new(x, inner.y + index / names_per_line, pitch - 1, 1);
-        canvas.text((name_area.x, name_area.y), name_area.width, raft::name(manager));
+        canvas.text((name_area.x, name_area.y), name_area.width, raft::manager_name(manager));
         let machine = Machine::Manager(&manager.node.id);
         record_position(canvas, machine, name_area, false);
         if context.is_selected(machine) {
@@ -327,15 +327,15 @@ fn draw_in_one_box(
         }
     }
 
-    let leader_x = if managers.iter().any(Manager::leads) { Some(area.x + area.width / 2) } else { None };
+    let leader_x = if managers.iter().any(Manager::is_leader) { Some(area.x + area.width / 2) } else { None };
     ManagersLayout { height, leader_x, is_sliding: false }
 }
 
 fn fault_tolerance_note(quorum: Quorum) -> Text {
-    if !quorum.holds() {
+    if !quorum.is_met() {
         return bad("no quorum");
     }
-    match quorum.tolerates() {
+    match quorum.tolerated_failures() {
         0 => warning("cannot lose any"),
         count => dim(format!("can lose {count}")),
     }

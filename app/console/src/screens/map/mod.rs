@@ -16,7 +16,7 @@ mod workers;
 
 use ratatui::layout::{Margin, Rect, Size};
 use wardroom_api::v1::{Node, Rotation, RotationPhase, Secret};
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::swarm;
 use wardroom_view::{format, members, rotations};
 
@@ -26,7 +26,7 @@ use super::parts::layout::{
 };
 use super::parts::text::first_that_fits;
 use super::parts::{list, tabs, tips};
-use crate::model::map::{Machine, MachinePlace};
+use crate::model::map::{Machine, MachineArea};
 use crate::model::motion::{Motion, Progress};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
@@ -76,7 +76,7 @@ impl<'a> DrawContext<'a> {
     /// The files of the selected secret on this node. Empty if no secret is selected.
     fn selected_files_on(&self, node_id: &str) -> &[File<'a>] {
         match &self.distribution {
-            Some(distribution) => distribution.on(node_id),
+            Some(distribution) => distribution.files_on(node_id),
             None => &[],
         }
     }
@@ -86,12 +86,12 @@ impl<'a> DrawContext<'a> {
     }
 
     fn is_selected(&self, machine: Machine<'_>) -> bool {
-        self.model.focused() == ListId::Machines && machines::selected(self.model) == Some(machine)
+        self.model.focused_list() == ListId::Machines && machines::selected(self.model) == Some(machine)
     }
 
     /// The id of the worker that the user has entered, which means that the focus is on it or on one of its tasks.
     fn entered_worker(&self) -> Option<&str> {
-        match (self.model.focused(), machines::selected(self.model)?) {
+        match (self.model.focused_list(), machines::selected(self.model)?) {
             (ListId::Machines | ListId::MachineTasks, Machine::Worker(id)) => Some(id),
             _ => None,
         }
@@ -111,12 +111,12 @@ impl<'a> DrawContext<'a> {
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let context = DrawContext {
         model,
-        distribution: memory::followed(model).map(|secret| Distribution::of(&model.cluster, secret)),
+        distribution: memory::highlighted_secret(model).map(|secret| Distribution::of(&model.cluster, secret)),
         workers: machines::workers(model),
         swarms: swarms::synced_swarms(&model.cluster),
         is_spacious: area.height >= MIN_SPACIOUS_HEIGHT,
     };
-    let map_has_focus = model.focused() != ListId::Attention;
+    let map_has_focus = model.focused_list() != ListId::Attention;
     let mut area = tabs::draw_section(canvas, area, model, headline(&context, area.width), map_has_focus);
     if model.is_first_visit() {
         canvas.lines(area, [plain(tips::PRODUCT_SUMMARY)]);
@@ -160,7 +160,7 @@ pub fn draw_in_free_space(canvas: &mut Canvas<'_>, screen_area: Rect, model: &Mo
         swarms: swarms::synced_swarms(&model.cluster),
         is_spacious: area.height >= MIN_SPACIOUS_EMBEDDED_HEIGHT,
     };
-    let inner = canvas.section(area, format!("Where {} is now", shown(&secret.name)), note, false);
+    let inner = canvas.section(area, format!("Where {} is now", display_name(&secret.name)), note, false);
     draw_machines(canvas, inner.inner(Margin::new(MARGIN, 0)), &context);
     // The machines of an embedded map cannot be selected with keys or clicks.
     canvas.geometry.machines.clear();
@@ -241,7 +241,7 @@ fn draw_bottom_sections(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 /// Records where a machine is drawn, so that the arrow keys and the mouse can select it.
 fn record_position(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect, shows_tasks: bool) {
-    canvas.geometry.machines.push(MachinePlace { key: machine.key(), area, drawn: area, shows_tasks });
+    canvas.geometry.machines.push(MachineArea { key: machine.key(), area, drawn_area: area, shows_tasks });
 }
 
 /// The note in the title line. It says what is happening to the selected secret, or else where that secret is.
@@ -252,7 +252,7 @@ fn headline(context: &DrawContext<'_>, screen_width: u16) -> Text {
         return list::problems_only_note() + list_settings;
     }
     let Some(distribution) = &context.distribution else { return list_settings };
-    let name = shown(&distribution.secret.name);
+    let name = display_name(&distribution.secret.name);
     // If space is short, the name of the secret is left out, because the list already shows which one is selected.
     let width = usize::from(screen_width.saturating_sub(TABS_WIDTH));
 
@@ -278,8 +278,8 @@ fn running_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotatio
 
 /// Says where the selected secret is, in the longest wording that fits.
 fn location_headline(context: &DrawContext<'_>, distribution: &Distribution<'_>, width: usize) -> Text {
-    let name = shown(&distribution.secret.name);
-    let mut copies = context.model.cluster.unconfirmed_copies.of(&distribution.secret.id);
+    let name = display_name(&distribution.secret.name);
+    let mut copies = context.model.cluster.unconfirmed_copies.owned_by(&distribution.secret.id);
     let is_in_swarm = copies.any(|copy| swarm::copy_of(copy).is_some());
     let file_count = distribution.in_memory().count();
     let files = format::count(file_count, "file");
@@ -334,7 +334,7 @@ fn rotation_headline(model: &Model, rotation: &Rotation, secret_name: &str, widt
 /// syncs a Swarm has the new version long before the Swarm's own tasks do.
 fn progress_including_swarms(model: &Model, rotation: &Rotation) -> rotations::Progress {
     let mut progress = rotations::progress(&model.cluster, rotation);
-    for user in swarm::users(model.cluster.unconfirmed_copies.of(&rotation.secret_id)) {
+    for user in swarm::users(model.cluster.unconfirmed_copies.owned_by(&rotation.secret_id)) {
         let version = user.file_record.version;
         let task_count = u64::from(user.service.tasks);
         if version == rotation.from || version == rotation.to {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Secret, Version, VersionState};
-use wardroom_spec::config_name::shown;
-use wardroom_view::copies::{Erasure, swarm};
+use wardroom_spec::config_name::display_name;
+use wardroom_view::copies::{ErasureStatus, swarm};
 use wardroom_view::due::{self, Renewal};
 use wardroom_view::{Capabilities, format, secrets, sources, time};
 
@@ -39,7 +39,7 @@ const LEGEND_HEIGHT: u16 = 4;
 fn list_height(model: &Model) -> u16 {
     let row_count = model.list(ListId::Memory).map(|list| list.keys.len()).unwrap_or_default();
     let height = to_u16(row_count.max(1)).saturating_add(HEADINGS_HEIGHT);
-    if memory::left_out(model) > 0 { height.saturating_add(1) } else { height }
+    if memory::omitted_count(model) > 0 { height.saturating_add(1) } else { height }
 }
 
 /// The width of the column: about a quarter of the screen, and up to a third if the names are long.
@@ -80,7 +80,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) {
 
     let free_area = below(area, list_area.height + BLANK_LINE);
     if free_area.height >= MIN_DETAILS_HEIGHT {
-        let inner = canvas.section(free_area, shown(&distribution.secret.name), Text::default(), false);
+        let inner = canvas.section(free_area, display_name(&distribution.secret.name), Text::default(), false);
         canvas.lines(inner, detail_lines(model, distribution, wrap_width(inner)));
     }
     if free_area.height > DETAILS_HEIGHT + LEGEND_HEIGHT {
@@ -90,12 +90,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) {
 
 /// Draws the secrets that are on workers. If there are others, the last line counts them.
 fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let unlisted_count = memory::left_out(model);
+    let unlisted_count = memory::omitted_count(model);
     let table_area = if unlisted_count > 0 { first_lines(area, area.height.saturating_sub(1)) } else { area };
     list::draw_body(canvas, table_area, model, ListId::Memory, &lists::table(model, ListId::Memory));
 
     // While the focus is elsewhere, an arrow shows which secret is selected.
-    if model.focused() != ListId::Memory
+    if model.focused_list() != ListId::Memory
         && let Some(list) = model.list(ListId::Memory)
     {
         let viewport = canvas.geometry.viewport(ListId::Memory, list);
@@ -119,7 +119,7 @@ fn detail_lines(model: &Model, distribution: &Distribution<'_>, width: usize) ->
         older_count => dim(format!("and {} older", format::number(older_count))),
     });
 
-    let service_names = model.states.readers(&secret.id);
+    let service_names = model.states.granted_service_names(&secret.id);
     let services = if service_names.is_empty() {
         "no service".to_owned()
     } else if LABEL_WIDTH + service_names.len() <= width {
@@ -128,7 +128,7 @@ fn detail_lines(model: &Model, distribution: &Distribution<'_>, width: usize) ->
         format::count(model.cluster.services_granted(&secret.id).count(), "service")
     };
     lines.push(labelled("granted to", &services));
-    if let Some(source) = sources::source_of(secret) {
+    if let Some(source) = sources::followed_source_name(secret) {
         lines.push(labelled("origin", source));
     }
     if let Some(renewal) = renewal_line(model, secret) {
@@ -143,7 +143,7 @@ fn labelled(label: &str, value: &str) -> Text {
 
 /// Says how often the secret is rotated automatically, or else when it is due. `None` if it is never due.
 fn renewal_line(model: &Model, secret: &Secret) -> Option<Text> {
-    Some(match due::of_secret(secret)? {
+    Some(match due::secret_due_date(secret)? {
         (_, Renewal::Automatic { every_ms }) if every_ms > 0 => labelled("rotates", &time::every(every_ms)),
         (due_at_ms, _) => labelled("due", &time::relative(model.now_ms, due_at_ms)),
     })
@@ -165,7 +165,7 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
     let files = distribution.in_memory().filter(|file| file.file_record.version == version.number);
     let (files_to_erase, files_in_use): (Vec<File<'_>>, Vec<File<'_>>) =
         files.copied().partition(|file| file.state == FileState::MustBeErased);
-    if let Some(state) = FileState::of_all(&files_in_use) {
+    if let Some(state) = FileState::most_urgent(&files_in_use) {
         if state == FileState::Unknown {
             return state.symbol() + plain(" partly unknown");
         }
@@ -176,7 +176,7 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
         return bad(format!("{} {} to erase", symbol::BAD, format::number(files_to_erase.len())));
     }
 
-    let copies = view.unconfirmed_copies.of(&secret.id).filter(|copy| copy.version == version.number);
+    let copies = view.unconfirmed_copies.owned_by(&secret.id).filter(|copy| copy.version == version.number);
     if let Some(user) = swarm::users(copies).next() {
         return FileState::in_swarm(view, user.file_record).symbol() + plain(" in the Swarm");
     }
@@ -185,9 +185,9 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
         bad(symbol::BAD) + " failed".into()
     } else if running_rotation(model, secret).is_some_and(|rotation| rotation.to == version.number) {
         FileState::Arriving.symbol() + plain(" rolling out")
-    } else if secrets::is_encrypted(view, &secret.id, version.number) {
+    } else if secrets::is_value_stored(view, &secret.id, version.number) {
         dim(format!("{} kept", symbol::NOTHING))
-    } else if Erasure::after_revoke(view, &secret.id, version.number).is_complete() {
+    } else if ErasureStatus::after_revoke(view, &secret.id, version.number).is_complete() {
         dim(format!("{} erased", symbol::NOTHING))
     } else {
         bad(symbol::BAD) + " not erased".into()

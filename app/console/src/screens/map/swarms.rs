@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use wardroom_api::ClusterView;
 use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{FileRecord, SwarmCopy, Task};
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::swarm::{self, SwarmUser};
 use wardroom_view::format;
 use wardroom_view::order::Natural;
@@ -14,7 +14,7 @@ use wardroom_view::order::Natural;
 use super::DrawContext;
 use super::workers::WorkersLayout;
 use crate::rows::lists::cluster::files::FileState;
-use crate::rows::lists::services::swarm::{caveat, running_task, task_state, version};
+use crate::rows::lists::services::swarm::{caveat, running_task, sync_task_state, version_text};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{BORDER, BOX_INSET, MARGIN, first_lines, line_at};
 use crate::screens::parts::text::join_texts;
@@ -62,7 +62,10 @@ pub fn synced_swarms(view: &ClusterView) -> Vec<SyncedSwarm<'_>> {
         };
         let synced = swarms.entry(swarm_key).or_default();
         synced.copies.push((file_record, copy));
-        synced.sync_tasks.entry(&copy.service).or_insert_with(|| running_task(view, swarm::service_of(view, copy)?));
+        synced
+            .sync_tasks
+            .entry(&copy.service)
+            .or_insert_with(|| running_task(view, swarm::sync_service_of(view, copy)?));
     }
     swarms.into_values().collect()
 }
@@ -132,7 +135,7 @@ fn draw_box(
     let tone = if swarm.has_selected_secret(context) { Tone::Accent } else { Tone::Line };
     let border = if is_up_to_date { Border::Solid(tone) } else { Border::Broken(Tone::Warning) };
     let note = dim(format::count(services.len(), "service"));
-    let inner = canvas.boxed(first_lines(max_area, height), border, strong(DOCKER_SWARM), note);
+    let inner = canvas.draw_box(first_lines(max_area, height), border, strong(DOCKER_SWARM), note);
     if inner.height == 0 {
         return height;
     }
@@ -140,7 +143,7 @@ fn draw_box(
     let x = inner.x + MARGIN;
     let status_y = inner.bottom() - 1;
     for (y, line) in (inner.y..status_y).zip(lines) {
-        let right_x = canvas.right((x, y), width, line.right);
+        let right_x = canvas.text_right_aligned((x, y), width, line.right);
         canvas.text((x, y), right_x.saturating_sub(x + 1), line.left);
         // Without a running sync task, the states may be out of date, so only problems are tinted.
         if let Some(tint) = line.tint
@@ -155,9 +158,13 @@ fn draw_box(
     let hidden_service_count = services.len().saturating_sub(lines_for_services);
     canvas.text((x, border_y), width, Text::from(" ") + FileState::Unverified.symbol() + dim(" not verified "));
     if hidden_swarm_count > 0 {
-        canvas.right((x, border_y), width, plain(format!(" +{} ", format::count(hidden_swarm_count, "Swarm"))));
+        canvas.text_right_aligned(
+            (x, border_y),
+            width,
+            plain(format!(" +{} ", format::count(hidden_swarm_count, "Swarm"))),
+        );
     } else if hidden_service_count > 0 {
-        canvas.right((x, border_y), width, plain(format!(" +{} ", format::number(hidden_service_count))));
+        canvas.text_right_aligned((x, border_y), width, plain(format!(" +{} ", format::number(hidden_service_count))));
     }
     height
 }
@@ -167,7 +174,7 @@ fn draw_box(
 fn sync_status(swarm: &SyncedSwarm<'_>) -> Text {
     let most_urgent = swarm.sync_tasks.iter().min_by_key(|(_, task)| task.map(|task| task.error.is_empty()));
     match most_urgent {
-        Some((_, Some(task))) => dim(format!("{}: ", task.name)) + task_state(task),
+        Some((_, Some(task))) => dim(format!("{}: ", task.name)) + sync_task_state(task),
         Some((service_name, None)) => warning(format!("not synced: {service_name} has no running task")),
         None => Text::default(),
     }
@@ -186,7 +193,7 @@ fn problem_lines(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> V
     for (file_record, copy) in &swarm.copies {
         if FileState::in_swarm(view, file_record) == FileState::MustBeErased {
             lines.push(Line {
-                left: bad(symbol::BAD) + plain(format!(" {}", shown(&file_record.secret_name))),
+                left: bad(symbol::BAD) + plain(format!(" {}", display_name(&file_record.secret_name))),
                 right: bad(format!("v{} {}", file_record.version, if copy.revoked { "revoked" } else { "to erase" })),
                 tint: Some(Tint::Bad),
             });
@@ -281,9 +288,11 @@ fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmUser<'_>], wi
     for user in users {
         let state = FileState::in_swarm(view, user.file_record);
         let must_erase = state == FileState::MustBeErased;
-        let left = Text::from(" ") + state.symbol() + plain(format!(" {}", shown(&user.file_record.secret_name)));
+        let left =
+            Text::from(" ") + state.symbol() + plain(format!(" {}", display_name(&user.file_record.secret_name)));
         let version = plain(format!("v{}", user.file_record.version));
-        let remark = if must_erase { caveat(view, user) + "  ".into() } else { plain(format!("{}  ", user.tasks())) };
+        let remark =
+            if must_erase { caveat(view, user) + "  ".into() } else { plain(format!("{}  ", user.describe_tasks())) };
         let remark_fits = left.width() + remark.width() + version.width() < width;
         let right = if remark_fits { remark + version } else { version + task_multiplier(user) };
 
@@ -310,11 +319,13 @@ fn compact_service_line(context: &DrawContext<'_>, users: &[SwarmUser<'_>], widt
         return Line { left, right: dim(task_count(users)), tint: None };
     }
 
-    let long_items =
-        selected.iter().map(|user| version(view, user.file_record) + plain(format!(" in {}", user.tasks())));
+    let long_items = selected
+        .iter()
+        .map(|user| version_text(view, user.file_record) + plain(format!(" in {}", user.describe_tasks())));
     let mut right = join_texts(long_items, " ");
     if width < MIN_WIDTH_FOR_TASK_DETAILS || left.width() + right.width() >= width {
-        right = join_texts(selected.iter().map(|user| version(view, user.file_record) + task_multiplier(user)), " ");
+        right =
+            join_texts(selected.iter().map(|user| version_text(view, user.file_record) + task_multiplier(user)), " ");
     }
 
     // `Unverified` is the normal state in a Swarm. It gets no tint here, so that the other services stand out.

@@ -93,7 +93,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, endpoint
 
 /// Draws the number of the delivered version, centred on the cell of the path that the animation has reached.
 fn draw_delivery(canvas: &mut Canvas<'_>, path: &[Position], delivery: Delivery) {
-    let position = path[delivery.progress.of(path.len())];
+    let position = path[delivery.progress.current_step(path.len())];
     let label = accent(format!("v{}", delivery.version));
     let width = to_u16(label.width()) + 2 * MARGIN;
     canvas.chip((position.x.saturating_sub(width / 2), position.y), width, label, Tint::Accent);
@@ -115,7 +115,7 @@ fn draw_caption(canvas: &mut Canvas<'_>, area: Rect, trunk_x: u16) {
         if right_width + RIGHT_SIDE_BIAS >= left_width {
             canvas.text((right_x, y), right_width, dim(text));
         } else {
-            canvas.right((area.x, y), left_width, dim(text));
+            canvas.text_right_aligned((area.x, y), left_width, dim(text));
         }
     }
 }

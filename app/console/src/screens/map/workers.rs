@@ -10,7 +10,7 @@ use wardroom_view::format;
 use super::card::FileLines;
 use super::wires::{Delivery, Endpoint};
 use super::{DrawContext, card, record_position};
-use crate::model::map::{Machine, MachinePlace};
+use crate::model::map::{Machine, MachineArea};
 use crate::model::motion::Motion;
 use crate::rows::lists::cluster::files::{self, FileState};
 use crate::screens::Canvas;
@@ -121,7 +121,7 @@ fn delivery_animation(context: &DrawContext<'_>, node: &Node) -> Option<Delivery
     let distribution = context.distribution.as_ref()?;
     let motion = Motion::Delivered { secret_id: distribution.secret.id.clone(), node_id: node.id.clone() };
     let progress = context.animation(&motion)?;
-    let files_in_memory = distribution.on(&node.id).iter().filter(|file| file.is_in_memory());
+    let files_in_memory = distribution.files_on(&node.id).iter().filter(|file| file.is_in_memory());
     let newest_file = files_in_memory.max_by_key(|file| file.file_record.since_ms)?;
     Some(Delivery { version: newest_file.file_record.version, progress })
 }
@@ -193,7 +193,7 @@ fn draw_in_one_box(
         dim(if has_selected_secret { "holders of the secret first" } else { "" })
     };
     let border = Border::Solid(if has_selected_secret { Tone::Accent } else { Tone::Line });
-    canvas.boxed(first_lines(area, height), border, strong(format::count(workers.len(), "worker")), note);
+    canvas.draw_box(first_lines(area, height), border, strong(format::count(workers.len(), "worker")), note);
     let bottom_border_y = area.y + height.saturating_sub(BORDER);
     canvas.text((grid_area.x, bottom_border_y), grid_area.width, totals_note(context, &workers, grid_area.width));
 
@@ -207,10 +207,10 @@ fn draw_in_one_box(
             drawn_area = grid.cell_area(grid_area, column, row % rows_per_page);
             draw_cell(canvas, drawn_area, context, node, grid);
         }
-        canvas.geometry.machines.push(MachinePlace {
+        canvas.geometry.machines.push(MachineArea {
             key: Machine::Worker(&node.id).key(),
             area: grid.cell_area(grid_area, column, row),
-            drawn: drawn_area,
+            drawn_area,
             shows_tasks: has_cards,
         });
     }
@@ -246,7 +246,7 @@ fn choose_grid(area: Rect, workers: &[&Node]) -> Grid {
 
 /// The combined state of the worker's files of the selected secret. `None` if it has none that are not erased.
 fn selected_secret_state(context: &DrawContext<'_>, node: &Node) -> Option<FileState> {
-    match FileState::of_all(context.distribution.as_ref()?.on(&node.id)) {
+    match FileState::most_urgent(context.distribution.as_ref()?.files_on(&node.id)) {
         Some(FileState::Erased) => None,
         state => state,
     }
@@ -299,8 +299,8 @@ fn worker_symbol(context: &DrawContext<'_>, node: &Node, state: Option<FileState
 fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     let file_counts = context.model.states.files_of_node(&node.id);
     let dots = match &context.distribution {
-        Some(distribution) => files::state_symbols(distribution.on(&node.id), MAX_TILE_DOTS),
-        None if file_counts.sum() > 0 => files::counted(file_counts, false),
+        Some(distribution) => files::state_symbols(distribution.files_on(&node.id), MAX_TILE_DOTS),
+        None if file_counts.total() > 0 => files::counts_text(file_counts, false),
         None => Text::default(),
     };
     let name = SafeText::new(&node.hostname).cut_middle(MAX_TILE_NAME_WIDTH);
@@ -316,7 +316,7 @@ fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
 fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node) {
     let Some(distribution) = &context.distribution else { return };
     let mut count_by_version: BTreeMap<u32, usize> = BTreeMap::new();
-    for file in distribution.on(&node.id).iter().filter(|file| file.is_in_memory()) {
+    for file in distribution.files_on(&node.id).iter().filter(|file| file.is_in_memory()) {
         *count_by_version.entry(file.file_record.version).or_default() += 1;
     }
     let mut lines = Vec::new();
@@ -363,7 +363,7 @@ fn count_by_state(context: &DrawContext<'_>, workers: &[&Node]) -> Vec<Total> {
         (FileState::Verified, "with it"),
         (FileState::Arriving, "receiving"),
         (FileState::Monitored, "monitored"),
-        (FileState::Stopping, files::stopping_word(&context.model.cluster, &distribution.secret.id)),
+        (FileState::Stopping, files::stopping_label(&context.model.cluster, &distribution.secret.id)),
         (FileState::Old, "old"),
     ] {
         let count = states.iter().filter(|worker_state| **worker_state == Some(state)).count();

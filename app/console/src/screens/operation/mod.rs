@@ -18,7 +18,7 @@ use super::{Canvas, map};
 use crate::effect::PathInfo;
 use crate::keymap::{self, Action};
 use crate::model::{Model, OperationPage};
-use crate::operations::ShownPlan;
+use crate::operations::CombinedPlan;
 use crate::operations::form::{Field, Input, PathUse};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, styled, to_u16, wrap};
@@ -84,7 +84,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
 
 /// Warns if the operation cannot be undone, and names the context that it runs in.
 fn title_note(model: &Model, page: &OperationPage) -> Text {
-    let is_irreversible = page.needs_name() && page.plan.as_ref().is_some_and(|plan| destroys(&plan.plan.effects));
+    let is_irreversible =
+        page.needs_name_confirmation() && page.plan.as_ref().is_some_and(|plan| destroys(&plan.plan.effects));
     let mut note = if is_irreversible { bad("cannot be undone") } else { Text::default() };
     if let Some(context) = &model.options.context {
         let gap = if is_irreversible { "   " } else { "" };
@@ -96,7 +97,7 @@ fn title_note(model: &Model, page: &OperationPage) -> Text {
 /// The secret that the operation revokes or rotates, if it changes exactly one.
 fn changed_secret<'a>(model: &'a Model, page: &OperationPage) -> Option<&'a Secret> {
     let plan = &page.plan.as_ref()?.plan;
-    let rotated_ids = plan.rotated.as_ref().map(|rotated| rotated.secrets.as_slice()).unwrap_or_default();
+    let rotated_ids = plan.rotated.as_ref().map(|rotated| rotated.secret_ids.as_slice()).unwrap_or_default();
     match (plan.revoked.as_slice(), rotated_ids) {
         ([revoked], []) => model.cluster.secrets.get(&revoked.secret_id),
         ([], [id]) => model.cluster.secrets.get(id),
@@ -137,7 +138,7 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     };
     let max_top = lines.len() - visible_count;
     let top = page.top.min(max_top);
-    canvas.geometry.plan_last_top = Some(max_top);
+    canvas.geometry.plan_max_top = Some(max_top);
     let scroll_hint = match max_top - top {
         0 => Text::default(),
         _ if top == 0 && summary_len <= visible_count => dim("   pgdn: the details"),
@@ -174,7 +175,7 @@ fn command_lines(page: &OperationPage, advice: &Advice, width: usize, max_comman
     let hidden_count = commands.len().saturating_sub(max_commands);
     let mut lines = Vec::new();
     for command in commands.take(max_commands) {
-        lines.extend(wrap_command(&advice.complete(&command), width.saturating_sub(COMMAND_DECORATION_WIDTH)));
+        lines.extend(wrap_command(&advice.add_options(&command), width.saturating_sub(COMMAND_DECORATION_WIDTH)));
     }
     if hidden_count > 0 {
         lines.push(dim(format!("  and {hidden_count} more")));
@@ -208,7 +209,7 @@ fn wrap_command(command: &str, width: usize) -> Vec<Text> {
 /// Draws the form, which shares the lines above `plan_bottom` with the plan. Returns the first line below the form.
 fn draw_form(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, page: &OperationPage) -> u16 {
     let form = &page.page.form;
-    let fields: Vec<&Field> = form.visible().iter().map(|index| &form.fields[*index]).collect();
+    let fields: Vec<&Field> = form.visible_indexes().iter().map(|index| &form.fields[*index]).collect();
     let label_width = fields.iter().map(|field| field.label.len()).max().unwrap_or(0).max(MIN_LABEL_WIDTH);
     let label_x = area.x + MARGIN;
     let input_x = label_x + to_u16(label_width) + LABEL_GAP;
@@ -260,10 +261,10 @@ fn draw_form(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Mode
 /// The lines that ask the user to type a name to confirm the operation. Empty if no name is needed.
 fn confirmation_prompt(page: &OperationPage, width: usize) -> Vec<String> {
     let Some(plan) = &page.plan else { return Vec::new() };
-    if !page.needs_name() || page.is_refused() || plan.name().is_empty() {
+    if !page.needs_name_confirmation() || page.is_refused() || plan.confirmation_name().is_empty() {
         return Vec::new();
     }
-    wrap(&format!("Type {} to confirm", plan.name()), width)
+    wrap(&format!("Type {} to confirm", plan.confirmation_name()), width)
 }
 
 /// The height of the prompt, its field and the blank line after them, or 0 if there is no prompt.
@@ -300,7 +301,7 @@ fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, 
     }
     canvas.input((x, y), width, &page.confirmation, focused_name.is_some());
 
-    let expected_name = page.plan.as_ref().map(ShownPlan::name).unwrap_or_default();
+    let expected_name = page.plan.as_ref().map(CombinedPlan::confirmation_name).unwrap_or_default();
     if !expected_name.starts_with(page.confirmation.text().trim()) {
         let offset = name_field_width(page, expected_name) + 1;
         canvas.text((x + offset.min(width), y), width.saturating_sub(offset), bad(format!("{} no match", symbol::BAD)));
@@ -319,10 +320,11 @@ fn name_field_width(page: &OperationPage, expected_name: &str) -> u16 {
 /// can see where the focus is.
 fn run_button(model: &Model, page: &OperationPage) -> Option<Text> {
     let form = &page.page.form;
-    if form.fields.is_empty() || form.focus < form.visible().len() || page.needs_name() {
+    if form.fields.is_empty() || form.focus < form.visible_indexes().len() || page.needs_name_confirmation() {
         return None;
     }
-    let (run_key, _, label) = keymap::bar(model).into_iter().find(|(_, action, _)| *action == Action::Run)?;
+    let (run_key, _, label) =
+        keymap::key_bar_entries(model).into_iter().find(|(_, action, _)| *action == Action::Run)?;
     Some(key(run_key.name()) + strong(format!(" {label}")))
 }
 
@@ -336,7 +338,7 @@ fn field_hint(model: &Model, page: &OperationPage, field: &Field, is_focused: bo
                 Some(part) if !is_focused => format!("{part}  "),
                 _ => String::new(),
             };
-            plain(public_part) + plain(secret.shown(model.now_ms))
+            plain(public_part) + plain(secret.placeholder_text(model.now_ms))
         }
         Input::Hidden(_) if field.hint.is_empty() => dim("(typed or pasted, never shown)"),
         Input::Hidden(_) => dim(format!("({})", field.hint)),
@@ -358,7 +360,7 @@ fn field_hint(model: &Model, page: &OperationPage, field: &Field, is_focused: bo
 /// does not take a path, or if nothing is known about it.
 fn path_hint(page: &OperationPage, field: &Field, path: &str) -> Option<Text> {
     let must_be_new = *field.path.as_ref()? == PathUse::New;
-    let PathInfo { file, names } = page.found_at(path)?;
+    let PathInfo { file, names } = page.path_info(path)?;
     match file {
         Ok(_) if must_be_new => Some(bad(symbol::BAD) + plain(" already exists")),
         Ok(description) => Some(good(symbol::GOOD) + plain(format!(" {description}"))),

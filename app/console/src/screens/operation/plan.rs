@@ -50,7 +50,7 @@ pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
     if let Some(lines) = input_problem(page, width) {
         return Layout { lines, ..Layout::default() };
     }
-    if page.is_plan_outdated && page.plan_waits() {
+    if page.is_plan_outdated && page.is_planning_deferred() {
         return Layout { lines: vec![dim("the plan appears when you leave this field")], ..Layout::default() };
     }
     let (Some(plan), Some(overview)) = (&page.plan, &page.overview) else {
@@ -60,15 +60,15 @@ pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
     // A line with a subject is a step. A line without one is the result of a check.
     let all_steps: Vec<&PlanLine> = overview.text.lines.iter().filter(|line| !line.subject.is_empty()).collect();
     let is_too_long = step_lines(all_steps.clone(), loss_heading(page), width).len() > height;
-    let steps = summary::of(&all_steps, is_too_long);
+    let steps = summary::summarize(&all_steps, is_too_long);
     let mut details = Vec::new();
     if !steps.details.is_empty() {
         details.extend([Text::default(), strong("In detail")]);
         details.extend(step_lines(steps.details.iter().collect(), loss_heading(page), width));
     }
-    details.extend(counted_names(&steps.counted, width));
+    details.extend(counted_names(&steps.counting_lines, width));
 
-    let main_steps = steps.shown.iter().collect();
+    let main_steps = steps.lines.iter().collect();
     let (verdict, mut parts) = if plan.plan.revoked.is_empty() {
         let mut parts = change_parts(page, overview, main_steps, width, height);
         (place_verdict(page, overview, &mut parts, width, height), parts)
@@ -76,7 +76,7 @@ pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
         (Text::default(), revocation_parts(&plan.plan, overview, main_steps, width))
     };
     let operation_details = page.operation.as_ref().map(|operation| operation.details.as_slice()).unwrap_or_default();
-    parts.push(operation_details.iter().chain(&page.printed).cloned().collect());
+    parts.push(operation_details.iter().chain(&page.failure_output).cloned().collect());
     Layout { verdict, lines: join_parts(parts, height), details }
 }
 
@@ -92,10 +92,10 @@ fn input_problem(page: &OperationPage, width: usize) -> Option<Vec<Text>> {
         }
         return Some(lines);
     }
-    if page.sent.is_some() {
+    if page.running_job.is_some() {
         return None;
     }
-    if let Some((_, problem)) = page.taken_path() {
+    if let Some((_, problem)) = page.existing_file_error() {
         return Some(bullet(&bad(symbol::BAD), &problem, width));
     }
     let problem = page.page.passphrase_problem()?;
@@ -148,7 +148,7 @@ fn change_parts(
     let mut routes = routes::lines(&overview.routes, width);
     if routes.len() > free_height {
         let changed_routes: Vec<Route> =
-            overview.routes.iter().filter(|route| route.change != RouteChange::Stays).cloned().collect();
+            overview.routes.iter().filter(|route| route.change != RouteChange::Unchanged).cloned().collect();
         routes = routes::lines(&changed_routes, width);
     }
     if routes.len() <= free_height.min(MAX_LEADING_ROUTES_HEIGHT) {
@@ -181,7 +181,7 @@ fn verdict<'a>(page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a
     match text.level {
         CheckLevel::Ok if changes_nothing => (CheckLevel::Ok, "this changes nothing in the cluster"),
         CheckLevel::Ok if !is_checked => (CheckLevel::Unspecified, &text.verdict),
-        CheckLevel::Ok if page.needs_name() => (CheckLevel::Unspecified, "nothing prevents it"),
+        CheckLevel::Ok if page.needs_name_confirmation() => (CheckLevel::Unspecified, "nothing prevents it"),
         level => (level, &text.verdict),
     }
 }
@@ -365,7 +365,7 @@ fn step_description(step: &PlanLine, width: usize) -> Vec<Text> {
 /// The name of the step's object, after a cross for each of its affected files.
 fn step_subject(step: &PlanLine) -> Text {
     let name = styled(&step.subject, if step.verb == Verb::Keeps { Tone::Plain } else { Tone::Strong });
-    match step.files {
+    match step.file_count {
         count @ 1..=MAX_FILE_MARKS => bad(symbol::BAD.repeat(count) + " ") + name,
         _ => name,
     }

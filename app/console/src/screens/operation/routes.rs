@@ -36,7 +36,7 @@ impl Columns {
         let available_width = width.checked_sub(secret + MIN_WORKERS_WIDTH)?;
 
         if service + file > available_width {
-            let changed_routes = routes.iter().filter(|route| route.change != RouteChange::Stays);
+            let changed_routes = routes.iter().filter(|route| route.change != RouteChange::Unchanged);
             let longest_changed_name = changed_routes.map(|route| route.service.len()).max().unwrap_or(0);
             service = service.min(longest_changed_name.max(MIN_SHORTENED_NAME_WIDTH) + WIRE_WIDTH);
         }
@@ -69,7 +69,7 @@ pub fn lines(routes: &[Route], width: usize) -> Vec<Text> {
     if routes.is_empty() {
         return Vec::new();
     }
-    let unchanged_count = routes.iter().filter(|route| route.change == RouteChange::Stays).count();
+    let unchanged_count = routes.iter().filter(|route| route.change == RouteChange::Unchanged).count();
     let hidden_count = unchanged_count - rows_that_fit(unchanged_count, MAX_UNCHANGED_LINES);
     let visible_routes = &routes[hidden_count..];
     let Some(columns) = Columns::fit(visible_routes, width) else {
@@ -101,8 +101,8 @@ fn secret_label(route: &Route) -> Text {
 
 fn wire_tone(route: &Route) -> Tone {
     match route.change {
-        RouteChange::Stays => Tone::Line,
-        RouteChange::TakenAway => Tone::Bad,
+        RouteChange::Unchanged => Tone::Line,
+        RouteChange::Removed => Tone::Bad,
         RouteChange::Added => Tone::Accent,
     }
 }
@@ -111,7 +111,7 @@ fn wire_tone(route: &Route) -> Tone {
 fn with_wire(text: Text, column_width: usize, route: &Route) -> Text {
     const SPACES_AROUND_WIRE: usize = 2;
 
-    let glyph = if route.change == RouteChange::TakenAway { symbol::BROKEN_RULE } else { symbol::RULE };
+    let glyph = if route.change == RouteChange::Removed { symbol::BROKEN_RULE } else { symbol::RULE };
     let wire = glyph.to_string().repeat(column_width.saturating_sub(text.width() + SPACES_AROUND_WIRE));
     text + styled(format!(" {wire} "), wire_tone(route))
 }
@@ -135,8 +135,8 @@ fn secret_column(route: &Route, index: usize, grant_count: usize, columns: &Colu
 /// The service, the file and the workers of a grant, and a note if the grant is added or removed.
 fn other_columns(route: &Route, columns: &Columns) -> Text {
     let (name_tone, note) = match route.change {
-        RouteChange::Stays => (Tone::Dim, Text::default()),
-        RouteChange::TakenAway => (Tone::Plain, bad("  taken away")),
+        RouteChange::Unchanged => (Tone::Dim, Text::default()),
+        RouteChange::Removed => (Tone::Plain, bad("  taken away")),
         RouteChange::Added => (Tone::Strong, accent("  new")),
     };
     let service = styled(names::shortened(&route.service, columns.service - WIRE_WIDTH), name_tone);
@@ -149,7 +149,7 @@ fn other_columns(route: &Route, columns: &Columns) -> Text {
     let workers = if hostnames.is_empty() {
         dim("none yet")
     } else if hostnames.len() <= columns.workers - note.width() {
-        styled(hostnames, if route.change == RouteChange::Stays { Tone::Dim } else { Tone::Plain })
+        styled(hostnames, if route.change == RouteChange::Unchanged { Tone::Dim } else { Tone::Plain })
     } else {
         dim(format::count(route.workers.len(), "worker"))
     };

@@ -40,7 +40,7 @@ pub fn draw_header(canvas: &mut Canvas<'_>, model: &Model) {
     let is_wide = area.width >= WIDE;
     let gap = if is_wide { "   " } else { "  " };
     let status = join_texts(status_items(model, is_wide), gap);
-    let status_x = canvas.right((MARGIN, 0), area.width - 2 * MARGIN, status);
+    let status_x = canvas.text_right_aligned((MARGIN, 0), area.width - 2 * MARGIN, status);
 
     let title = header_title(model, canvas.theme.is_ascii, is_wide);
     canvas.text((MARGIN, 0), status_x.saturating_sub(2 * MARGIN), title);
@@ -55,7 +55,7 @@ fn header_title(model: &Model, is_ascii: bool, is_wide: bool) -> Text {
         if model.cluster.cluster.is_some() { members::cluster_name(&model.cluster) } else { model.address.clone() };
     let name = lesson::header_label(model).unwrap_or(cluster_name);
     let anchor = if is_ascii { "" } else { "⚓ " };
-    let identity = model.identity();
+    let identity = model.identity_label();
     // On a narrow screen, the user's identity matters more than the program's name.
     let program = if identity.is_some() && !is_wide { Text::default() } else { strong("wardroom") + "  ".into() };
 
@@ -63,7 +63,7 @@ fn header_title(model: &Model, is_ascii: bool, is_wide: bool) -> Text {
     if let Some(context) = &model.options.context {
         title = title + styled(format!(" ({context})"), model.options.colour.unwrap_or(Tone::Dim));
     }
-    if model.read_only() {
+    if model.is_read_only() {
         title = title + warning("  read-only");
     }
     if let Some(identity) = identity {
@@ -89,7 +89,7 @@ fn status_items(model: &Model, is_wide: bool) -> Vec<Text> {
         [(Severity::Failure, symbol::BAD, Tone::Bad), (Severity::Warning, symbol::WARNING, Tone::Warning)]
     {
         let problems = model.problems.iter().filter(|problem| problem.severity == severity);
-        let finding_count: usize = problems.map(|problem| problem.findings).sum();
+        let finding_count: usize = problems.map(|problem| problem.finding_count).sum();
         if finding_count > 0 {
             items.push(styled(format!("{symbol} {}", format::number(finding_count)), tone));
         }
@@ -102,7 +102,7 @@ fn status_items(model: &Model, is_wide: bool) -> Vec<Text> {
     if model.is_in_slow_motion() {
         items.push(accent(if is_wide { "slow motion" } else { "slow" }));
     } else if is_wide {
-        items.push(dim(format!("{} UTC", time::minute(model.now_ms))));
+        items.push(dim(format!("{} UTC", time::hour_and_minute(model.now_ms))));
     }
     items.push(data_age(model, is_wide));
     items
@@ -111,15 +111,15 @@ fn status_items(model: &Model, is_wide: bool) -> Vec<Text> {
 /// How many managers are reachable, and whether they have a quorum and a leader.
 fn manager_status(model: &Model, is_wide: bool) -> Text {
     let quorum = Quorum::of(&model.cluster);
-    let reachable = count_of_total(quorum.answering, quorum.members, "manager", is_wide);
+    let reachable = count_of_total(quorum.reachable, quorum.voters, "manager", is_wide);
     if model.cluster.has_lost_quorum() {
         bad(format!("{} no quorum,{reachable}", symbol::BAD))
-    } else if !quorum.has_leader && quorum.unheard == 0 {
+    } else if !quorum.has_leader && quorum.unknown == 0 {
         bad(format!("{} no leader,", symbol::BAD)) + plain(reachable)
-    } else if quorum.answering + quorum.unheard < quorum.members {
+    } else if quorum.reachable + quorum.unknown < quorum.voters {
         warning(symbol::WARNING) + plain(reachable)
     } else {
-        good(symbol::GOOD) + plain(count_of_total(quorum.members, quorum.members, "manager", is_wide))
+        good(symbol::GOOD) + plain(count_of_total(quorum.voters, quorum.voters, "manager", is_wide))
     }
 }
 
@@ -133,7 +133,7 @@ fn worker_status(model: &Model, is_wide: bool) -> Option<Text> {
     let marker = if ready == total { good(symbol::GOOD) } else { bad(symbol::BAD) };
     let status = marker + plain(count_of_total(ready, total, "worker", is_wide));
     // Workers report only to a leader, so their states are unreliable while the data is stale.
-    Some(if model.old_since_ms().is_some() { status.dimmed() } else { status })
+    Some(if model.stale_since_ms().is_some() { status.dimmed() } else { status })
 }
 
 /// Formats a count as ` 2 of 3 workers`, or as ` 2/3 workers` on a narrow screen.
@@ -143,8 +143,8 @@ fn count_of_total(count: usize, total: usize, noun: &str, is_wide: bool) -> Stri
 
 /// Returns `live`, or the Raft index and the age of stale data.
 fn data_age(model: &Model, is_wide: bool) -> Text {
-    let Some(since_ms) = model.old_since_ms() else { return good("live") };
-    let age = time::counted(model.now_ms.saturating_sub(since_ms));
+    let Some(since_ms) = model.stale_since_ms() else { return good("live") };
+    let age = time::elapsed(model.now_ms.saturating_sub(since_ms));
     if is_wide {
         warning(format!("change {}, {age} old", format::number(model.cluster.index)))
     } else {
@@ -189,7 +189,7 @@ fn draw_tab_bar(canvas: &mut Canvas<'_>, model: &Model) {
 
     let key_hints = dim(": command  / filter  ? help");
     if tabs_end + COLUMN_GAP + to_u16(key_hints.width()) + MARGIN <= width {
-        canvas.right((tabs_end, TAB_BAR_Y), width - tabs_end - MARGIN, key_hints);
+        canvas.text_right_aligned((tabs_end, TAB_BAR_Y), width - tabs_end - MARGIN, key_hints);
     }
 }
 
@@ -228,7 +228,7 @@ fn footer_notice(model: &Model) -> Option<Notice> {
 /// The state of the last change or the latest message, whichever is newer. A message about a warning or a failure takes
 /// precedence even if it is older.
 fn result_notice(model: &Model) -> Option<Notice> {
-    let message = match model.message() {
+    let message = match model.visible_message() {
         Some(message) if !predates_open_operation(model, message.at_ms) => Some(message),
         _ => None,
     };
@@ -259,7 +259,7 @@ fn predates_open_operation(model: &Model, at_ms: i64) -> bool {
 fn shows_last_change(model: &Model) -> bool {
     let Some(change) = &model.last_change else { return false };
     // The page that reveals a new key has its own instructions for the next step.
-    if !change.is_shown(model.now_ms) || matches!(model.overlay, Some(Overlay::Shown(_))) {
+    if !change.is_visible(model.now_ms) || matches!(model.overlay, Some(Overlay::Reveal(_))) {
         return false;
     }
     match change.level {
@@ -271,7 +271,7 @@ fn shows_last_change(model: &Model) -> bool {
 }
 
 fn no_leader_notice(model: &Model, since_ms: i64) -> Notice {
-    let duration = time::counted(model.now_ms.saturating_sub(since_ms));
+    let duration = time::elapsed(model.now_ms.saturating_sub(since_ms));
     if model.cluster.has_lost_quorum() {
         let text = format!("no quorum for {duration}: a majority of the managers must be running");
         return Notice { marker: bad(symbol::BAD), text };
@@ -306,7 +306,7 @@ pub fn draw_footer(canvas: &mut Canvas<'_>, model: &Model) -> u16 {
 /// Draws as many of the available keys as fit, and on the right the position of the selection.
 fn draw_key_bar(canvas: &mut Canvas<'_>, y: u16, model: &Model) {
     let width = canvas.area().width;
-    canvas.right((MARGIN, y), width - 2 * MARGIN, dim(key_bar_status(model)));
+    canvas.text_right_aligned((MARGIN, y), width - 2 * MARGIN, dim(key_bar_status(model)));
     for label in key_labels(model, width) {
         canvas.text((label.x, y), label.width, label.text);
     }
@@ -346,7 +346,7 @@ fn key_priority(action: Action, label: &str, terminal_width: u16) -> Priority {
 /// Lays out the key bar from left to right, without the keys that do not fit.
 fn key_labels(model: &Model, terminal_width: u16) -> Vec<KeyLabel> {
     let mut labels = Vec::new();
-    for (bound_key, action, description) in keymap::bar(model) {
+    for (bound_key, action, description) in keymap::key_bar_entries(model) {
         let text = key(bound_key.name()) + plain(format!(" {description}"));
         let priority = key_priority(action, description, terminal_width);
         labels.push(KeyLabel { key: bound_key, action, priority, x: 0, width: to_u16(text.width()), text });
@@ -397,13 +397,13 @@ fn key_bar_status(model: &Model) -> String {
         return String::new();
     }
     match &model.overlay {
-        Some(Overlay::Shown(_) | Overlay::Columns(_) | Overlay::Menu(_)) => return String::new(),
-        Some(Overlay::Page(page)) => return page.position(),
+        Some(Overlay::Reveal(_) | Overlay::Columns(_) | Overlay::Menu(_)) => return String::new(),
+        Some(Overlay::Page(page)) => return page.line_count_label(),
         Some(Overlay::Command(_) | Overlay::Filter(..)) | None => {}
     }
 
     if let Some(page) = &model.operation {
-        if page.sent.is_some() {
+        if page.running_job.is_some() {
             return "sent".to_owned();
         }
         let state = match page.changed {
@@ -414,10 +414,10 @@ fn key_bar_status(model: &Model) -> String {
         return state.to_owned();
     }
 
-    if let Some(list) = model.list(model.focused())
+    if let Some(list) = model.list(model.focused_list())
         && let Some(index) = list.position()
     {
-        return format!("{} of {}", format::number(index + 1), list.count());
+        return format!("{} of {}", format::number(index + 1), list.count_label());
     }
     String::new()
 }
@@ -430,7 +430,7 @@ pub fn draw_input_line(canvas: &mut Canvas<'_>, footer_y: u16, model: &Model) {
     let input_y = key_bar_y - 1;
     let input_width = width_from(area, INPUT_X);
     match &model.overlay {
-        Some(Overlay::Filter(_, input) | Overlay::Page(TextPage { typed: Some(input), .. })) => {
+        Some(Overlay::Filter(_, input) | Overlay::Page(TextPage { search_input: Some(input), .. })) => {
             canvas.clear(line_at(area, input_y));
             canvas.text((MARGIN, input_y), 1, key("/"));
             canvas.input((INPUT_X, input_y), input_width, input, true);

@@ -71,7 +71,7 @@ pub fn below_part(area: Rect, part_height: u16) -> Rect {
 
 /// The part of the area below everything that has been drawn in it so far, after one blank line.
 pub fn free_space(canvas: &Canvas<'_>, area: Rect) -> Rect {
-    below(canvas.unused(area), BLANK_LINE)
+    below(canvas.unused_area(area), BLANK_LINE)
 }
 
 /// The smallest number of rows to skip so that the selected row is among the next `visible_count` rows.

@@ -9,7 +9,7 @@ use super::layout::{
 };
 use super::tabs;
 use crate::model::geometry::NO_ROW;
-use crate::model::{FOLD, Folded, List, ListId, Model, Sort, SortOrder};
+use crate::model::{Folded, List, ListId, Model, OLDER_ROWS_KEY, Sort, SortOrder};
 use crate::rows::details::wrapped;
 use crate::rows::lists;
 use crate::rows::lists::secrets::search;
@@ -42,11 +42,11 @@ pub fn height_within(model: &Model, id: ListId, area: Rect) -> u16 {
 }
 
 fn headings_height(table: &Table<'_>) -> u16 {
-    if table.is_headed() { HEADINGS_HEIGHT } else { 0 }
+    if table.has_header() { HEADINGS_HEIGHT } else { 0 }
 }
 
 pub fn is_focused(model: &Model, id: ListId) -> bool {
-    model.focused() == id
+    model.focused_list() == id
 }
 
 /// Describes the marks, the filter and the sort order of a list. Empty if the user has set none of them.
@@ -54,7 +54,7 @@ pub fn settings_note(list: &List, columns: &[Column]) -> Text {
     let mut note = marks_note(list);
     if !list.filter.is_empty() {
         let total = format::number(list.total);
-        note = note + warning(format!("{} of {total} match '{}'", list.count(), list.filter.text()));
+        note = note + warning(format!("{} of {total} match '{}'", list.count_label(), list.filter.text()));
     }
     if let Some(SortOrder { by, is_reversed }) = list.sort {
         let arrow = if is_reversed { symbol::ASCENDING } else { symbol::DESCENDING };
@@ -91,7 +91,7 @@ pub fn problems_only_note() -> Text {
 
 /// Whether the list still lacks secrets that the cluster left out of its first snapshot, and that are being loaded.
 fn is_loading(model: &Model, id: ListId) -> bool {
-    model.cluster.left_out.all > 0 && search::in_order(model, id).is_some()
+    model.cluster.left_out.all > 0 && search::all_secret_ids(model, id).is_some()
 }
 
 /// Draws a list as a section with a title and its visible rows. If `title` is empty, the names of the screen's tabs are
@@ -116,7 +116,7 @@ pub fn draw_spaced(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListI
     let settings = settings_note(list, &table.columns);
     let overflows = list.keys.len() + usize::from(header_height) > usize::from(area.height);
     let note = if id == ListId::Secrets && is_loading(model, id) {
-        let loaded = format::number(model.secrets.all.len());
+        let loaded = format::number(model.secrets.ids.len());
         dim(format!("{loaded} of {} loaded  ", format::number(model.cluster.secret_count()))) + settings
     } else if model.problems_only {
         problems_only_note() + settings
@@ -181,7 +181,7 @@ fn empty_list_message(model: &Model, id: ListId, list: &List, table: &Table<'_>)
     } else if model.problems_only {
         "no problems; ! shows all rows"
     } else {
-        table.empty
+        table.empty_message
     }
 }
 
@@ -197,8 +197,8 @@ fn draw_decorations(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: List
                 if list.marks_of(key).next().is_some() {
                     canvas.text((area.x, y), 1, accent(symbol::MARK));
                 }
-                if key == FOLD
-                    && let Some(folded) = list.folded
+                if key == OLDER_ROWS_KEY
+                    && let Some(folded) = list.older_rows
                 {
                     canvas.text((area.x + MARGIN, y), content_width(area), dim(fold_text(model, list, table, folded)));
                 }
@@ -269,7 +269,7 @@ fn lines_from(list: &List, table: &Table<'_>, first_row: usize, size: Size) -> V
             break;
         }
 
-        let group = if shows_groups { table.group_of(key) } else { None };
+        let group = if shows_groups { table.group_heading(key) } else { None };
         if let Some(heading) = &group
             && group != previous_group
         {
@@ -332,8 +332,8 @@ fn tree_branch(list: &List, tree: &Tree<'_>, row: usize) -> Option<Text> {
 fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> String {
     let Fold { noun, is_past } = table.fold;
     // A list that has only rows from the past counts as empty, so the text starts with the message for an empty list.
-    let has_only_past_rows = is_past && list.keys.first().is_some_and(|key| key == FOLD);
-    let empty_message = if has_only_past_rows { table.empty } else { "" };
+    let has_only_past_rows = is_past && list.keys.first().is_some_and(|key| key == OLDER_ROWS_KEY);
+    let empty_message = if has_only_past_rows { table.empty_message } else { "" };
     let separator = if empty_message.is_empty() { "" } else { "; " };
 
     let count = format::count(folded.count, noun);
@@ -342,7 +342,7 @@ fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> S
         at_ms if folded.count == 1 => format!(" ({})", time::clock_or_day(model.now_ms, at_ms)),
         at_ms => format!(" (latest {})", time::clock_or_day(model.now_ms, at_ms)),
     };
-    let verb = if list.unfolded { "hides" } else { "shows" };
+    let verb = if list.shows_older_rows { "hides" } else { "shows" };
     let pronoun = if folded.count == 1 { "it" } else { "them" };
     format!("{empty_message}{separator}{count}{latest}: enter {verb} {pronoun}")
 }
@@ -370,7 +370,7 @@ pub fn draw_static_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, not
     let section = first_lines(area, to_u16(keys.len().max(1)).saturating_add(header_height));
     let inner = canvas.section(section, title, note, false);
     if keys.is_empty() {
-        canvas.lines(inner, [hint(table.empty)]);
+        canvas.lines(inner, [hint(table.empty_message)]);
     } else {
         let visible_count = usize::from(inner.height.saturating_sub(headings_height));
         let rows: Vec<Vec<Text>> = keys.iter().take(visible_count).map(|key| table.cells(key)).collect();
@@ -381,7 +381,7 @@ pub fn draw_static_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, not
 
 /// The keys of the table's rows, without the rows from the past, such as ended tasks.
 pub fn current_row_keys(table: &Table<'_>) -> Vec<String> {
-    table.rows().into_iter().filter(|row| !row.is_old).map(|row| row.key.into_owned()).collect()
+    table.rows().into_iter().filter(|row| !row.is_foldable).map(|row| row.key.into_owned()).collect()
 }
 
 /// Highlights the selected row, if the list has the focus and the row is visible.
@@ -400,8 +400,8 @@ pub fn draw_alone(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     /// The lines that a list with remarks may use for group headings and wrapped rows.
     const EXTRA_LINES: u16 = 3;
 
-    let id = model.focused();
-    let Some(build_remarks) = lists::of(id).remarks else {
+    let id = model.focused_list();
+    let Some(build_remarks) = lists::description(id).remarks else {
         draw(canvas, area, model, id, "", Text::default());
         return;
     };
@@ -410,6 +410,6 @@ pub fn draw_alone(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
     let height = full_height(model, id).saturating_add(EXTRA_LINES).min(area.height.saturating_sub(remarks_height));
     draw(canvas, Rect { height, ..area }, model, id, "", Text::default());
-    let free_area = canvas.unused(area);
+    let free_area = canvas.unused_area(area);
     canvas.lines(below(free_area, blank_line_if(free_area.height > remarks_height)), remarks);
 }

@@ -27,11 +27,11 @@ pub fn draw_page_title(canvas: &mut Canvas<'_>, area: Rect, tab: &str, name: &st
         && let Some((items, _)) = summary.0.last_mut()
         && let Some(last_comma) = items.as_str().rfind(", ")
     {
-        *items = items.part(0, last_comma);
+        *items = items.slice(0, last_comma);
     }
 
     canvas.text((area.x + MARGIN, area.y), width, title + summary);
-    canvas.right((area.x, area.y), area.width.saturating_sub(MARGIN), dim("esc back"));
+    canvas.text_right_aligned((area.x, area.y), area.width.saturating_sub(MARGIN), dim("esc back"));
     below(area, TITLE_HEIGHT + blank_line_if(is_spacious_page(area)))
 }
 

@@ -11,10 +11,10 @@ use crate::widgets::{Text, below, key, plain, to_u16};
 
 /// A one-line tip for the current screen of a demo. `None` if the user could not follow the tip at the moment.
 pub fn demo_tip(model: &Model) -> Option<&'static str> {
-    let is_exploring_demo = model.is_demo && model.lesson_state.is_none() && !model.read_only();
+    let is_exploring_demo = model.is_demo && model.lesson_state.is_none() && !model.is_read_only();
     // The tips name the default keys, so they may be wrong if the user has configured others.
     let has_default_keys = model.options.keys.is_empty();
-    let is_in_list = matches!(keymap::context(model), Context::List(_));
+    let is_in_list = matches!(keymap::current_context(model), Context::List(_));
     if !is_exploring_demo || !has_default_keys || !is_in_list || model.cluster.secret_count() == 0 {
         return None;
     }

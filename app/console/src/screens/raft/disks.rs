@@ -5,7 +5,7 @@ use wardroom_view::format;
 use wardroom_view::managers::Manager;
 
 use crate::rows::lists::cluster::raft::logs::Logs;
-use crate::rows::lists::cluster::raft::{disk_status, sync_time};
+use crate::rows::lists::cluster::raft::{disk_status, format_sync_time};
 use crate::screens::Canvas;
 use crate::theme::Tone;
 use crate::widgets::{Column, Text, bad, bar, dim, plain, table};
@@ -34,7 +34,7 @@ fn disk_cells(manager: &Manager<'_>, slowest_us: u64) -> Vec<Text> {
     let (Some(status), Some(disk)) = (manager.status, disk_status(manager)) else { return vec![name, dim("unknown")] };
 
     let median_bar = bar(disk.fsync_p50_us, slowest_us, BAR_WIDTH, Tone::Good);
-    let median = median_bar + plain(format!("  {}", sync_time(disk.fsync_p50_us)));
+    let median = median_bar + plain(format!("  {}", format_sync_time(disk.fsync_p50_us)));
     let mut log_size = plain(format::size(disk.bytes));
     if status.is_disk_full {
         log_size = log_size + bad(", disk almost full");
@@ -43,5 +43,5 @@ fn disk_cells(manager: &Manager<'_>, slowest_us: u64) -> Vec<Text> {
         0 => dim("none yet"),
         index => plain(format!("up to entry {}", format::number(index))),
     };
-    vec![name, median, plain(sync_time(disk.fsync_p99_us)), log_size, snapshot]
+    vec![name, median, plain(format_sync_time(disk.fsync_p99_us)), log_size, snapshot]
 }

@@ -16,7 +16,7 @@ use crate::widgets::{Text, dim, key, styled};
 const MAX_NAMED_MANAGERS: usize = 2;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, has_focus: bool) {
-    let index = entries::selected(model).unwrap_or(logs.newest);
+    let index = entries::selected_index(model).unwrap_or(logs.newest);
     let term = match logs.term(index) {
         Some(term) => styled(format!("term {term}"), term_tone(Some(term))) + dim(", "),
         None => Text::default(),
@@ -26,7 +26,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
 
     let records = entries::records(model, index);
     if records.is_empty() {
-        let mut lines = vec![entries::without_record(model, logs, index)];
+        let mut lines = vec![entries::describe_without_record(model, logs, index)];
         if let Some(record) = model.records().rfind(|record| record.index < index) {
             let prefix = format!("earlier, in entry {}: ", format::number(record.index));
             lines.push(dim(prefix) + entries::sentence(model, record));

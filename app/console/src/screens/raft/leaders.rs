@@ -96,7 +96,7 @@ fn draw_elections(canvas: &mut Canvas<'_>, area: Rect, model: &Model, terms: &[L
         newest_indexes.map(|index| describe_election(model, &terms[index], terms[..index].last())).collect();
     let widest_line = lines.iter().map(Text::width).max().unwrap_or(0);
     for (line, term) in lines.iter_mut().zip(terms.iter().rev()) {
-        let outage = dim("   no leader for ") + plain(time::precise(term.gap_ms));
+        let outage = dim("   no leader for ") + plain(time::precise_duration(term.gap_ms));
         if term.gap_ms > 0 && widest_line + outage.width() <= wrap_width(area) {
             *line = std::mem::take(line).padded(widest_line) + outage;
         }
@@ -167,7 +167,7 @@ impl<'a> Timeline<'a> {
     /// Draws a manager's time line, with a bar for each term in which it was the leader.
     fn draw_manager(&self, canvas: &mut Canvas<'_>, y: u16, manager: &Manager<'_>) {
         fill_columns(canvas, self.start_x()..self.end_x(), y, symbol::EMPTY, Tone::Line);
-        if manager.lost.is_some() {
+        if manager.unreachable_reason.is_some() {
             fill_columns(canvas, self.unreachable_from_x(manager)..self.end_x(), y, symbol::BROKEN_RULE, Tone::Line);
         }
         for (index, term) in self.terms.iter().enumerate() {
@@ -202,7 +202,8 @@ impl<'a> Timeline<'a> {
 
     /// Labels each election with its time, from right to left. A label is skipped if it would overlap a newer one.
     fn draw_axis(&self, canvas: &mut Canvas<'_>, y: u16) {
-        let mut occupied_from_x = canvas.right((self.start_x(), y), self.end_x() - self.start_x(), dim(" now"));
+        let mut occupied_from_x =
+            canvas.text_right_aligned((self.start_x(), y), self.end_x() - self.start_x(), dim(" now"));
         for (term, x) in self.terms.iter().zip(&self.edges).rev() {
             let time = time::clock_or_day(self.now_ms, term.from_ms);
             if x + to_u16(time.len()) <= occupied_from_x {

@@ -1,14 +1,14 @@
 //! Draws each manager's log as a row of cells, with the commit line and the selected entry.
 
 use ratatui::layout::Rect;
-use wardroom_view::managers::{LAG_NOTED, Manager, Quorum};
+use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, Quorum};
 use wardroom_view::{format, time};
 
 use super::cells::{Window, slot_cell};
 use crate::model::geometry::NO_ROW;
 use crate::model::{ListId, Model};
 use crate::rows::lists::cluster::raft::logs::{Log, Logs, Slot};
-use crate::rows::lists::cluster::raft::{entries, fault_tolerance, name};
+use crate::rows::lists::cluster::raft::{entries, fault_tolerance, manager_name};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{
     COLUMN_GAP, MARGIN, MARKER_WIDTH, TITLE_HEIGHT, blank_line_if, content_width, width_from, wrap_width,
@@ -83,7 +83,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
     }
 
     // The window shows the ends of the logs, unless the user has selected another entry than the screen did by itself.
-    let selected_index = entries::selected(model);
+    let selected_index = entries::selected_index(model);
     let user_selection = if selected_index == model.screen_cache.followed_entry { None } else { selected_index };
     let window = fit_window(inner, logs, user_selection.unwrap_or(logs.newest));
     draw_headings(canvas, inner.y, logs, &window);
@@ -104,12 +104,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
         if is_spacious { content_width(inner) } else { commit_label_x.saturating_sub(legend_x + COLUMN_GAP) };
     canvas.text((legend_x, legend_y), legend_width, legend(logs, window.cell_width(), legend_width.into()));
     if is_tolerance_in_footer {
-        canvas.right((legend_x, legend_y), content_width(inner), tolerance);
+        canvas.text_right_aligned((legend_x, legend_y), content_width(inner), tolerance);
     }
 }
 
 fn commit_rule(model: &Model) -> Text {
-    match Quorum::of(&model.cluster).members {
+    match Quorum::of(&model.cluster).voters {
         0 | 1 => dim("an entry is committed once the manager has stored it"),
         total => dim(format!("an entry is committed once {} of {total} managers have stored it", total / 2 + 1)),
     }
@@ -117,7 +117,7 @@ fn commit_rule(model: &Model) -> Text {
 
 /// Fits a window around the selected entry into the space between the managers' names and their last indexes.
 fn fit_window(area: Rect, logs: &Logs<'_>, selected_index: u64) -> Window {
-    let widest_name = logs.all.iter().map(|log| name(&log.manager).width()).max().unwrap_or(0);
+    let widest_name = logs.all.iter().map(|log| manager_name(&log.manager).width()).max().unwrap_or(0);
     let name_width = (to_u16(widest_name) + COLUMN_GAP).clamp(MIN_NAME_WIDTH, MAX_NAME_WIDTH).min(area.width / 3);
     let width = content_width(area).saturating_sub(name_width + last_index_width(logs));
     Window::new(area.x + MARGIN + name_width, width, logs.newest, selected_index)
@@ -176,7 +176,7 @@ fn draw_managers(
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>, log: &Log<'_>, window: &Window) {
     let name_x = area.x + MARGIN;
     let name_width = window.earlier_x.saturating_sub(name_x + 1);
-    canvas.text((name_x, area.y), name_width, name(&log.manager));
+    canvas.text((name_x, area.y), name_width, manager_name(&log.manager));
     if area.height > 1 {
         canvas.text((name_x + MARKER_WIDTH, area.y + 1), name_width.saturating_sub(MARKER_WIDTH), role(&log.manager));
     }
@@ -189,18 +189,22 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>, log: &Log<
     for index in window.indexes.clone() {
         canvas.text((window.x(index), area.y), area.width, window.cell(logs, log, index));
     }
-    let tone = if log.manager.lag >= LAG_NOTED { Tone::Warning } else { Tone::Dim };
-    canvas.right((window.right(), area.y), last_index_width(logs), styled(format::number(last_index), tone));
+    let tone = if log.manager.lag >= LAG_WARNING_ENTRIES { Tone::Warning } else { Tone::Dim };
+    canvas.text_right_aligned(
+        (window.right(), area.y),
+        last_index_width(logs),
+        styled(format::number(last_index), tone),
+    );
 }
 
 fn role(manager: &Manager<'_>) -> Text {
-    if manager.lost.is_some() {
+    if manager.unreachable_reason.is_some() {
         return bad("unreachable");
     }
     let Some(status) = manager.status else { return dim("no status") };
     if manager.lacks_quorum() {
         warning("no quorum")
-    } else if manager.leads() {
+    } else if manager.is_leader() {
         accent("leader")
     } else if manager.is_stalled {
         warning("stalled")
@@ -213,17 +217,17 @@ fn role(manager: &Manager<'_>) -> Text {
 fn remarks(model: &Model, logs: &Logs<'_>, log: &Log<'_>) -> Vec<Text> {
     let Some(last_index) = log.last_index() else { return Vec::new() };
     let manager = &log.manager;
-    let abandoned_count = logs.abandoned(log);
+    let abandoned_count = logs.abandoned_count(log);
     let missing_count = logs.committed.saturating_sub(last_index);
 
     let mut remarks = Vec::new();
     if abandoned_count > 0 {
         let term = logs.term_of(log, last_index).unwrap_or_default();
         remarks.push(bad(format!("{} of term {term} never committed", entry_count(abandoned_count as u64))));
-    } else if missing_count >= LAG_NOTED || (missing_count > 0 && !manager.answers()) {
+    } else if missing_count >= LAG_WARNING_ENTRIES || (missing_count > 0 && !manager.is_reachable()) {
         remarks.push(warning(format!("{} behind", entry_count(missing_count))));
     }
-    if manager.lost.is_some() {
+    if manager.unreachable_reason.is_some() {
         remarks.push(dim(match manager.status {
             Some(status) => format!("last known log, {}", time::clock_or_day(model.now_ms, status.at_ms)),
             None => "last known log, from the leader".to_owned(),
@@ -279,7 +283,7 @@ fn draw_commit_line(canvas: &mut Canvas<'_>, logs_area: Rect, logs: &Logs<'_>, w
         bottom_right_corner
     };
     let label = good(format!("committed {} {pointer}", format::number(logs.committed)));
-    canvas.right((logs_area.x + MARGIN, logs_area.bottom()), x - logs_area.x, label)
+    canvas.text_right_aligned((logs_area.x + MARGIN, logs_area.bottom()), x - logs_area.x, label)
 }
 
 /// Explains the kinds of cells. Items that do not fit into `width` are left out.

@@ -17,7 +17,7 @@ use crate::model::overlay::{Command, Overlay};
 use crate::model::{Filter, Level, ListId, Model, Rebuild, RevealKind, ScreenId, Tab, group_key};
 use crate::operations::Operation;
 use crate::operations::catalog::typed;
-use crate::operations::{LookupError, OperationError, OperationId, Pair, lookup};
+use crate::operations::{GrantCell, LookupError, OperationError, OperationId, lookup};
 use crate::rows::{lists, selection, tabs};
 use suggestions::{most_similar_name, object_names, refresh_suggestions};
 use wardroom_commands::nouns::grammar;
@@ -35,7 +35,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
         Some(Overlay::Command(prompt)) => handle_command_key(model, prompt, action, key),
         Some(Overlay::Filter(list, input)) => handle_filter_key(model, list, input, action, key),
         Some(Overlay::Page(mut page)) => {
-            let input = page.typed.take().unwrap_or_default();
+            let input = page.search_input.take().unwrap_or_default();
             model.overlay = Some(Overlay::Page(text_pages::handle_search_key(page, input, action, key)));
         }
         other => model.overlay = other,
@@ -56,7 +56,7 @@ fn handle_command_key(model: &mut Model, mut prompt: Command, action: Option<Act
                 return run(model, &suggestion.line);
             }
             // Only complete the command, so that the user can choose the name of its object next.
-            prompt.input = LineInput::with(&format!("{} ", suggestion.line));
+            prompt.input = LineInput::with_text(&format!("{} ", suggestion.line));
             refresh_suggestions(model, &mut prompt);
         }
         // The first and best suggestion is drawn at the bottom, so moving up selects the next one.
@@ -72,7 +72,7 @@ fn handle_command_key(model: &mut Model, mut prompt: Command, action: Option<Act
         }
         Some(Action::Next) => {
             if let Some(suggestion) = prompt.suggestions.get(prompt.selected.unwrap_or(0)) {
-                prompt.input = LineInput::with(&format!("{} ", suggestion.line));
+                prompt.input = LineInput::with_text(&format!("{} ", suggestion.line));
             }
             refresh_suggestions(model, &mut prompt);
         }
@@ -81,7 +81,7 @@ fn handle_command_key(model: &mut Model, mut prompt: Command, action: Option<Act
             refresh_suggestions(model, &mut prompt);
         }
         _ => {
-            prompt.input.input(key);
+            prompt.input.handle_key(key);
             refresh_suggestions(model, &mut prompt);
         }
     }
@@ -101,7 +101,7 @@ fn needs_object_name(model: &Model, line: &str) -> bool {
 
 /// Whether the console has a form for this command line, even if that form cannot be opened now.
 fn has_form(model: &Model, args: &[&str]) -> bool {
-    !matches!(typed::form(args, &selection::all(model)), Ok(None))
+    !matches!(typed::form(args, &selection::operation_targets(model)), Ok(None))
 }
 
 /// Runs a line: a command of the console, the name of a screen or an object, or a wardroom command. If the line is not
@@ -152,7 +152,7 @@ fn find_tab(args: &[&str]) -> Option<&'static Tab> {
     if COMMANDS.iter().any(|command| args.starts_with(&[command.noun, command.verb])) {
         return None;
     }
-    tabs::named(args.first()?, args.len() == 1)
+    tabs::find_by_name(args.first()?, args.len() == 1)
 }
 
 fn list_contexts(model: &mut Model) {
@@ -166,7 +166,7 @@ fn list_contexts(model: &mut Model) {
 
 fn switch_context(model: &mut Model, name: &str) {
     if model.options.contexts.iter().any(|context| context == name) || name == "default" {
-        return model.effects.push(Effect::Switch(name.to_owned()));
+        return model.effects.push(Effect::SwitchContext(name.to_owned()));
     }
     let suggestion = match did_you_mean::suggest(name, model.options.contexts.iter().map(String::as_str)) {
         Some(similar_name) => format!("; did you mean {similar_name}?"),
@@ -265,7 +265,7 @@ fn run_wardroom_command(model: &mut Model, typed_args: &[String]) {
     }
 
     let line = args.join(" ");
-    match Operation::of_lines(vec![args.clone()]) {
+    match Operation::from_lines(vec![args.clone()]) {
         Ok(operation) if operation.only_reads() => {
             model.show_message(Level::Info, format!("running wardroom {line}"));
             operation::run_unconfirmed(model, operation);
@@ -325,11 +325,12 @@ fn unknown_command_message(model: &Model, line: &str, first_arg: &str) -> String
 
 /// Opens the page of a command. A read-only session opens it only if the command is known to change nothing.
 fn open_page(model: &mut Model, args: &[String]) {
-    let page = match typed::page(args, &selection::all(model)) {
+    let page = match typed::page(args, &selection::operation_targets(model)) {
         Ok(page) => page,
         Err(error) => return model.show_message(Level::Warn, error.to_string()),
     };
-    let is_allowed = !model.read_only() || Operation::of_lines(page.lines()).is_ok_and(|operation| !operation.changes);
+    let is_allowed =
+        !model.is_read_only() || Operation::from_lines(page.command_lines()).is_ok_and(|operation| !operation.changes);
     if is_allowed {
         operation::open(model, page);
     } else {
@@ -342,7 +343,7 @@ fn open_equivalent_screen(model: &mut Model, args: &[&str]) -> bool {
     // Options that only format the output for a shell do not matter here.
     let args: Vec<&str> = args.iter().copied().filter(|arg| !matches!(*arg, "--pretty" | "--no-trunc")).collect();
     if let [noun, "ls" | "list"] = args.as_slice()
-        && let Some(tab) = tabs::of_noun(noun)
+        && let Some(tab) = tabs::find_by_noun(noun)
     {
         navigation::show_tab(model, tab, "");
         return true;
@@ -373,7 +374,7 @@ fn show_why(model: &mut Model, service_name: &str, secret_name: &str) {
     let (Some(service), Some(secret)) = (view.service_named(service_name), view.secret_named(secret_name)) else {
         return model.show_message(Level::Warn, "there is no such service or secret");
     };
-    let pairs = vec![Pair::new(&service.id, &secret.id)];
+    let pairs = vec![GrantCell::new(&service.id, &secret.id)];
     navigation::show(model, ScreenId::Why { pairs, task: None });
 }
 
@@ -403,7 +404,7 @@ fn handle_filter_key(model: &mut Model, list: ListId, mut input: LineInput, acti
         Some(Action::Up) => model.list_mut(list).step(-1),
         Some(Action::Erase) if input.text().is_empty() => return,
         Some(Action::Clear) => input.clear(),
-        _ => input.input(key),
+        _ => input.handle_key(key),
     }
     apply_filter(model, list, input.text());
     model.overlay = Some(Overlay::Filter(list, input));
@@ -427,7 +428,7 @@ fn apply_filter(model: &mut Model, list: ListId, text: &str) {
 fn set_filter(model: &mut Model, list: ListId, text: &str) {
     if model.list_mut(list).filter.text() != text {
         model.list_mut(list).filter = Filter::new(text);
-        model.needs(Rebuild::Filter(list));
+        model.request_rebuild(Rebuild::Filter(list));
     }
 }
 
@@ -448,7 +449,7 @@ pub fn paste(model: &mut Model, text: &str) {
             model.overlay = Some(Overlay::Filter(list, input));
         }
         Some(Overlay::Page(mut page)) => {
-            if let Some(input) = &mut page.typed {
+            if let Some(input) = &mut page.search_input {
                 input.paste(text);
                 page.search = input.text().to_ascii_lowercase();
             }

@@ -7,7 +7,7 @@ use nucleo_matcher::pattern::{AtomKind, CaseMatching, Normalization, Pattern};
 use nucleo_matcher::{Config, Matcher, Utf32Str};
 use wardroom_commands::command;
 use wardroom_commands::nouns::grammar::COMMANDS;
-use wardroom_spec::compose::NAMESPACE;
+use wardroom_spec::compose::NAMESPACE_LABEL;
 use wardroom_spec::did_you_mean;
 use wardroom_view::format;
 use wardroom_view::sources;
@@ -52,7 +52,7 @@ pub fn object_names(model: &Model) -> impl Iterator<Item = (&str, &'static str)>
     let nodes = view.nodes.values().map(|node| (node.hostname.as_str(), "node"));
     let operators = view.operators.values().map(|operator| (operator.name.as_str(), "operator"));
     let sources = view.sources.values().map(|source| (sources::name(source), "source"));
-    let stack_labels = view.services.values().filter_map(|service| service.spec.as_ref()?.labels.get(NAMESPACE));
+    let stack_labels = view.services.values().filter_map(|service| service.spec.as_ref()?.labels.get(NAMESPACE_LABEL));
     let stack_names: BTreeSet<&str> = stack_labels.map(String::as_str).collect();
     let stacks = stack_names.into_iter().map(|name| (name, "stack"));
     services.chain(nodes).chain(operators).chain(sources).chain(stacks)
@@ -69,12 +69,12 @@ fn matching_secret_names<'a>(
     query: &str,
     mut is_fuzzy_match: impl FnMut(&str) -> bool,
 ) -> Vec<&'a str> {
-    if model.secrets.all.len() <= FULL_SEARCH_MAX {
+    if model.secrets.ids.len() <= FULL_SEARCH_MAX {
         let ids = find_secret_ids(model, FULL_SEARCH_MAX, is_fuzzy_match);
         return ids.iter().filter_map(|id| secret_name(model, id)).collect();
     }
 
-    let ids_with_prefix = model.secrets.beginning_with(query).take(SUGGESTIONS_MAX);
+    let ids_with_prefix = model.secrets.ids_with_prefix(query).take(SUGGESTIONS_MAX);
     let names_with_prefix: Vec<&str> = ids_with_prefix.filter_map(|id| secret_name(model, id)).collect();
     if !names_with_prefix.is_empty() {
         return names_with_prefix;
@@ -168,7 +168,7 @@ fn suggestions_for_empty_line(model: &Model) -> Vec<Suggestion> {
     const MOST_USED_NOUNS: [&str; 4] = ["secret", "service", "node", "rotation"];
     let mut suggestions = Vec::new();
 
-    for tab in tabs::of_lists() {
+    for tab in tabs::all_list_tabs() {
         let has_digit = TABS[tab.screen.tab()].screen == tab.screen || matches!(tab.screen, ScreenId::Audit(_));
         if !has_digit && tab.screen.exists_on(&model.cluster) {
             suggestions.push(Suggestion { line: tab.name.to_lowercase(), help: "screen".to_owned() });
@@ -285,7 +285,7 @@ fn split_abbreviated_command(line: &str) -> Option<TypedCommand<'_>> {
 /// Returns the name of the screen, object or verb that a mistyped word most likely means.
 pub fn most_similar_name(model: &Model, word: &str) -> Option<String> {
     let screens = tabs::all().map(|tab| tab.name.to_lowercase());
-    let verbs = COMMANDS.iter().map(|command| command.verb).filter(|verb| did_you_mean::is_asked_for(verb, word));
+    let verbs = COMMANDS.iter().map(|command| command.verb).filter(|verb| did_you_mean::is_safe_to_suggest(verb, word));
     let secrets = model.cluster.secrets.values().take(FULL_SEARCH_MAX).map(|secret| secret.name.as_str());
     let objects_and_verbs = object_names(model).map(|(name, _)| name).chain(secrets).chain(verbs);
     let candidates: Vec<String> = screens.chain(objects_and_verbs.map(str::to_owned)).collect();

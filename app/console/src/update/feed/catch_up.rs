@@ -18,7 +18,7 @@ pub fn apply(model: &mut Model, message: WatchMessage) -> bool {
     if model.lagging.is_none() && is_older_snapshot(&model.cluster, &message) {
         let view = ClusterView {
             managers: model.cluster.managers.clone(),
-            lost_managers: model.cluster.lost_managers.clone(),
+            unreachable_managers: model.cluster.unreachable_managers.clone(),
             ..ClusterView::default()
         };
         model.lagging = Some(Box::new(LaggingView { view, until_ms: NO_DEADLINE }));
@@ -32,7 +32,7 @@ pub fn apply(model: &mut Model, message: WatchMessage) -> bool {
     if let Some(watch_message::Body::Manager(_) | watch_message::Body::ManagerLost(_)) = message.body {
         model.cluster.apply(&message);
     }
-    let has_changed = lagging.view.take(message);
+    let has_changed = lagging.view.apply_owned(message);
     if lagging.view.index >= model.cluster.index {
         show_lagging_view(model);
     } else {
@@ -68,7 +68,7 @@ fn mark_stale(model: &mut Model) {
 /// Replaces the view on the screen with that of the connected manager, which ends the wait.
 fn show_lagging_view(model: &mut Model) {
     if let Some(lagging) = model.lagging.take() {
-        model.show(lagging.view);
+        model.replace_view(lagging.view);
     }
 }
 

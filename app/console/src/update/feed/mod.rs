@@ -70,8 +70,8 @@ fn on_message(model: &mut Model, message: WatchMessage) {
         grants::drop_outdated_marks(model);
     }
     model.refresh_progress();
-    model.cluster_moved |= affects_rows;
-    model.wants_frame(Dirty::Background);
+    model.cluster_changed |= affects_rows;
+    model.request_frame(Dirty::Background);
 }
 
 /// Whether the message may change the rows of the current screen. Audit records come with every change, but most
@@ -79,7 +79,7 @@ fn on_message(model: &mut Model, message: WatchMessage) {
 fn may_affect_rows(model: &Model, message: &WatchMessage) -> bool {
     let Some(body) = &message.body else { return false };
     let watch_message::Body::Changes(changes) = body else { return true };
-    let screen_lists_records = lists::shown(model).any(|list| list.follows_records);
+    let screen_lists_records = lists::on_current_screen(model).any(|list| list.follows_records);
     screen_lists_records || !changes.changes.iter().all(affects_only_audit_log)
 }
 
@@ -98,7 +98,7 @@ fn mark_live(model: &mut Model) {
     }
     match std::mem::replace(&mut model.link, Link::Live) {
         Link::Live => {}
-        Link::Connecting(_) => model.wants_frame(Dirty::Now),
+        Link::Connecting(_) => model.request_frame(Dirty::Now),
         Link::Stale { .. } => model.show_message(Level::Good, "reconnected"),
     }
 }
@@ -115,7 +115,7 @@ fn report_leader_change(model: &mut Model) {
     if let Some(previous_leader) = previous_leader
         && model.shows_motion()
     {
-        model.motions.start(Motion::Replaced { node_id: previous_leader.node_id }, model.now_ms);
+        model.motions.start(Motion::LeaderReplaced { node_id: previous_leader.node_id }, model.now_ms);
     }
     model.show_message(Level::Info, text);
     // Backdate the message to the election, so that it does not hide the result of the change that caused the election.
@@ -127,11 +127,11 @@ fn report_leader_change(model: &mut Model) {
 /// Marks the view as out of date, and stores the reason for display.
 fn on_connection_lost(model: &mut Model, error: &CallError) {
     let text = error_with_hint(error);
-    model.attached = None;
+    model.connected_manager = None;
     catch_up::on_connection_lost(model);
     // The unlock screen needs no redraw: while the manager stays locked, every attempt fails for the same reason.
     if model.lock.is_none() {
-        model.wants_frame(Dirty::Now);
+        model.request_frame(Dirty::Now);
     }
     match &mut model.link {
         Link::Connecting(reason) => *reason = Some(text),
@@ -164,7 +164,7 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<Re
     if secret_pages::awaits(model, request_id) {
         return secret_pages::on_response(model, response);
     }
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
 
     if records::awaits(model, request_id) {
         return records::on_response(model, response);
@@ -188,17 +188,17 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<Re
 
 /// Stores which manager the console is connected to, and the status of every manager.
 fn apply_status(model: &mut Model, status: StatusResponse) {
-    model.attached = Some(status.answered_by.clone());
+    model.connected_manager = Some(status.answered_by.clone());
     for manager in status.managers {
         if model.has_later_status(&manager) {
             continue;
         }
-        model.cluster.lost_managers.remove(&manager.node_id);
+        model.cluster.unreachable_managers.remove(&manager.node_id);
         model.cluster.managers.insert(manager.node_id.clone(), manager);
     }
     for lost_manager in status.lost {
-        model.cluster.lost_managers.insert(lost_manager.node_id, lost_manager.reason);
+        model.cluster.unreachable_managers.insert(lost_manager.node_id, lost_manager.reason);
     }
-    model.cluster_moved = true;
+    model.cluster_changed = true;
     report_leader_change(model);
 }

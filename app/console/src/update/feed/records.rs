@@ -24,7 +24,7 @@ pub fn sync(model: &mut Model) {
         model.older_records = OlderRecords::NotRead;
     }
 
-    let is_needed = lists::shown(model).any(|list| list.needs_older_records)
+    let is_needed = lists::on_current_screen(model).any(|list| list.needs_older_records)
         || model.followed_changes().any(|followed| followed.needs_records(&model.cluster));
     match model.older_records {
         // Forget the failure, so that the next screen or connection that needs the records tries again.
@@ -47,7 +47,7 @@ pub fn awaits(model: &Model, request_id: RequestId) -> bool {
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     model.older_records = match response {
         Ok(Response::Listed(listing)) => {
-            let records = listing.objects.into_iter().filter_map(AuditRecord::of).collect();
+            let records = listing.objects.into_iter().filter_map(AuditRecord::from_object).collect();
             let first_of_stream = model.cluster.audit.values().next();
             OlderRecords::Read(ReadRecords::new(records, first_of_stream))
         }
@@ -55,5 +55,5 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
         Err(error) => OlderRecords::Failed(error_with_hint(&error)),
     };
     model.refresh_progress();
-    model.needs(Rebuild::Rows);
+    model.request_rebuild(Rebuild::Rows);
 }

@@ -19,14 +19,15 @@ pub fn observe(model: &mut Model, message: &WatchMessage) {
     match &message.body {
         Some(watch_message::Body::Snapshot(snapshot)) => {
             if snapshot.left_out.as_ref().is_some_and(|left_out| left_out.all > 0) {
-                model.unread = Some(UnreadSecrets { snapshot_index: message.index, ..UnreadSecrets::default() });
+                model.unread_secrets =
+                    Some(UnreadSecrets { snapshot_index: message.index, ..UnreadSecrets::default() });
                 request_next_page(model);
             } else {
-                model.unread = None;
+                model.unread_secrets = None;
             }
         }
         Some(watch_message::Body::Changes(changes)) => {
-            let Some(unread) = &mut model.unread else { return };
+            let Some(unread) = &mut model.unread_secrets else { return };
             for change in &changes.changes {
                 if let Some(change::Action::Removed(key)) = &change.action
                     && key.kind() == Kind::Secret
@@ -41,11 +42,11 @@ pub fn observe(model: &mut Model, message: &WatchMessage) {
 
 /// Requests the next page, if secrets are still unread. The response to any earlier request will be ignored.
 pub fn request_next_page(model: &mut Model) {
-    let Some(unread) = &model.unread else { return };
+    let Some(unread) = &model.unread_secrets else { return };
     let after = unread.after.clone();
     let request = ListRequest { kind: Kind::Secret.into(), stale: true, limit: PAGE_SIZE, after, ..Default::default() };
     let request_id = model.call(Call::List(request));
-    if let Some(unread) = &mut model.unread {
+    if let Some(unread) = &mut model.unread_secrets {
         unread.request_id = Some(request_id);
     }
 }
@@ -58,18 +59,18 @@ pub fn tick(model: &mut Model) {
 }
 
 pub fn awaits(model: &Model, request_id: RequestId) -> bool {
-    model.unread.as_ref().is_some_and(|unread| unread.request_id == Some(request_id))
+    model.unread_secrets.as_ref().is_some_and(|unread| unread.request_id == Some(request_id))
 }
 
 /// Adds a page of secrets to the view, and requests the next page unless this was the last one.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
-    let Some(mut unread) = model.unread.take() else { return };
+    let Some(mut unread) = model.unread_secrets.take() else { return };
     unread.request_id = None;
     let page = match response {
         Ok(Response::Listed(page)) if page.index >= unread.snapshot_index => page,
         // The request has failed or the page is too old. The next tick repeats the request.
         _ => {
-            model.unread = Some(unread);
+            model.unread_secrets = Some(unread);
             return;
         }
     };
@@ -85,13 +86,13 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
         model.cluster.left_out = SecretsLeftOut::default();
     } else {
         subtract_from_left_out(model, &added_ids);
-        model.unread = Some(unread);
+        model.unread_secrets = Some(unread);
         request_next_page(model);
     }
 
-    model.cluster_moved = true;
+    model.cluster_changed = true;
     // Draw the first page at once, because the user may be looking at an empty list.
-    model.wants_frame(if is_first_page { Dirty::Now } else { Dirty::Background });
+    model.request_frame(if is_first_page { Dirty::Now } else { Dirty::Background });
 }
 
 /// Adds the secrets of a page to the view, and returns their ids. Skips those that the watch stream has delivered or

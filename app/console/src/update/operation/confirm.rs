@@ -17,15 +17,15 @@ pub fn run(model: &mut Model) {
     if plan::reload_if_subject_changed(model) {
         return;
     }
-    let is_read_only = model.read_only();
-    let request_id = model.request_id();
+    let is_read_only = model.is_read_only();
+    let request_id = model.new_request_id();
     let Some(page) = &mut model.operation else { return };
     if let Some(reason) = refusal_reason(page, is_read_only, model.now_ms) {
         page.last_key = LastKey::RefusedRun;
         focus_missing_input(page);
         // Plan again, because the user may have corrected the file or the cluster since the plan was refused.
         if page.is_refused() {
-            page.path = None;
+            page.path_lookup = None;
             plan::replan(model);
             paths::request_lookup(model);
         }
@@ -35,15 +35,15 @@ pub fn run(model: &mut Model) {
     let (Ok(operation), Some(page_plan)) = (&mut page.operation, &mut page.plan) else { return };
     // Drop the requests that the plan has left out.
     for (index, request) in std::mem::take(&mut operation.requests).into_iter().enumerate() {
-        if !page_plan.left_out.contains(&index) {
+        if !page_plan.skipped_requests.contains(&index) {
             operation.requests.push(request);
         }
     }
-    page_plan.left_out.clear();
+    page_plan.skipped_requests.clear();
 
-    let stage = page_plan.confirmed.clone();
+    let stage = page_plan.stage_after_confirmation.clone();
     let job = Job { requests: operation.requests.clone(), input: plan::standard_input(&page.page), stage };
-    page.sent = Some(request_id);
+    page.running_job = Some(request_id);
     page.note = Some((Level::Info, "the command is running; esc leaves it running".to_owned()));
     model.effects.push(Effect::Run(request_id, job));
 }
@@ -51,7 +51,7 @@ pub fn run(model: &mut Model) {
 /// Runs an operation without a page or a confirmation. Use it only for a command that changes nothing, or for a change
 /// that the same key undoes.
 pub fn run_unconfirmed(model: &mut Model, operation: Operation) {
-    let request_id = model.request_id();
+    let request_id = model.new_request_id();
     let job = Job { requests: operation.requests.clone(), input: None, stage: Stage::Run(None) };
     model.effects.push(Effect::Run(request_id, job));
     model.detached_jobs.push(DetachedJob { request_id, operation });
@@ -63,7 +63,7 @@ fn refusal_reason(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Opti
     if is_read_only && operation.changes {
         return Some("this session is read-only".to_owned());
     }
-    if let Some((_, error)) = page.taken_path() {
+    if let Some((_, error)) = page.existing_file_error() {
         return Some(error);
     }
     if page.lacks_value() {
@@ -79,8 +79,8 @@ fn refusal_reason(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Opti
     if page.is_refused() {
         return Some("this command cannot run now; see the reason below".to_owned());
     }
-    if page.needs_name() {
-        let name = page_plan.name();
+    if page.needs_name_confirmation() {
+        let name = page_plan.confirmation_name();
         let typed_name = page.confirmation.text().trim();
         if typed_name.is_empty() {
             return Some(format!("type {name}, and press enter"));
@@ -97,12 +97,12 @@ fn refusal_reason(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Opti
 
 /// After a refused confirmation, moves the focus to the field that the user has to fill in or correct.
 fn focus_missing_input(page: &mut OperationPage) {
-    if let Some((position, _)) = page.taken_path() {
+    if let Some((position, _)) = page.existing_file_error() {
         page.page.form.focus = position;
-    } else if page.needs_name() {
+    } else if page.needs_name_confirmation() {
         // The field for the name comes after all fields of the form.
-        page.page.form.focus = page.page.form.visible().len();
+        page.page.form.focus = page.page.form.visible_indexes().len();
     } else if page.operation.is_ok() && page.page.passphrase_problem().is_some() {
-        page.page.form.ask_again();
+        page.page.form.reset_hidden_fields();
     }
 }

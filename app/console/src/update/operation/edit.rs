@@ -7,12 +7,12 @@ use crate::effect::{EditorError, Effect, RequestId};
 use crate::keymap::{self, Context};
 use crate::model::{Dirty, Editing, Level, Model, OperationPage};
 use crate::operations::catalog::{edit_config, edit_service};
-use crate::operations::{Call, ConsoleChange, Edited, EditedConfig, PageError, Response};
+use crate::operations::{Call, ConsoleChange, EditedConfig, EditedService, PageError, Response};
 use crate::rows::selection;
 use crate::update::feed;
 
 pub fn open_selected_service(model: &mut Model) {
-    match selection::service(model).map(edit_service::begin) {
+    match selection::service(model).map(edit_service::begin_edit) {
         Some(Ok(edited)) => open_service(model, edited),
         Some(Err(error)) => model.show_message(Level::Warn, error.to_string()),
         None => model.show_message(Level::Warn, PageError::NoServiceSelected.to_string()),
@@ -38,7 +38,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(Editing::Reading(_, id)) = model.editing.take() else { return };
     match response {
         // If the user has opened a page meanwhile, do not start the editor: it would receive the keys for that page.
-        Ok(Response::Config(config)) if matches!(keymap::context(model), Context::List(_)) => {
+        Ok(Response::Config(config)) if matches!(keymap::current_context(model), Context::List(_)) => {
             let edited = EditedConfig { id, version: config.version, before: config.data.clone(), text: config.data };
             open_config(model, edited);
         }
@@ -62,7 +62,7 @@ pub fn reopen(model: &mut Model) {
     }
 }
 
-fn open_service(model: &mut Model, edited: Edited) {
+fn open_service(model: &mut Model, edited: EditedService) {
     model.effects.push(Effect::Edit("service.yml", edited.text.clone()));
     model.editing = Some(Editing::Service(edited));
 }
@@ -74,14 +74,14 @@ fn open_config(model: &mut Model, edited: EditedConfig) {
 
 /// Opens the page that applies the edited text, unless the editor has failed or the text is unchanged.
 pub fn on_editor_closed(model: &mut Model, response: Result<Vec<u8>, EditorError>) {
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
     let Some(editing) = model.editing.take() else { return };
     let text = match response {
         Ok(text) => text,
         Err(error) => return model.show_message(Level::Bad, error.to_string()),
     };
     let page = match editing {
-        Editing::Service(before) if text != before.text => edit_service::page(Edited { text, ..before }),
+        Editing::Service(before) if text != before.text => edit_service::page(EditedService { text, ..before }),
         Editing::Config(before) if text != before.text => {
             edit_config::page(EditedConfig { text, ..before }, &model.cluster)
         }

@@ -12,7 +12,7 @@ pub fn advance(page: &mut OperationPage) {
     }
     let can_run = page.operation.is_ok() && !page.is_refused();
     let previous_focus = page.page.form.focus;
-    page.page.form.go_on(can_run);
+    page.page.form.focus_next_required(can_run);
     return_to_hidden_input(page, previous_focus);
 
     let is_stuck_in_text_field = page.page.form.focus == previous_focus && page.page.form.takes_text();
@@ -32,13 +32,15 @@ fn return_to_hidden_input(page: &mut OperationPage, previous_focus: usize) {
     } else {
         return;
     };
-    let Some(position) = field.place(&page.page.form) else { return };
+    let Some(position) = field.visible_position(&page.page.form) else { return };
     if position >= page.page.form.focus {
         return;
     }
 
-    let is_repeated_passphrase =
-        page.page.passphrase().is_some_and(|fields| fields.repeated.place(&page.page.form) == Some(position));
+    let is_repeated_passphrase = page
+        .page
+        .passphrase()
+        .is_some_and(|fields| fields.repeated.visible_position(&page.page.form) == Some(position));
     page.page.form.focus = position;
     // The user cannot see the repeated passphrase to correct it, so it has to be typed again.
     if is_repeated_passphrase {
@@ -50,10 +52,10 @@ fn return_to_hidden_input(page: &mut OperationPage, previous_focus: usize) {
 
 /// After a command has failed, moves the focus to its hidden input. If that input is the likely cause, it is wiped.
 pub fn after_failure(page: &mut OperationPage) {
-    if page.page.suspects_value {
-        page.page.form.ask_again();
+    if page.page.retype_value_on_failure {
+        page.page.form.reset_hidden_fields();
     } else if let Some(field) = page.page.value_field()
-        && let Some(position) = field.place(&page.page.form)
+        && let Some(position) = field.visible_position(&page.page.form)
     {
         page.page.form.focus = position;
     }

@@ -4,23 +4,23 @@ use wardroom_api::v1::Grant;
 
 use crate::model::{Level, ListId, Model};
 use crate::operations::catalog::grant_secret;
-use crate::operations::{Edit, Pair};
+use crate::operations::{GrantCell, GrantEdit};
 use crate::rows::lists;
 
-fn selected_pair(model: &Model) -> Option<Pair> {
+fn selected_pair(model: &Model) -> Option<GrantCell> {
     let (service, secret) = lists::services::grants::selected_pair(model)?;
-    Some(Pair::new(&service.id, &secret.id))
+    Some(GrantCell::new(&service.id, &secret.id))
 }
 
 /// Whether the cluster currently grants the pair's secret to the pair's service.
-fn is_granted(model: &Model, pair: &Pair) -> bool {
+fn is_granted(model: &Model, pair: &GrantCell) -> bool {
     let Some(service) = model.cluster.services.get(&pair.service_id) else { return false };
     let Some(spec) = &service.spec else { return false };
     spec.grants.iter().any(|grant| grant.secret_id == pair.secret_id)
 }
 
 /// A grant with default values: readable by all users in the task, in a file with the secret's name.
-fn default_grant(model: &Model, pair: &Pair) -> Grant {
+fn default_grant(model: &Model, pair: &GrantCell) -> Grant {
     let name = model.cluster.secrets.get(&pair.secret_id).map(|secret| secret.name.clone()).unwrap_or_default();
     Grant {
         secret_id: pair.secret_id.clone(),
@@ -41,8 +41,8 @@ pub fn toggle(model: &mut Model) {
 }
 
 /// Stages the removal of the grant if it exists, or else its addition.
-fn stage_opposite(model: &mut Model, pair: Pair) {
-    let edit = if is_granted(model, &pair) { Edit::Remove } else { Edit::Add(default_grant(model, &pair)) };
+fn stage_opposite(model: &mut Model, pair: GrantCell) {
+    let edit = if is_granted(model, &pair) { GrantEdit::Remove } else { GrantEdit::Add(default_grant(model, &pair)) };
     model.staged.insert(pair, edit);
 }
 
@@ -54,8 +54,9 @@ pub fn toggle_column(model: &mut Model) {
     let is_selected_granted = is_granted(model, &selected);
     let was_staged = model.staged.contains_key(&selected);
 
-    let pairs = services.keys.iter().map(|service_id| Pair::new(service_id, &selected.secret_id));
-    let pairs_in_same_state: Vec<Pair> = pairs.filter(|pair| is_granted(model, pair) == is_selected_granted).collect();
+    let pairs = services.keys.iter().map(|service_id| GrantCell::new(service_id, &selected.secret_id));
+    let pairs_in_same_state: Vec<GrantCell> =
+        pairs.filter(|pair| is_granted(model, pair) == is_selected_granted).collect();
     for pair in pairs_in_same_state {
         if was_staged {
             model.staged.remove(&pair);
@@ -97,12 +98,12 @@ pub fn drop_outdated_marks(model: &mut Model) {
 }
 
 /// Whether the service and the secret still exist, and the staged edit would still change something.
-fn is_still_applicable(model: &Model, pair: &Pair, edit: &Edit) -> bool {
+fn is_still_applicable(model: &Model, pair: &GrantCell, edit: &GrantEdit) -> bool {
     if !model.cluster.services.contains_key(&pair.service_id) || !model.cluster.secrets.contains_key(&pair.secret_id) {
         return false;
     }
     match edit {
-        Edit::Add(_) => !is_granted(model, pair),
-        Edit::Remove => is_granted(model, pair),
+        GrantEdit::Add(_) => !is_granted(model, pair),
+        GrantEdit::Remove => is_granted(model, pair),
     }
 }

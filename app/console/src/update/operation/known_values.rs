@@ -19,7 +19,7 @@ fn single_command_args(operation: &Operation) -> Vec<&str> {
 /// If the operation has removed an operator, returns the page that rotates the values which that operator could read.
 pub fn rotation_page(operation: &Operation) -> Option<Page> {
     let ["operator", "rm", name] = single_command_args(operation)[..] else { return None };
-    Some(Page::of_line(["operator", "exposure", "--rotate", name].map(str::to_owned).to_vec()))
+    Some(Page::from_line(["operator", "exposure", "--rotate", name].map(str::to_owned).to_vec()))
 }
 
 /// Returns a plan that lists the values which have to be rotated manually, if the operation is `operator exposure
@@ -27,10 +27,10 @@ pub fn rotation_page(operation: &Operation) -> Option<Page> {
 pub fn manual_plan(operation: &Operation, view: &ClusterView, now_ms: i64) -> Option<Plan> {
     let ["operator", "exposure", "--rotate", name] = single_command_args(operation)[..] else { return None };
     let mut plan = Plan::new(format!("The values that {name} could read"), "rotate them", name);
-    let past_access = PastAccess::of(name, history(view), former_operators(view), now_ms);
+    let past_access = PastAccess::for_operator(name, history(view), former_operators(view), now_ms);
     for secret in view.secrets.values() {
-        if let Some(knowledge) = past_access.of_current(secret) {
-            plan.step(PlanAction::Keep, &secret.name, format!("{name} {}", knowledge.words()));
+        if let Some(knowledge) = past_access.knowledge_of_current(secret) {
+            plan.step(PlanAction::Keep, &secret.name, format!("{name} {}", knowledge.text()));
         }
     }
     if plan.effects.steps.is_empty() {

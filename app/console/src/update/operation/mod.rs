@@ -32,10 +32,10 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
     if let Err(error) = id.check_supported(&model.cluster, model.is_demo) {
         return model.show_message(Level::Info, error.to_string());
     }
-    let selected = selection::all(model);
-    let page = if lesson_expects_former_page(model, id) { id.former_page(&selected) } else { id.page(&selected) };
+    let selected = selection::operation_targets(model);
+    let page = if lesson_expects_former_page(model, id) { id.legacy_page(&selected) } else { id.page(&selected) };
     match page {
-        Ok(page) if id == OperationId::PauseOrResumeRotation => match Operation::of_lines(page.lines()) {
+        Ok(page) if id == OperationId::PauseOrResumeRotation => match Operation::from_lines(page.command_lines()) {
             Ok(operation) => run_unconfirmed(model, operation),
             Err(error) => model.show_message(Level::Warn, error.to_string()),
         },
@@ -47,7 +47,7 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
 /// Whether a lesson is demonstrating keys that may have been written for this page as it was in an earlier release.
 fn lesson_expects_former_page(model: &Model, id: OperationId) -> bool {
     let Some(lesson_state) = &model.lesson_state else { return false };
-    let is_demonstrating = !lesson_state.typing.is_empty();
+    let is_demonstrating = !lesson_state.pending_keys.is_empty();
     is_demonstrating && (lesson_state.lesson.format == Format::First || id == OperationId::GrantSecret)
 }
 
@@ -58,8 +58,8 @@ pub fn open(model: &mut Model, page: Page) {
     let operation = plan::to_operation(model, &page);
     let mut page = OperationPage::new(page, operation);
     // If a name has to be typed to confirm, start in its field. Anywhere else, its letters would act as commands.
-    if page.needs_name() {
-        page.page.form.focus = page.page.form.visible().len();
+    if page.needs_name_confirmation() {
+        page.page.form.focus = page.page.form.visible_indexes().len();
     }
     model.operation = Some(Box::new(page));
     plan::refresh(model);
@@ -76,10 +76,10 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     }
     let Some(page) = &mut model.operation else { return };
 
-    let is_stray = key.typed().is_some() && continues_stray_text(page, action);
+    let is_stray = key.typed_char().is_some() && continues_stray_text(page, action);
     page.last_key = LastKey::Other;
     let wants_editor = reopens_editor(page, action);
-    let is_input = key.typed().is_some_and(|letter| page.takes_letter(letter, action == Some(Action::Run)));
+    let is_input = key.typed_char().is_some_and(|letter| page.takes_letter(letter, action == Some(Action::Run)));
     let action = if is_input { None } else { action };
 
     let must_warn = page.warns_before_leaving();
@@ -90,7 +90,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
         }
         return close(model);
     }
-    if page.sent.is_some() {
+    if page.running_job.is_some() {
         return;
     }
     if is_stray {
@@ -124,20 +124,20 @@ fn handle_form_key(model: &mut Model, action: Option<Action>, key: Key) {
         Some(Action::Next) => {
             let has_completed_path = key.code == Code::Tab && paths::complete(page);
             if !has_completed_path {
-                page.page.form.step(true);
+                page.page.form.move_focus(true);
             }
         }
-        Some(Action::Previous) => page.page.form.step(false),
-        Some(Action::PageDown) => page.top = (page.top + SCROLL_LINES).min(page.last_top),
+        Some(Action::Previous) => page.page.form.move_focus(false),
+        Some(Action::PageDown) => page.top = (page.top + SCROLL_LINES).min(page.max_top),
         Some(Action::PageUp) => page.top = page.top.saturating_sub(SCROLL_LINES),
         Some(Action::Clear) if is_typing_name => page.confirmation.clear(),
         Some(Action::Clear) => page.page.form.clear(),
-        _ if is_typing_name => page.confirmation.input(key),
+        _ if is_typing_name => page.confirmation.handle_key(key),
         _ => {
-            if key.typed().is_some_and(|character| !page.page.form.takes(character)) {
+            if key.typed_char().is_some_and(|character| !page.page.form.accepts_character(character)) {
                 return refuse_stray_character(page);
             }
-            if let Err(error) = page.page.form.key(key) {
+            if let Err(error) = page.page.form.handle_key(key) {
                 page.note = Some((Level::Warn, error.to_string()));
             }
         }
@@ -158,7 +158,7 @@ fn continues_stray_text(page: &OperationPage, action: Option<Action>) -> bool {
         // The refused key was the first letter of a word, unless the user repeats it or goes on to correct the input.
         LastKey::RefusedRun => !is_run_key && !reopens_editor(page, action) && !page.takes_text(),
         // On the choice above a value, users often start to type the value one field too early.
-        LastKey::MovedFocus => is_run_key && page.page.form.chooses_value() && !page.takes_text(),
+        LastKey::MovedFocus => is_run_key && page.page.form.is_on_value_source_choice() && !page.takes_text(),
         LastKey::Other => false,
     }
 }
@@ -171,7 +171,7 @@ fn reopens_editor(page: &OperationPage, action: Option<Action>) -> bool {
 /// would need again after a failure.
 fn can_digit_close_running_page(model: &Model) -> bool {
     let Some(page) = &model.operation else { return false };
-    page.sent.is_some() && !page.page.form.has_typed_input() && page.page.console_change.is_none()
+    page.running_job.is_some() && !page.page.form.has_typed_input() && page.page.console_change.is_none()
 }
 
 /// Drops a character that no field accepts, with a warning. The following characters are dropped too, until the user
@@ -195,7 +195,7 @@ fn copy_command_lines(model: &mut Model) {
     if !page.has_command_line() {
         return show_warning(model, "there is no single equivalent command");
     }
-    let lines = model.options.advice.complete(&page.page.shell().join("\n"));
+    let lines = model.options.advice.add_options(&page.page.shell_commands().join("\n"));
     model.show_message(Level::Info, "the command was sent to the terminal's clipboard, if it has one");
     model.effects.push(Effect::Copy(lines));
 }
@@ -204,7 +204,7 @@ fn copy_command_lines(model: &mut Model) {
 fn close(model: &mut Model) {
     let Some(mut page) = model.operation.take() else { return };
     page.wipe();
-    if let (Some(request_id), Ok(operation)) = (page.sent, page.operation) {
+    if let (Some(request_id), Ok(operation)) = (page.running_job, page.operation) {
         model.detached_jobs.push(DetachedJob { request_id, operation });
     }
 }
@@ -212,7 +212,7 @@ fn close(model: &mut Model) {
 /// Pastes text into the form. The name that confirms a change cannot be pasted.
 pub fn paste(model: &mut Model, text: &str) {
     let Some(page) = &mut model.operation else { return };
-    if page.sent.is_some() {
+    if page.running_job.is_some() {
         return;
     }
     page.note = if page.name_to_confirm().is_some() {
@@ -235,9 +235,9 @@ pub fn show_warning(model: &mut Model, text: impl Into<String>) {
 /// Shows the progress of a long job, such as a backup or a change of many objects, if its page is still open.
 pub fn show_progress(model: &mut Model, request_id: RequestId, text: String) {
     if let Some(page) = &mut model.operation
-        && page.sent == Some(request_id)
+        && page.running_job == Some(request_id)
     {
         page.note = Some((Level::Info, text));
-        model.wants_frame(Dirty::Background);
+        model.request_frame(Dirty::Background);
     }
 }

@@ -9,23 +9,23 @@ use crate::operations::form::PathUse;
 pub fn request_lookup(model: &mut Model) {
     let Some(page) = &model.operation else { return };
     let Some(path) = page.page.form.focused_path() else { return };
-    let is_requested = page.path.as_ref().is_some_and(|lookup| lookup.typed_path == path);
+    let is_requested = page.path_lookup.as_ref().is_some_and(|lookup| lookup.typed_path == path);
     if path.is_empty() || is_requested {
         return;
     }
 
     let typed_path = path.to_owned();
-    let request_id = model.request_id();
-    model.effects.push(Effect::LookAtPath(request_id, typed_path.clone()));
+    let request_id = model.new_request_id();
+    model.effects.push(Effect::LookUpPath(request_id, typed_path.clone()));
     if let Some(page) = &mut model.operation {
-        page.path = Some(PathLookup { typed_path, request_id, info: None });
+        page.path_lookup = Some(PathLookup { typed_path, request_id, info: None });
     }
 }
 
 /// Stores the result of a lookup. If the default name for a new file already exists, proposes one with a timestamp.
 pub fn on_lookup_result(model: &mut Model, request_id: RequestId, info: PathInfo) {
     let Some(page) = &mut model.operation else { return };
-    let Some(lookup) = &mut page.path else { return };
+    let Some(lookup) = &mut page.path_lookup else { return };
     if lookup.request_id != request_id {
         return;
     }
@@ -36,7 +36,7 @@ pub fn on_lookup_result(model: &mut Model, request_id: RequestId, info: PathInfo
     lookup.info = Some(info);
 
     let has_form_changed = needs_other_name && form.propose(&with_timestamp(&lookup.typed_path, model.now_ms));
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
     if has_form_changed {
         super::plan::refresh(model);
     }
@@ -55,7 +55,7 @@ fn with_timestamp(name: &str, now_ms: i64) -> String {
 /// already names a file or has no completions.
 pub fn complete(page: &mut OperationPage) -> bool {
     let Some(path) = page.page.form.focused_path() else { return false };
-    let Some(PathInfo { file: Err(_), names }) = page.found_at(path) else { return false };
+    let Some(PathInfo { file: Err(_), names }) = page.path_info(path) else { return false };
     let (Some(first), Some(last)) = (names.first(), names.last()) else { return false };
 
     // The names are sorted, so the prefix that the first and the last one share is common to all.
@@ -66,7 +66,7 @@ pub fn complete(page: &mut OperationPage) -> bool {
         None => "",
     };
     let completed_path = format!("{directory}{common_prefix}");
-    page.page.form.set_focused(&completed_path);
+    page.page.form.set_focused_text(&completed_path);
     true
 }
 
@@ -74,9 +74,9 @@ pub fn complete(page: &mut OperationPage) -> bool {
 pub fn focused_path_error(page: &OperationPage) -> Option<String> {
     let path = page.page.form.focused_path()?;
     let path_use = page.page.form.focused_path_use()?;
-    match (path_use, &page.found_at(path)?.file) {
+    match (path_use, &page.path_info(path)?.file) {
         (PathUse::Existing, Err(error)) => Some(error.to_string()),
-        (PathUse::New, Ok(_)) => page.taken_path().map(|(_, error)| error),
+        (PathUse::New, Ok(_)) => page.existing_file_error().map(|(_, error)| error),
         _ => None,
     }
 }

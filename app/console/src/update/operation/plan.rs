@@ -10,7 +10,7 @@ use crate::effect::Effect;
 use crate::model::operation::{LastKey, OperationPage};
 use crate::model::{Dirty, Model};
 use crate::operations::catalog::{edit_config, edit_service, grant_secret, typed};
-use crate::operations::{ConsoleChange, Job, Operation, OperationError, Origin, Page, ShownPlan, Subject};
+use crate::operations::{CombinedPlan, ConsoleChange, Job, Operation, OperationError, Origin, Page, Subject};
 use crate::rows::selection;
 
 /// Converts the filled-in page to an operation.
@@ -20,12 +20,12 @@ pub fn to_operation(model: &Model, page: &Page) -> Result<Operation, OperationEr
         return Err(OperationError::Outdated(subject.name().to_owned()));
     }
     match &page.console_change {
-        Some(ConsoleChange::Staged) => Ok(grant_secret::staged(&model.staged)),
+        Some(ConsoleChange::Staged) => Ok(grant_secret::staged_operation(&model.staged)),
         Some(ConsoleChange::Edited(edited)) => edit_service::operation(edited, view),
         Some(ConsoleChange::Config(edited)) => edit_config::operation(edited, view),
         None => {
             page.check()?;
-            Operation::of_lines(page.lines()).map_err(|error| error.in_form(&page.form))
+            Operation::from_lines(page.command_lines()).map_err(|error| error.with_field_label(&page.form))
         }
     }
 }
@@ -34,7 +34,7 @@ pub fn to_operation(model: &Model, page: &Page) -> Result<Operation, OperationEr
 pub fn standard_input(page: &Page) -> Option<Confidential> {
     match &page.console_change {
         Some(ConsoleChange::Config(edited)) => Some(Confidential::new(edited.text.clone())),
-        _ => page.input(),
+        _ => page.hidden_input(),
     }
 }
 
@@ -49,7 +49,7 @@ pub fn refresh(model: &mut Model) {
 
     let is_incomplete = matches!(page.operation, Err(OperationError::Form(_))) || page.page.check().is_err();
     // While planning is deferred, the plan always counts as outdated: its input may change although the lines do not.
-    if page.page.lines() != page.lines || is_incomplete || page.plan_waits() {
+    if page.page.command_lines() != page.lines || is_incomplete || page.is_planning_deferred() {
         replan(model);
     } else {
         request_plan_if_needed(model);
@@ -61,12 +61,12 @@ pub fn refresh(model: &mut Model) {
 pub fn replan(model: &mut Model) {
     let Some(mut page) = model.operation.take() else { return };
     page.operation = to_operation(model, &page.page);
-    page.lines = page.page.lines();
+    page.lines = page.page.command_lines();
     page.is_plan_outdated = true;
     if let Some((_, has_input_changed)) = &mut page.planning {
         *has_input_changed = true;
     }
-    page.printed.clear();
+    page.failure_output.clear();
     page.top = 0;
     model.operation = Some(page);
     request_plan_if_needed(model);
@@ -75,17 +75,17 @@ pub fn replan(model: &mut Model) {
 /// Starts the job that computes a plan, if the current plan is outdated. Only one such job runs at a time, however fast
 /// the user types.
 fn request_plan_if_needed(model: &mut Model) {
-    let request_id = model.request_id();
+    let request_id = model.new_request_id();
     let Some(page) = &mut model.operation else { return };
     let Ok(operation) = &page.operation else { return };
     if !page.is_plan_outdated || page.planning.is_some() {
         return;
     }
     if !operation.has_plan() {
-        let plan = ShownPlan::without_effects(operation, &page.page.title(), page.page.verb);
+        let plan = CombinedPlan::without_effects(operation, &page.page.title(), page.page.verb);
         return page.set_plan(plan, &model.cluster, model.now_ms);
     }
-    if page.plan_waits() {
+    if page.is_planning_deferred() {
         return;
     }
 
@@ -114,7 +114,7 @@ pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
         plans.push(plan);
         notes.clear();
     }
-    let plan = ShownPlan::new(transcripts, operation, &page.page.title(), &model.cluster);
+    let plan = CombinedPlan::new(transcripts, operation, &page.page.title(), &model.cluster);
     page.set_plan(plan, &model.cluster, model.now_ms);
 }
 
@@ -122,7 +122,7 @@ pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
 /// shows an error instead. Returns whether an object has changed.
 pub fn reload_if_subject_changed(model: &mut Model) -> bool {
     let Some(page) = &model.operation else { return false };
-    if page.sent.is_some() {
+    if page.running_job.is_some() {
         return false;
     }
     let Some(subject) = page.page.changed_subject(&model.cluster) else { return false };
@@ -132,7 +132,7 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
 
     let name = subject.name().to_owned();
     let reloaded_page = reload_page(model, &page.page);
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
     let Some(reloaded_page) = reloaded_page else {
         replan(model);
         return true;
@@ -151,7 +151,7 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
 /// Builds a page again from the key or the command line that opened it. Returns `None` if that fails, or if the new
 /// page would act on other objects, as it would after a removal has moved the selection to another row.
 fn reload_page(model: &Model, page: &Page) -> Option<Page> {
-    let selected = selection::all(model);
+    let selected = selection::operation_targets(model);
     let new_page = match page.origin.as_ref()? {
         Origin::Key(id) => id.page(&selected).ok()?,
         Origin::Typed(args) => typed::page(args, &selected).ok()?,

@@ -9,9 +9,9 @@ use super::{focus, known_values, plan, show_warning};
 use crate::effect::RequestId;
 use crate::keymap::{self, Context};
 use crate::model::operation::Changed;
-use crate::model::overlay::{Reveal, RevealStage, TextPage, word};
+use crate::model::overlay::{Reveal, RevealStage, TextPage, validate_token};
 use crate::model::{Dirty, FollowedChanges, Level, Model, Overlay, RevealKind, ScreenId};
-use crate::operations::{ConsoleChange, Operation, in_cluster, one_line};
+use crate::operations::{ConsoleChange, Operation, format_cluster_error, format_error_line};
 use crate::theme::Tone;
 use crate::update::{lock, navigation};
 use crate::widgets::{Text, dim, plain, styled, wrap};
@@ -24,7 +24,7 @@ const RUNNER_TOKEN_REVEAL_MS: i64 = 300_000;
 
 /// Handles the end of a job, which has run without a page, computed the plan of the open page, or run its change.
 pub fn on_job_finished(model: &mut Model, request_id: RequestId, transcripts: Vec<Transcript>) {
-    model.wants_frame(Dirty::Now);
+    model.request_frame(Dirty::Now);
     let mut errors = transcripts.iter().filter_map(|transcript| transcript.error.as_ref());
     let is_manager_locked = errors.any(|error| error.exit == Exit::Locked);
 
@@ -34,7 +34,7 @@ pub fn on_job_finished(model: &mut Model, request_id: RequestId, transcripts: Ve
     } else if let Some(page) = &model.operation {
         if page.planning.is_some_and(|(planning_id, _)| planning_id == request_id) {
             plan::on_plan_computed(model, transcripts);
-        } else if page.sent == Some(request_id) {
+        } else if page.running_job == Some(request_id) {
             on_page_change_finished(model, transcripts);
         }
     }
@@ -80,7 +80,7 @@ fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
 /// then stays open, so that the user can correct its input.
 fn show_failure_on_page(model: &mut Model, transcript: &Transcript) -> bool {
     let Some(page) = &mut model.operation else { return false };
-    page.sent = None;
+    page.running_job = None;
     match (transcript.outcomes.as_slice(), &transcript.error) {
         ([Outcome::Leaks(leaks)], _) if !leaks.is_empty() => return false,
         ([Outcome::Leaks(_)], None) => {
@@ -113,9 +113,9 @@ fn show_error_on_page(model: &mut Model, transcript: &Transcript, error: &Report
     }
 
     if let Some(page) = &mut model.operation {
-        page.note = Some((Level::Bad, in_cluster(error, &model.cluster)));
-        page.printed = output_lines(transcript);
-        page.printed.extend(important_notes(&transcript.notes).map(|note| plain(note.line())));
+        page.note = Some((Level::Bad, format_cluster_error(error, &model.cluster)));
+        page.failure_output = output_lines(transcript);
+        page.failure_output.extend(important_notes(&transcript.notes).map(|note| plain(note.line())));
     }
 }
 
@@ -155,10 +155,10 @@ fn show_result(model: &mut Model, operation: &Operation, mut transcripts: Vec<Tr
     }
     match error {
         Some(error) if request_count > 1 => {
-            let text = format!("{success_count} of {request_count} are done. {}", one_line(&error));
+            let text = format!("{success_count} of {request_count} are done. {}", format_error_line(&error));
             model.show_message(Level::Bad, text);
         }
-        Some(error) => model.show_message(Level::Bad, one_line(&error)),
+        Some(error) => model.show_message(Level::Bad, format_error_line(&error)),
         None => {}
     }
 }
@@ -205,16 +205,16 @@ fn offer_unlock_key(model: &mut Model) {
         "the new key is active, and managers now require it: press y to show it"
     };
     let stage = RevealStage::Hidden(message.to_owned());
-    model.overlay = Some(Overlay::Shown(Reveal { what: RevealKind::UnlockKey, stage }));
+    model.overlay = Some(Overlay::Reveal(Reveal { kind: RevealKind::UnlockKey, stage }));
 }
 
 fn show_runner_token(model: &mut Model, token: Confidential) {
     let until_ms = model.now_ms.saturating_add(RUNNER_TOKEN_REVEAL_MS);
-    let stage = match word(Some(token)) {
+    let stage = match validate_token(Some(token)) {
         Some(text) => RevealStage::Open { text, address: String::new(), epoch: 0, until_ms },
         None => RevealStage::Hidden("the manager's response is not a token".to_owned()),
     };
-    model.overlay = Some(Overlay::Shown(Reveal { what: RevealKind::RunnerToken, stage }));
+    model.overlay = Some(Overlay::Reveal(Reveal { kind: RevealKind::RunnerToken, stage }));
 }
 
 /// Opens the Leak screen for the first leak, and lists all leaks in a message. Each leak is the name of a secret and a
@@ -234,13 +234,13 @@ fn show_leaks(model: &mut Model, leaks: &[(String, u32)]) {
 fn show_output(model: &mut Model, operation: &Operation, transcript: &Transcript) {
     let lines = output_lines(transcript);
     let notes = &transcript.notes;
-    let command_line = operation.line();
+    let command_line = operation.first_command_line();
 
     let needs_page = if let Some(error) = &transcript.error {
-        model.show_message(Level::Bad, one_line(error));
+        model.show_message(Level::Bad, format_error_line(error));
         !lines.is_empty()
     } else if lines.len() == 1 && notes.is_empty() {
-        model.show_message(Level::Good, lines[0].string());
+        model.show_message(Level::Good, lines[0].to_plain_string());
         false
     } else {
         model.show_message(Level::Good, format!("done: {command_line}"));
@@ -258,7 +258,7 @@ fn show_text_page(model: &mut Model, title: String, mut lines: Vec<Text>, notes:
         let tone = if note.level == NoteLevel::Warning { Tone::Warning } else { Tone::Plain };
         lines.extend(wrap(&note.text, width).into_iter().map(|line| styled(line, tone)));
     }
-    if matches!(keymap::context(model), Context::List(_) | Context::Text) {
+    if matches!(keymap::current_context(model), Context::List(_) | Context::Text) {
         model.overlay = Some(Overlay::Page(TextPage::new(title, lines)));
     }
 }
@@ -267,7 +267,7 @@ fn show_text_page(model: &mut Model, title: String, mut lines: Vec<Text>, notes:
 fn output_lines(transcript: &Transcript) -> Vec<Text> {
     let text = String::from_utf8_lossy(&transcript.printed.bytes);
     let mut lines: Vec<Text> = text.lines().take(LINES_MAX).map(|line| plain(line.replace('\t', "    "))).collect();
-    if transcript.is_cut || text.lines().count() > LINES_MAX {
+    if transcript.is_truncated || text.lines().count() > LINES_MAX {
         lines.push(dim("the output is too long for the console; run the command in a shell to see all of it"));
     }
     lines

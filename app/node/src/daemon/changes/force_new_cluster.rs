@@ -6,12 +6,12 @@ use std::time::Duration;
 use wardroom_api::v1;
 use wardroom_ca::{JoinToken, NodeTls};
 use wardroom_keys::{MasterKey, Random, SecretBytes};
-use wardroom_manager::backup::{self, BackupKey, Opened};
+use wardroom_manager::backup::{self, BackupKey, DecryptedBackup};
 use wardroom_manager::issuer::Issuer;
 use wardroom_manager::state::State;
 use wardroom_manager::state::command::{Actor, Command};
 use wardroom_manager::state::model::node::{Node as StateNode, Role};
-use wardroom_manager::{Manager, NewClusterSource, force_new_cluster, open_root};
+use wardroom_manager::{Manager, NewClusterSource, decrypt_root, force_new_cluster};
 
 use super::init::{Addresses, ListenPort, init_response, restored_keyring};
 use super::resume::start_agent;
@@ -189,7 +189,7 @@ impl Supervisor {
         let key = backup_key(restore.head)?;
         let file = restore.file;
         // Decrypting with a passphrase takes about a second, so it runs on a separate thread.
-        let decryption = tokio::task::spawn_blocking(move || backup::open(&file, &key));
+        let decryption = tokio::task::spawn_blocking(move || backup::read(&file, &key));
         let backup = match self.unless_stopped(decryption).await? {
             Ok(Ok(backup)) => backup,
             Ok(Err(error)) => return Err(Refusal::invalid(error.to_string())),
@@ -207,7 +207,7 @@ impl Supervisor {
     /// gets a new id, and a certificate from the cluster's own root.
     async fn create_from_backup(
         &mut self,
-        backup: Opened,
+        backup: DecryptedBackup,
         addresses: &Addresses,
         actor: &Actor,
     ) -> Result<v1::RestoreResponse, Refusal> {
@@ -239,7 +239,7 @@ impl Supervisor {
         let source = NewClusterSource::State(Box::new(backup.state));
         force_new_cluster(&config, keys.keyring(), &dependencies, source).await.map_err(|error| explain(&error))?;
 
-        let root = open_root(&master_key, &cluster).map_err(|error| explain(&error))?;
+        let root = decrypt_root(&master_key, &cluster).map_err(|error| explain(&error))?;
         let manager = self.start_first_manager(&manifest, &keys, &Issuer::new(root, &cluster)).await?;
         self.remove_other_managers(&manager, &manifest, actor).await?;
         tracing::warn!(cluster = manifest.cluster_id, index = response.index, "a cluster was restored from a backup");
@@ -251,7 +251,7 @@ impl Supervisor {
 /// Waits until `manager` is the leader. Returns `false` after a timeout, or if the manager stops.
 async fn becomes_leader_in_time(manager: &Manager) -> bool {
     let mut leadership = manager.leadership();
-    let elected = leadership.wait_for(|leadership| leadership.mine);
+    let elected = leadership.wait_for(|leadership| leadership.leads_here);
     matches!(tokio::time::timeout(ELECTION_TIMEOUT, elected).await, Ok(Ok(_)))
 }
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use wardroom_api::{PORT, v1};
 use wardroom_ca::{JoinToken, Root};
 use wardroom_keys::{Keyring, MasterKey, UnlockKey};
-use wardroom_manager::issuer::{Issuer, recorded};
+use wardroom_manager::issuer::{Issuer, to_certificate_record};
 use wardroom_manager::state::command::{Actor, Command, NewUnlockKey};
 use wardroom_manager::state::model::cluster::Cluster;
 use wardroom_manager::state::model::keys::FIRST_UNLOCK_KEY;
@@ -211,7 +211,7 @@ impl Supervisor {
     /// Builds the record of this node for the replicated state, with its current certificate.
     pub fn own_node_record(&self, manifest: &Manifest) -> Result<StateNode, Refusal> {
         let member = self.require_member()?;
-        let certificate = recorded(member.tls.facts(), member.tls.key_fingerprint());
+        let certificate = to_certificate_record(member.tls.certificate_info(), member.tls.key_fingerprint());
         Ok(new_node(manifest, &self.environment.hostname, certificate, self.environment.clock.now_ms()))
     }
 
@@ -250,7 +250,7 @@ impl Supervisor {
         let unlock_key = Some(NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() });
 
         self.propose(manager, actor, Command::SetLock { autolock: true, unlock_key, expected: None }).await?;
-        self.propose(manager, actor, Command::KeepUnlockKey { epoch }).await?;
+        self.propose(manager, actor, Command::ConfirmUnlockKey { epoch }).await?;
         Ok(v1::Confidential::new(key.text().expose().to_vec()))
     }
 
@@ -305,7 +305,7 @@ pub fn restored_keyring(
     let now_ms = environment.clock.now_ms();
     let cluster_id = &manifest.cluster_id;
     let node_id = &manifest.node_id;
-    let (epoch, Some(encrypted)) = state.keys().kept_unlock_key() else {
+    let (epoch, Some(encrypted)) = state.keys().confirmed_unlock_key() else {
         return Ok(Keyring::create(random, cluster_id, node_id, master_key, now_ms));
     };
     let unlock_key = master_key.decrypt_unlock_key(cluster_id, epoch, encrypted).map_err(|error| explain(&error))?;

@@ -105,7 +105,7 @@ impl Supervisor {
     fn check_can_join(&self) -> Result<Option<Manifest>, Refusal> {
         match &self.node {
             Node::None => Ok(None),
-            Node::Member(member) if !member.tls.facts().is_valid_at(self.environment.clock.now_ms()) => {
+            Node::Member(member) if !member.tls.certificate_info().is_valid_at(self.environment.clock.now_ms()) => {
                 Ok(Some(member.manifest.clone()))
             }
             Node::Locked { .. } => {
@@ -137,7 +137,7 @@ impl Supervisor {
         let files = self.load_own_files().map_err(Refusal::from)?;
         // This is a separate TLS configuration, so the running node does not start to trust the root.
         let tls = self.environment.tls(&files).map_err(Refusal::from)?;
-        if tls.trust(root_pem).is_ok() {
+        if tls.set_trusted_roots(root_pem).is_ok() {
             Ok(())
         } else {
             Err(Refusal::wrong_state(messages::ALREADY_IN_CLUSTER).into())
@@ -227,7 +227,7 @@ impl Supervisor {
 fn admission_error(failure: CallFailure) -> Refusal {
     match failure {
         CallFailure::Refused(status) => Refusal::from(status),
-        CallFailure::Unanswered(Obstacle::Unproven | Obstacle::OtherRoot, reason) => Refusal::wrong_state(reason),
+        CallFailure::Unanswered(Obstacle::Unverified | Obstacle::OtherRoot, reason) => Refusal::wrong_state(reason),
         other => Refusal::unreachable(format!("{other}. Nothing was changed on this machine; repeat the same command")),
     }
 }

@@ -67,7 +67,7 @@ impl Supervisor {
         }
 
         let manifest = member.manifest.clone();
-        let certificate_not_after_ms = member.tls.facts().not_after_ms;
+        let certificate_not_after_ms = member.tls.certificate_info().not_after_ms;
         if let Some(actor) = actor
             && let Some(manager) = member.manager.clone()
         {

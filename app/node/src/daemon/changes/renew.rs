@@ -3,7 +3,7 @@
 //! keeps running.
 
 use wardroom_agent::manager_client::CallFailure;
-use wardroom_agent::removal;
+use wardroom_agent::removal_message;
 use wardroom_api::v1;
 use wardroom_ca::{Identity, KeyRequest, NodeFiles, Role};
 use wardroom_keys::SecretBytes;
@@ -24,7 +24,7 @@ impl Supervisor {
         member.is_waiting_for_manager = false;
         let result = match response {
             Ok(response) => self.apply_renewal(key_request.key, response).await,
-            Err(CallFailure::Refused(status)) if removal(&status).is_some() => {
+            Err(CallFailure::Refused(status)) if removal_message(&status).is_some() => {
                 return self.handle_removal(status.message()).await;
             }
             Err(failure) => {
@@ -43,7 +43,7 @@ impl Supervisor {
     /// If this node is a manager whose certificate has expired or is not valid yet, it issues itself a new one.
     fn replace_invalid_certificate(&mut self) {
         let Node::Member(member) = &self.node else { return };
-        if !member.tls.facts().is_valid_at(self.environment.clock.now_ms()) {
+        if !member.tls.certificate_info().is_valid_at(self.environment.clock.now_ms()) {
             self.replace_refused_certificate();
         }
     }
@@ -63,7 +63,7 @@ impl Supervisor {
         } else {
             member.renewal_retry.reset();
         }
-        tracing::info!(role = role.unit(), "this node has a new certificate");
+        tracing::info!(role = role.organizational_unit(), "this node has a new certificate");
     }
 
     /// Installs the certificate that a manager has issued for `key`. If it has another role than the old one, demotes

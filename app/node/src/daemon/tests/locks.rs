@@ -243,7 +243,7 @@ async fn a_promoted_node_never_has_its_key_in_clear() {
     // The leader writes the record.
     wait_for_audit_record(&manager, "swarm.unlock", "w1", "with the key").await;
 
-    let both = |view: &ClusterView| view.managers.len() == 2 && view.lost_managers.is_empty();
+    let both = |view: &ClusterView| view.managers.len() == 2 && view.unreachable_managers.is_empty();
     manager.wait_for_view("both managers answer", both).await;
     manager.set_role(&id, v1::Role::Worker).await;
     let is_worker =

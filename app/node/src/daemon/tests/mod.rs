@@ -134,7 +134,7 @@ impl Machine {
 
     async fn list<T: ClusterObject>(&self) -> Result<Vec<T>, CallError> {
         let message = v1::ListRequest { kind: T::KIND.into(), ..v1::ListRequest::default() };
-        Ok(self.client.call(message).await?.objects.into_iter().filter_map(T::of).collect())
+        Ok(self.client.call(message).await?.objects.into_iter().filter_map(T::from_object).collect())
     }
 
     async fn nodes(&self) -> Result<Vec<v1::Node>, CallError> {
@@ -153,7 +153,7 @@ impl Machine {
         let mut view = ClusterView::default();
         let looking = async {
             while view.index == 0 || !condition(&view) {
-                if let FeedEvent::Message(message) = feed.event().await {
+                if let FeedEvent::Message(message) = feed.next_event().await {
                     view.apply(&message);
                 }
             }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use wardroom_api::v1;
 
-use super::fields::{At, Fields, read_located_text};
+use super::fields::{Fields, Located, read_located_text};
 use super::problem::Problems;
 use super::yaml_tree::{Entry, Node, Value};
 
@@ -35,7 +35,7 @@ pub struct Declaration<T> {
 #[derive(Debug, Default)]
 pub struct Compose {
     /// The stack name that the top-level `name:` specifies.
-    pub name: Option<At<String>>,
+    pub name: Option<Located<String>>,
     pub services: BTreeMap<String, Service>,
     pub secrets: BTreeMap<String, Secret>,
     pub configs: BTreeMap<String, Secret>,
@@ -44,13 +44,12 @@ pub struct Compose {
 }
 
 /// Reads the tree of a compose file into typed objects. Invalid values and unknown keys are added to `problems`.
-// RENAME: read_compose
-pub fn shape(root: &Node, problems: &mut Problems) -> Compose {
+pub fn read_compose(root: &Node, problems: &mut Problems) -> Compose {
     // For these two common mistakes, one clear message helps more than an error for every key.
     if root.get("apiVersion").is_some() && root.get("kind").is_some() {
         let message =
             "this is a Kubernetes manifest; describe the services in a compose file (see `wardroom help stacks`)";
-        problems.refuse(&root.place, message);
+        problems.refuse(&root.location, message);
         return Compose::default();
     }
     if root.get("services").is_none()
@@ -81,8 +80,8 @@ pub fn shape(root: &Node, problems: &mut Problems) -> Compose {
     };
     fields.refuse_remaining(unsupported::REFUSED_TOP_LEVEL_KEYS);
 
-    if compose.services.is_empty() && problems.is_empty() {
-        problems.refuse(&root.place, "the file has no services; define at least one under `services:`");
+    if compose.services.is_empty() && problems.has_no_errors() {
+        problems.refuse(&root.location, "the file has no services; define at least one under `services:`");
     }
     compose
 }
@@ -104,7 +103,7 @@ fn read_section<T>(
     let Some(node) = fields.take(section) else { return BTreeMap::new() };
     let Value::Map(entries) = &node.value else {
         let message = format!("{section} must be a map of names, but it is {}", node.type_name());
-        fields.problems.refuse(&node.place, message);
+        fields.problems.refuse(&node.location, message);
         return BTreeMap::new();
     };
     entries.iter().map(|entry| (entry.key.clone(), read_entry(entry, fields.problems))).collect()
@@ -128,7 +127,7 @@ fn read_identity(fields: &mut Fields<'_, '_>) -> Identity {
     external_fields.refuse_remaining(&[]);
     if name.is_some() && external_name.is_some() {
         let message = format!("{}: external.name and name mean the same; use only name", fields.subject);
-        fields.problems.refuse(&external.place, message);
+        fields.problems.refuse(&external.location, message);
     }
     Identity { name: name.or(external_name), is_external: true }
 }

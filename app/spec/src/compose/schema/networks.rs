@@ -76,7 +76,7 @@ pub fn read_references(node: &Node, service_key: &str, problems: &mut Problems) 
     } else {
         for key in read_text_list(node, &subject, problems) {
             let settings = v1::NetworkUse::default();
-            references.push(NetworkReference { location: key.place, key: key.value, settings });
+            references.push(NetworkReference { location: key.location, key: key.value, settings });
         }
     }
     references

@@ -1,21 +1,21 @@
 //! Reads `ports:` of a service. A port is published only on the nodes that run the service's tasks, because wardroom
 //! has no routing mesh that would forward it from other nodes.
 
-use wardroom_api::Words;
+use wardroom_api::LabelTable;
 use wardroom_api::v1::{self, Protocol};
 
-use crate::compose::fields::{At, Fields, KeyReason, read_text};
+use crate::compose::fields::{Fields, KeyReason, Located, read_text};
 use crate::compose::problem::Problems;
 use crate::compose::yaml_tree::{Node, Value};
-use crate::ports::{PortRange, expand_ports, short_ports};
+use crate::ports::{PortRange, expand_ports, parse_short_ports};
 
 const HOST_MODE: i32 = 1;
-const PUBLISH_MODES: Words = &[("ingress", 0), ("host", HOST_MODE)];
+const PUBLISH_MODES: LabelTable = &[("ingress", 0), ("host", HOST_MODE)];
 
 /// Reads `ports:` of a service, and returns the ports sorted by target. A port that is published twice is refused.
 pub fn read_ports(elements: &[Node], service_key: &str, problems: &mut Problems) -> Vec<v1::Port> {
     let subject = format!("service {service_key}: port");
-    let mut ports: Vec<At<v1::Port>> = Vec::new();
+    let mut ports: Vec<Located<v1::Port>> = Vec::new();
     for element in elements {
         let new_ports = match &element.value {
             Value::Scalar(_) => read_short_form(element, &subject, problems),
@@ -25,11 +25,11 @@ pub fn read_ports(elements: &[Node], service_key: &str, problems: &mut Problems)
             if let Some(earlier) = ports.iter().find(|earlier| ports_conflict(&earlier.value, &port)) {
                 let message = format!(
                     "service {service_key}: port {} is published twice; the other entry is at {}",
-                    port.published, earlier.place
+                    port.published, earlier.location
                 );
-                problems.refuse(&element.place, message);
+                problems.refuse(&element.location, message);
             } else {
-                ports.push(At::new(element.place.clone(), port));
+                ports.push(Located::new(element.location.clone(), port));
             }
         }
     }
@@ -50,11 +50,11 @@ fn ports_conflict(a: &v1::Port, b: &v1::Port) -> bool {
 fn read_short_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v1::Port> {
     let Some(text) = read_text(node, subject, problems) else { return Vec::new() };
     // Docker Swarm would open the port on every node. This warning is shown only once for all ports.
-    problems.warn(&node.place, "ports are open on the nodes that run the tasks, as with `mode: host`");
-    match short_ports(&text) {
+    problems.warn(&node.location, "ports are open on the nodes that run the tasks, as with `mode: host`");
+    match parse_short_ports(&text) {
         Ok(ports) => ports,
         Err(error) => {
-            problems.refuse(&node.place, format!("{subject}: {error}"));
+            problems.refuse(&node.location, format!("{subject}: {error}"));
             Vec::new()
         }
     }
@@ -74,13 +74,13 @@ fn read_long_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v1
 
     let Some((target, published)) = parse_target_and_published(target.as_deref(), published.as_deref()) else {
         let message = format!("{subject}: target is required; target and published must be between 1 and 65535");
-        problems.refuse(&node.place, message);
+        problems.refuse(&node.location, message);
         return Vec::new();
     };
     match expand_ports(published, target, protocol, &address) {
         Ok(ports) => ports.into_iter().map(|port| v1::Port { on_host, ..port }).collect(),
         Err(error) => {
-            problems.refuse(&node.place, format!("{subject}: {error}"));
+            problems.refuse(&node.location, format!("{subject}: {error}"));
             Vec::new()
         }
     }

@@ -4,13 +4,13 @@
 use wardroom_api::v1::{self, Executor, FailureAction, MountKind, Protocol, RestartCondition, RollOrder, reload};
 
 use super::*;
-use crate::compose::read;
+use crate::compose::parse_file;
 
 fn parse_compose(text: &str) -> (Compose, Vec<String>) {
     let mut problems = Problems::default();
-    let tree = read("c.yml", text.as_bytes(), &mut problems).unwrap();
-    let compose = shape(&tree, &mut problems);
-    (compose, problems.lines())
+    let tree = parse_file("c.yml", text.as_bytes(), &mut problems).unwrap();
+    let compose = read_compose(&tree, &mut problems);
+    (compose, problems.all_error_lines())
 }
 
 /// Reads a service named `web` that has these additional keys, written in YAML flow style.
@@ -107,7 +107,9 @@ fn mounts_in_both_syntaxes() {
     let mounts: Vec<_> = service
         .mounts
         .iter()
-        .map(|At { value: mount, .. }| (mount.kind(), mount.source.as_str(), mount.target.as_str(), mount.read_only))
+        .map(|Located { value: mount, .. }| {
+            (mount.kind(), mount.source.as_str(), mount.target.as_str(), mount.read_only)
+        })
         .collect();
     assert_eq!(
         mounts,

@@ -5,25 +5,24 @@ use std::collections::BTreeMap;
 use wardroom_api::v1;
 
 use super::{Identity, read_identity};
-use crate::compose::fields::{At, Fields, KeyReason, read_located_text};
+use crate::compose::fields::{Fields, KeyReason, Located, read_located_text};
 use crate::compose::file_mode;
 use crate::compose::problem::Problems;
 use crate::compose::yaml_tree::{Entry, Node, SourceLocation, Value};
-use crate::config_name::CONFIG;
+use crate::config_name::CONFIG_PREFIX;
 use crate::grant::{default_grant, normalize_target, set_field};
 
 /// Where the value of a secret or config comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The value is in the file at this path, which is relative to the directory of the first compose file.
-    File(At<String>),
+    File(Located<String>),
     /// The value is in this variable of the user's environment.
-    Environment(At<String>),
+    Environment(Located<String>),
     /// The secret already exists in the cluster.
     External,
     /// The value is written in the compose file, under `content:`. Only a config may do this, as it is not secret.
-    // RENAME: Inline
-    Written(At<String>),
+    Inline(Located<String>),
 }
 
 /// Distinguishes secrets from configs, which have almost the same syntax.
@@ -45,7 +44,7 @@ impl Kind {
     pub fn name_prefix(self) -> &'static str {
         match self {
             Self::Secret => "",
-            Self::Config => CONFIG,
+            Self::Config => CONFIG_PREFIX,
         }
     }
 }
@@ -67,7 +66,7 @@ pub struct Secret {
 pub struct SecretReference {
     pub kind: Kind,
     /// The key of the secret or config in its top-level section.
-    pub source: At<String>,
+    pub source: Located<String>,
     /// Where the target is written in the file. If it was omitted, this is the location of the source.
     pub target_location: SourceLocation,
     /// The settings of the grant. The name of the secret is filled in later.
@@ -89,7 +88,7 @@ pub fn read_declaration(entry: &Entry, kind: Kind, problems: &mut Problems) -> S
 
     if is_external && let Some(node) = fields.take("labels").or(fields.take("template_driver")) {
         let message = format!("{subject}: an external {noun} cannot be changed here; omit labels and template_driver");
-        fields.problems.refuse(&node.place, message);
+        fields.problems.refuse(&node.location, message);
     }
     let is_template = fields.take_choice("template_driver", &[("golang", 1)]).is_some();
     let template_driver = if is_template { "golang".to_owned() } else { String::new() };
@@ -117,7 +116,7 @@ fn read_origin(fields: &mut Fields<'_, '_>, kind: Kind, is_external: bool) -> Op
     if kind == Kind::Config
         && let Some(content) = fields.take_located_text("content")
     {
-        origins.push(Origin::Written(content));
+        origins.push(Origin::Inline(content));
     }
     if origins.len() == 1 { origins.pop() } else { None }
 }
@@ -161,7 +160,7 @@ fn read_short_form(node: &Node, kind: Kind, subject: &str, problems: &mut Proble
     let source = read_located_text(node, subject, problems)?;
     let mut grant = default_grant();
     grant.target = validate_target(&default_target(&source, kind), subject, problems)?;
-    Some(SecretReference { kind, source, target_location: node.place.clone(), grant })
+    Some(SecretReference { kind, source, target_location: node.location.clone(), grant })
 }
 
 /// Reads a reference that is a map, with keys such as `source`, `target` and `mode`.
@@ -174,12 +173,12 @@ fn read_long_form(node: &Node, kind: Kind, subject: &str, problems: &mut Problem
 
     let Some(source) = source else {
         let message = format!("{subject}: source is missing; specify one of the top-level `{}s:`", kind.noun());
-        problems.refuse(&node.place, message);
+        problems.refuse(&node.location, message);
         return None;
     };
     let target = target.unwrap_or_else(|| default_target(&source, kind));
     grant.target = validate_target(&target, subject, problems)?;
-    Some(SecretReference { kind, source, target_location: target.place, grant })
+    Some(SecretReference { kind, source, target_location: target.location, grant })
 }
 
 /// Reads `uid`, `gid`, `x-on-change` and `mode` into a grant that has no secret or target yet.
@@ -189,13 +188,13 @@ fn read_grant_settings(fields: &mut Fields<'_, '_>) -> v1::Grant {
         if let Some(id) = fields.take_located_text(key)
             && set_field(&mut grant, key, &id.value).is_err()
         {
-            refuse_invalid_value(fields, key, &id.place, "a number; names are not resolved");
+            refuse_invalid_value(fields, key, &id.location, "a number; names are not resolved");
         }
     }
     if let Some(on_change) = fields.take_located_text("x-on-change")
         && set_field(&mut grant, "on-change", &on_change.value).is_err()
     {
-        refuse_invalid_value(fields, "x-on-change", &on_change.place, "auto, swap, restart or signal:NAME");
+        refuse_invalid_value(fields, "x-on-change", &on_change.location, "auto, swap, restart or signal:NAME");
     }
     if let Some(node) = fields.take("mode")
         && let Some(mode) =
@@ -203,7 +202,7 @@ fn read_grant_settings(fields: &mut Fields<'_, '_>) -> v1::Grant {
     {
         let result = set_field(&mut grant, "mode", &mode.value);
         if result.is_err() || grant.mode == 0 {
-            refuse_invalid_value(fields, "mode", &mode.place, "permission bits like 0440, from 0001 to 0777");
+            refuse_invalid_value(fields, "mode", &mode.location, "permission bits like 0440, from 0001 to 0777");
         }
     }
     grant
@@ -216,15 +215,15 @@ fn refuse_invalid_value(fields: &mut Fields<'_, '_>, key: &str, location: &Sourc
 
 /// Returns the target for a reference that specifies none. As in Docker, the file is named after the source, and a
 /// config is placed in the root directory.
-fn default_target(source: &At<String>, kind: Kind) -> At<String> {
+fn default_target(source: &Located<String>, kind: Kind) -> Located<String> {
     match kind {
         Kind::Secret => source.clone(),
-        Kind::Config => At::new(source.place.clone(), format!("/{}", source.value)),
+        Kind::Config => Located::new(source.location.clone(), format!("/{}", source.value)),
     }
 }
 
 /// Returns the normalized path of a target, or reports an error if it is not a safe file name.
-fn validate_target(target: &At<String>, subject: &str, problems: &mut Problems) -> Option<String> {
+fn validate_target(target: &Located<String>, subject: &str, problems: &mut Problems) -> Option<String> {
     let path = &target.value;
     let reason = if path.split('/').all(|component| component.is_empty() || component == ".") {
         "is not a file name; use a name such as db_password"
@@ -235,6 +234,6 @@ fn validate_target(target: &At<String>, subject: &str, problems: &mut Problems) 
     } else {
         return Some(normalize_target(path));
     };
-    problems.refuse(&target.place, format!("{subject}: the target {reason}"));
+    problems.refuse(&target.location, format!("{subject}: the target {reason}"));
     None
 }

@@ -1,20 +1,20 @@
 //! Reads one service of a compose file: its settings, networks, mounts and secrets. Its references to other objects,
 //! files and variables are resolved later.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor, RestartCondition, RestartPolicy, reload};
 use wardroom_engine::settings::{Form, SETTINGS, normalize};
 
 use super::networks::{self, NetworkReference};
 use super::secrets::{self, Kind, SecretReference};
 use super::{ports, unsupported, volumes};
-use crate::compose::fields::{At, Fields, Pairs, read_pairs, read_text_or_list};
+use crate::compose::fields::{Fields, Located, Pairs, read_pairs, read_text_or_list};
 use crate::compose::problem::Problems;
 use crate::compose::settings::{KeyTable, read_setting};
 use crate::compose::yaml_tree::{Entry, Node, SourceLocation, Value};
-use crate::executors::{PROGRAM_KEYS, is_of_containers};
+use crate::executors::{PROGRAM_KEYS, requires_container};
 use crate::grant::config_target;
-use crate::setting_text::{DEFAULT_REPLICAS, parse_bool, signal};
+use crate::setting_text::{DEFAULT_REPLICAS, normalize_signal, parse_bool};
 
 /// The keys that apply only to containers and are not listed in [`SETTINGS`].
 const EXTRA_CONTAINER_KEYS: [&str; 2] = ["tmpfs", "network_mode"];
@@ -39,12 +39,12 @@ pub struct Service {
     /// The variables under `environment:`. One that has no value gets its value from the user's environment.
     pub environment: Pairs,
     /// The paths under `env_file:`, which are relative to the directory of the first compose file.
-    pub env_files: Vec<At<String>>,
+    pub env_files: Vec<Located<String>>,
     /// `None` if the service has no `networks:`, and therefore joins the stack's default network.
     pub networks: Option<Vec<NetworkReference>>,
     /// `host`, `none` or `bridge`, or empty. If it is set, `networks` is not used.
     pub network_mode: String,
-    pub mounts: Vec<At<v1::Mount>>,
+    pub mounts: Vec<Located<v1::Mount>>,
     /// The references to both secrets and configs.
     pub secrets: Vec<SecretReference>,
 }
@@ -136,7 +136,7 @@ fn read_network_mode(fields: &mut Fields<'_, '_>) -> String {
             "{}: `network_mode: {}` has no effect here: services on one network find each other by name",
             fields.subject, mode.value
         );
-        fields.problems.warn(&mode.place, warning);
+        fields.problems.warn(&mode.location, warning);
         return String::new();
     }
     mode.value
@@ -148,12 +148,12 @@ fn read_restart(fields: &mut Fields<'_, '_>, spec: &mut v1::ServiceSpec) {
     let subject = &fields.subject;
     if spec.restart.is_some() {
         let warning = format!("{subject}: `restart` has no effect here: deploy.restart_policy is used instead");
-        fields.problems.warn(&restart.place, warning);
+        fields.problems.warn(&restart.location, warning);
     } else if let Some(policy) = parse_restart_policy(&restart.value) {
         spec.restart = Some(policy);
     } else {
         let message = format!("{subject}: restart must be no, always, unless-stopped or on-failure[:N]");
-        fields.problems.refuse(&restart.place, message);
+        fields.problems.refuse(&restart.location, message);
     }
 }
 
@@ -190,7 +190,7 @@ fn read_wardroom_extension(service_fields: &mut Fields<'_, '_>, run: &mut v1::Ru
                 "{}: reload applies only to `executor: files`; use x-on-change for programs that wardroom starts",
                 fields.subject
             );
-            fields.problems.refuse(&node.place, message);
+            fields.problems.refuse(&node.location, message);
         }
     }
     fields.refuse_remaining(&[]);
@@ -210,7 +210,7 @@ fn read_reload(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1
     if let Some(unit) = fields.take_located_text("restart_unit") {
         match reload::How::restart_unit(&unit.value) {
             Some(method) => methods.push(method),
-            None => fields.problems.refuse(&unit.place, format!("{subject}: restart_unit is not a valid unit name")),
+            None => fields.problems.refuse(&unit.location, format!("{subject}: restart_unit is not a valid unit name")),
         }
     }
     if let Some(command) = read_reload_command(&mut fields) {
@@ -220,7 +220,7 @@ fn read_reload(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1
 
     if methods.len() != 1 {
         let message = format!("{subject}: exactly one of pidfile, unit, restart_unit and command is required");
-        problems.refuse(&node.place, message);
+        problems.refuse(&node.location, message);
         return None;
     }
     Some(v1::Reload { how: methods.pop() })
@@ -229,11 +229,13 @@ fn read_reload(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1
 /// Reads `pidfile` and `signal` under `reload`. The default signal is SIGHUP. A signal without a pidfile is refused.
 fn read_pidfile_signal(fields: &mut Fields<'_, '_>) -> Option<v1::PidfileSignal> {
     match (fields.take_text("pidfile"), fields.take_located_text("signal")) {
-        (Some(path), Some(signal_name)) => Some(v1::PidfileSignal { path, signal: signal(&signal_name.value) }),
+        (Some(path), Some(signal_name)) => {
+            Some(v1::PidfileSignal { path, signal: normalize_signal(&signal_name.value) })
+        }
         (Some(path), None) => Some(v1::PidfileSignal { path, signal: "SIGHUP".to_owned() }),
         (None, Some(signal_name)) => {
             let message = format!("{}: signal applies only to pidfile; omit signal", fields.subject);
-            fields.problems.refuse(&signal_name.place, message);
+            fields.problems.refuse(&signal_name.location, message);
             None
         }
         (None, None) => None,
@@ -273,7 +275,7 @@ fn check_conflicting_keys(service: &Service, node: &Node, problems: &mut Problem
     {
         let message =
             format!("service {key}: deploy: mode global cannot be combined with replicas; remove one of them");
-        problems.refuse(&replicas.place, message);
+        problems.refuse(&replicas.location, message);
     }
     if let Some(health_check) = node.get("healthcheck")
         && health_check.get("test").is_some()
@@ -281,7 +283,7 @@ fn check_conflicting_keys(service: &Service, node: &Node, problems: &mut Problem
     {
         let message =
             format!("service {key}: healthcheck: test and disable: true cannot be combined; remove one of them");
-        problems.refuse(&health_check.place, message);
+        problems.refuse(&health_check.location, message);
     }
 }
 
@@ -302,7 +304,7 @@ fn check_executor_supports_keys(service: &Entry, executor: Executor, problems: &
             let message = format!("{subject}: `{key}` requires a container; remove either this key or `executor`");
             problems.refuse(&field.location, message);
         } else if starts_no_program && PROGRAM_KEYS.contains(&key) {
-            let executor = executor.word();
+            let executor = executor.label();
             let message =
                 format!("{subject}: `{key}` requires a program, but `executor: {executor}` does not start one");
             problems.refuse(&field.location, message);
@@ -313,7 +315,7 @@ fn check_executor_supports_keys(service: &Entry, executor: Executor, problems: &
 /// Whether a key directly under a service, such as `image`, applies only to containers.
 fn is_container_key(key: &str) -> bool {
     let mut settings_under_key = SETTINGS.iter().filter(|setting| setting.key.split('.').next() == Some(key));
-    EXTRA_CONTAINER_KEYS.contains(&key) || settings_under_key.any(is_of_containers)
+    EXTRA_CONTAINER_KEYS.contains(&key) || settings_under_key.any(requires_container)
 }
 
 /// Refuses absolute targets for a service that runs processes, because their files are always in `/run/secrets`.

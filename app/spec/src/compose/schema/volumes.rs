@@ -4,11 +4,11 @@ use wardroom_api::v1::{self, MountKind};
 use wardroom_engine::settings::MOUNT;
 
 use super::{Declaration, Identity, read_identity};
-use crate::compose::fields::{At, Fields, KeyReason, KeyReasons, read_text, read_text_or_list};
+use crate::compose::fields::{Fields, KeyReason, KeyReasons, Located, read_text, read_text_or_list};
 use crate::compose::problem::Problems;
 use crate::compose::settings::KeyTable;
 use crate::compose::yaml_tree::{Entry, Node, Value};
-use crate::mounts::{short_mount, trim_trailing_slashes};
+use crate::mounts::{parse_short_mount, trim_trailing_slashes};
 use crate::size;
 
 const IGNORED_MOUNT_KEYS: KeyReasons<'static> = &[
@@ -40,7 +40,7 @@ pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v
 
 /// Reads `volumes:` of a service. The sources are not resolved yet: a bind mount may still have a relative path, and a
 /// volume has its key under the top-level `volumes:`.
-pub fn read_mounts(elements: &[Node], service_key: &str, problems: &mut Problems) -> Vec<At<v1::Mount>> {
+pub fn read_mounts(elements: &[Node], service_key: &str, problems: &mut Problems) -> Vec<Located<v1::Mount>> {
     let subject = format!("service {service_key}: volume");
     let mut mounts = Vec::new();
     for element in elements {
@@ -49,23 +49,28 @@ pub fn read_mounts(elements: &[Node], service_key: &str, problems: &mut Problems
             _ => read_long_form(element, &subject, problems),
         };
         if let Some(mount) = mount {
-            add_mount(At::new(element.place.clone(), mount), &mut mounts, service_key, problems);
+            add_mount(Located::new(element.location.clone(), mount), &mut mounts, service_key, problems);
         }
     }
     mounts
 }
 
 /// Reads `tmpfs:` of a service, which has one or more `TARGET[:OPTIONS]`, and adds those mounts to `mounts`.
-pub fn read_tmpfs_mounts(node: &Node, service_key: &str, mounts: &mut Vec<At<v1::Mount>>, problems: &mut Problems) {
+pub fn read_tmpfs_mounts(
+    node: &Node,
+    service_key: &str,
+    mounts: &mut Vec<Located<v1::Mount>>,
+    problems: &mut Problems,
+) {
     let subject = format!("service {service_key}: tmpfs");
     for text in read_text_or_list(node, &subject, problems) {
         let mount = parse_tmpfs(&text, &subject, problems);
-        add_mount(At::new(text.place, mount), mounts, service_key, problems);
+        add_mount(Located::new(text.location, mount), mounts, service_key, problems);
     }
 }
 
 /// Parses a tmpfs mount such as `/tmp:size=64m,mode=1777`. Options other than `size`, `mode` and `ro` are ignored.
-fn parse_tmpfs(text: &At<String>, subject: &str, problems: &mut Problems) -> v1::Mount {
+fn parse_tmpfs(text: &Located<String>, subject: &str, problems: &mut Problems) -> v1::Mount {
     let (target, options) = text.value.split_once(':').unwrap_or((&text.value, ""));
     let mut mount =
         v1::Mount { kind: MountKind::Tmpfs.into(), target: trim_trailing_slashes(target), ..v1::Mount::default() };
@@ -73,11 +78,11 @@ fn parse_tmpfs(text: &At<String>, subject: &str, problems: &mut Problems) -> v1:
         match option.split_once('=') {
             Some(("size", size)) => match size::parse_bytes(size) {
                 Ok(bytes) => mount.tmpfs_bytes = bytes,
-                Err(error) => problems.refuse(&text.place, format!("{subject}: {error}")),
+                Err(error) => problems.refuse(&text.location, format!("{subject}: {error}")),
             },
             Some(("mode", mode)) => match u32::from_str_radix(mode, 8) {
                 Ok(mode) => mount.tmpfs_mode = mode,
-                Err(_) => problems.refuse(&text.place, format!("{subject}: mode must be octal, such as 1777")),
+                Err(_) => problems.refuse(&text.location, format!("{subject}: mode must be octal, such as 1777")),
             },
             None if option == "ro" => mount.read_only = true,
             _ => {}
@@ -87,14 +92,19 @@ fn parse_tmpfs(text: &At<String>, subject: &str, problems: &mut Problems) -> v1:
 }
 
 /// Adds a mount to `mounts`, or reports an error if its target is relative or is already used by another mount.
-fn add_mount(mount: At<v1::Mount>, mounts: &mut Vec<At<v1::Mount>>, service_key: &str, problems: &mut Problems) {
+fn add_mount(
+    mount: Located<v1::Mount>,
+    mounts: &mut Vec<Located<v1::Mount>>,
+    service_key: &str,
+    problems: &mut Problems,
+) {
     let subject = format!("service {service_key}: volume");
     let target = &mount.value.target;
     if !target.starts_with('/') {
-        problems.refuse(&mount.place, format!("{subject}: the target must be an absolute path"));
+        problems.refuse(&mount.location, format!("{subject}: the target must be an absolute path"));
     } else if let Some(earlier) = mounts.iter().find(|earlier| earlier.value.target == *target) {
-        let message = format!("{subject}: {target} is mounted twice; the other entry is at {}", earlier.place);
-        problems.refuse(&mount.place, message);
+        let message = format!("{subject}: {target} is mounted twice; the other entry is at {}", earlier.location);
+        problems.refuse(&mount.location, message);
     } else {
         mounts.push(mount);
     }
@@ -103,15 +113,15 @@ fn add_mount(mount: At<v1::Mount>, mounts: &mut Vec<At<v1::Mount>>, service_key:
 /// Reads a mount that is written as `SOURCE:TARGET[:OPTIONS]`, or as `TARGET` alone.
 fn read_short_form(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1::Mount> {
     let text = read_text(node, subject, problems)?;
-    let (mount, unknown_options) = match short_mount(&text) {
+    let (mount, unknown_options) = match parse_short_mount(&text) {
         Ok(parsed) => parsed,
         Err(error) => {
-            problems.refuse(&node.place, format!("{subject}: {error}"));
+            problems.refuse(&node.location, format!("{subject}: {error}"));
             return None;
         }
     };
     for option in unknown_options {
-        problems.warn(&node.place, format!("{subject}: the option `{option}` is unknown and ignored"));
+        problems.warn(&node.location, format!("{subject}: the option `{option}` is unknown and ignored"));
     }
     Some(mount)
 }
@@ -132,6 +142,6 @@ fn read_long_form(node: &Node, subject: &str, problems: &mut Problems) -> Option
     } else {
         return Some(mount);
     };
-    problems.refuse(&node.place, format!("{subject}: {reason}"));
+    problems.refuse(&node.location, format!("{subject}: {reason}"));
     None
 }

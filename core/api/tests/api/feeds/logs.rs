@@ -27,7 +27,7 @@ fn whole(lines: Vec<Result<LogLine, Status>>) -> Result<Messages<LogLine>, Statu
 async fn read(script: &Script, follow: bool) -> (Vec<(String, u64)>, Option<CallKind>) {
     let mut feed = LogFeed::open(serve(script), request(follow)).await.unwrap();
     let mut lines = Vec::new();
-    while let Some(line) = feed.line().await {
+    while let Some(line) = feed.next_line().await {
         match line {
             Ok(line) => lines.push((line.task_id, line.number)),
             Err(error) => return (lines, Some(error.kind())),

@@ -35,14 +35,14 @@ async fn a_feed_resumes_after_the_last_objects_it_saw() {
     script.watch_answers([Ok(stream), Ok(again)]);
     let mut feed = WatchFeed::new(serve(&script), &[Kind::Secret], true);
 
-    assert_eq!(feed.event().await, FeedEvent::Connected);
+    assert_eq!(feed.next_event().await, FeedEvent::Connected);
     for message in [snapshot(4), changes(7), manager(9)] {
-        assert_eq!(feed.event().await, FeedEvent::Message(message));
+        assert_eq!(feed.next_event().await, FeedEvent::Message(message));
     }
     drop(first);
-    assert_eq!(kind(&feed.event().await), CallKind::Unavailable);
-    assert_eq!(feed.event().await, FeedEvent::Connected);
-    assert_eq!(feed.event().await, FeedEvent::Message(changes(8)));
+    assert_eq!(kind(&feed.next_event().await), CallKind::Unavailable);
+    assert_eq!(feed.next_event().await, FeedEvent::Connected);
+    assert_eq!(feed.next_event().await, FeedEvent::Message(changes(8)));
 
     let requests = script.watch_requests();
     let secret = vec![i32::from(Kind::Secret)];
@@ -61,7 +61,7 @@ async fn after_a_summary_only_changes_are_watched() {
     script.watch_answers([Ok(stream), Ok(again)]);
     let mut feed = WatchFeed::everything(serve(&script)).with_summary();
     for expected in [FeedEvent::Connected, FeedEvent::Message(summary), FeedEvent::Message(changes(5))] {
-        assert_eq!(feed.event().await, expected);
+        assert_eq!(feed.next_event().await, expected);
     }
     let requests: Vec<_> =
         script.watch_requests().iter().map(|request| (request.summary_first, request.resume_index)).collect();
@@ -76,11 +76,11 @@ async fn a_refusal_and_a_break_are_reported_and_retried() {
     script.watch_answers([Err(Status::permission_denied("not you")), Ok(stream), Ok(again)]);
     let mut feed = WatchFeed::everything(serve(&script));
 
-    assert_eq!(kind(&feed.event().await), CallKind::PermissionDenied);
-    assert_eq!(feed.event().await, FeedEvent::Connected);
-    assert_eq!(kind(&feed.event().await), CallKind::Conflict);
-    assert_eq!(feed.event().await, FeedEvent::Connected);
-    assert_eq!(feed.event().await, FeedEvent::Message(snapshot(1)));
+    assert_eq!(kind(&feed.next_event().await), CallKind::PermissionDenied);
+    assert_eq!(feed.next_event().await, FeedEvent::Connected);
+    assert_eq!(kind(&feed.next_event().await), CallKind::Conflict);
+    assert_eq!(feed.next_event().await, FeedEvent::Connected);
+    assert_eq!(feed.next_event().await, FeedEvent::Message(snapshot(1)));
 }
 
 /// Waiting for twenty full pauses would take most of a minute.
@@ -92,21 +92,21 @@ async fn hurry_ends_the_pause_before_the_next_attempt() {
     script.watch_answers(refusals.chain([Ok(stream)]));
     let mut feed = WatchFeed::everything(serve(&script));
     for _ in 0..20 {
-        assert_eq!(kind(&feed.event().await), CallKind::Precondition);
+        assert_eq!(kind(&feed.next_event().await), CallKind::Precondition);
         assert!(polled_once(&mut feed).await.is_none(), "it waits");
         feed.retry_now();
     }
-    assert_eq!(feed.event().await, FeedEvent::Connected);
+    assert_eq!(feed.next_event().await, FeedEvent::Connected);
     feed.retry_now();
-    assert_eq!(feed.event().await, FeedEvent::Message(snapshot(1)), "an open watch stays");
+    assert_eq!(feed.next_event().await, FeedEvent::Message(snapshot(1)), "an open watch stays");
 }
 
 #[tokio::test]
 async fn without_a_manager_the_feed_reports_a_socket_error() {
     let dir = tempfile::tempdir().unwrap();
     let mut feed = WatchFeed::everything(Client::unix(dir.path().join("w.sock")));
-    assert_eq!(kind(&feed.event().await), CallKind::Socket);
-    assert_eq!(kind(&feed.event().await), CallKind::Socket);
+    assert_eq!(kind(&feed.next_event().await), CallKind::Socket);
+    assert_eq!(kind(&feed.next_event().await), CallKind::Socket);
 }
 
 #[tokio::test]
@@ -117,15 +117,15 @@ async fn dropping_the_future_of_an_event_loses_nothing() {
     let mut feed = WatchFeed::everything(serve(&script));
     // The future is dropped while the stream opens. The feed keeps opening it.
     assert!(polled_once(&mut feed).await.is_none());
-    assert_eq!(feed.event().await, FeedEvent::Connected);
+    assert_eq!(feed.next_event().await, FeedEvent::Connected);
     sender.send(Ok(snapshot(2))).await.unwrap();
-    assert_eq!(feed.event().await, FeedEvent::Message(snapshot(2)));
+    assert_eq!(feed.next_event().await, FeedEvent::Message(snapshot(2)));
     assert_eq!(script.watch_requests().len(), 1);
 }
 
 /// Polls the next event exactly once.
 async fn polled_once(feed: &mut WatchFeed) -> Option<FeedEvent> {
-    let mut event = std::pin::pin!(feed.event());
+    let mut event = std::pin::pin!(feed.next_event());
     std::future::poll_fn(|context| match event.as_mut().poll(context) {
         std::task::Poll::Ready(event) => std::task::Poll::Ready(Some(event)),
         std::task::Poll::Pending => std::task::Poll::Ready(None),

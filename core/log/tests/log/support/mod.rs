@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom, SharedKeyring};
 use wardroom_log::{
-    Cut, Disk, Identity, Log, LogError, LogOptions, Purged, Record, RecoverError, SnapshotError, SnapshotReader,
-    Snapshots, Writer,
+    Disk, ErasedBatch, Identity, Log, LogError, LogOptions, Purged, Record, RecoverError, SnapshotError,
+    SnapshotReader, Snapshots, Writer,
 };
 use wardroom_log_testing::MemDisk;
 
@@ -36,11 +36,11 @@ impl Machine {
         }
     }
 
-    pub(crate) fn open(&self) -> Result<(Log, Option<Cut>), RecoverError> {
+    pub(crate) fn open(&self) -> Result<(Log, Option<ErasedBatch>), RecoverError> {
         self.open_on(Arc::new(self.disk.clone()))
     }
 
-    pub(crate) fn open_on(&self, disk: Arc<dyn Disk>) -> Result<(Log, Option<Cut>), RecoverError> {
+    pub(crate) fn open_on(&self, disk: Arc<dyn Disk>) -> Result<(Log, Option<ErasedBatch>), RecoverError> {
         let identity = self.identity.clone();
         let keyring = Arc::clone(&self.keyring);
         Log::open(disk, identity, keyring, Arc::clone(&self.random) as _, self.options)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use wardroom_log::{Cut, Disk, Log, LogOptions, Purged, Record, RecoverError};
+use wardroom_log::{Disk, ErasedBatch, Log, LogOptions, Purged, Record, RecoverError};
 use wardroom_log_testing::MemDisk;
 
 use super::{Machine, entries, entry, machine, purge, segment_path, sized_entry, vote};
@@ -29,7 +29,7 @@ impl LogContent {
 #[derive(Debug)]
 pub(crate) enum Verdict {
     Refused(RecoverError),
-    Opened { content: LogContent, cut: Option<Cut> },
+    Opened { content: LogContent, cut: Option<ErasedBatch> },
 }
 
 pub(crate) struct Reference {

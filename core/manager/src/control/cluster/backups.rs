@@ -20,7 +20,7 @@ use wardroom_state::State;
 use wardroom_state::command::Command;
 
 use crate::auth::caller::Caller;
-use crate::backup::{self, BackupEncryption, BackupError, Content};
+use crate::backup::{self, BackupContent, BackupEncryption, BackupError};
 use crate::context::Context;
 use crate::control::forward;
 use crate::control::issuer::read_cluster;
@@ -43,7 +43,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Without a leader, this manager uses its own state, because that is when backups are needed most. The caller is then
 /// recorded only in this manager's log.
 pub(crate) async fn backup(context: &Context, request: Request<v1::BackupRequest>) -> Result<Chunks, Status> {
-    let caller = Caller::of(&request);
+    let caller = Caller::from_request(&request);
     let mut request = request.into_inner();
     let open = |mut leader: ControlClient<Channel>, request| async move { leader.backup(request).await };
     let is_leader = match forward::open_leader_stream(context, &caller, &request, START_TIMEOUT, open).await {
@@ -84,7 +84,8 @@ async fn create_backup(
     let (result_sender, is_complete) = oneshot::channel();
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let backup_content = Content { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
+        let backup_content =
+            BackupContent { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
         let writer = ChunkSender { index, runtime, sender, buffer: Vec::with_capacity(CHUNK_BYTES) };
         let result = backup::write(&backup_content, encryption, writer);
         // Ignore the error: the reader may have disconnected.

@@ -60,7 +60,7 @@ impl AutolockSettings {
 /// The number of the DEK rotation that the change at this index started, or 0 if there is none.
 pub(crate) fn dek_order_at(context: &Context, index: u64) -> u64 {
     context.replica.read(|state| {
-        let mut newest_first = state.keys().orders.iter().rev();
+        let mut newest_first = state.keys().dek_orders.iter().rev();
         match newest_first.find(|dek_order| dek_order.index == index) {
             Some(dek_order) => dek_order.number,
             None => 0,
@@ -90,7 +90,7 @@ pub(crate) async fn keep_unlock_key(
     call: Call,
     request: v1::KeepUnlockKeyRequest,
 ) -> CallResult<v1::KeepUnlockKeyResponse> {
-    let index = call.propose(Command::KeepUnlockKey { epoch: request.epoch }).await?.index;
+    let index = call.propose(Command::ConfirmUnlockKey { epoch: request.epoch }).await?.index;
     Ok(v1::KeepUnlockKeyResponse { order: dek_order_at(&call, index), index })
 }
 

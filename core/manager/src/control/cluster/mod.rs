@@ -82,7 +82,7 @@ fn validate_update(call: &Call, request: &v1::UpdateClusterRequest) -> Result<()
         let network_count = call.replica.read(|state| state.networks().len());
         validate::new_network(&network.name, &wire::encode_network_settings(network.clone()), network_count)?;
         if let Some(settings) = &network.network
-            && let Some(mistake) = wardroom_api::spec::mistakes::of_network(settings).into_iter().next()
+            && let Some(mistake) = wardroom_api::spec::mistakes::find_in_network(settings).into_iter().next()
         {
             return Err(Failure::invalid(mistake.to_string()));
         }
@@ -98,7 +98,7 @@ async fn replace_refused_accounts(call: &Call) -> Result<Vec<Command>, Failure> 
         if !awaits_confirmation {
             return Vec::new();
         }
-        state.scheduled_secrets().filter(|secret| sources::database_of(state, secret).is_some()).cloned().collect()
+        state.scheduled_secrets().filter(|secret| sources::database_path(state, secret).is_some()).cloned().collect()
     });
 
     let replies = join_all(secrets.iter().map(|secret| accounts::replace_if_refused(call, secret))).await;
@@ -112,7 +112,7 @@ async fn replace_refused_accounts(call: &Call) -> Result<Vec<Command>, Failure> 
             ))
         })?;
         if let Some(reply) = reply {
-            commands.extend(scheduled_rotations::rotation(call, secret, &reply, RotationCause::Operator));
+            commands.extend(scheduled_rotations::rotation_commands(call, secret, &reply, RotationCause::Operator));
         }
     }
     Ok(commands)
@@ -203,7 +203,7 @@ fn create_next_root(context: &Context) -> Result<(Root, Command), Failure> {
         root_certificate: root.certificate_pem().to_owned(),
         root_fingerprint: root.fingerprint().to_owned(),
         root_key_id: root.key_id().to_owned(),
-        root_not_after_ms: root.facts().not_after_ms,
+        root_not_after_ms: root.certificate_info().not_after_ms,
         encrypted_root_key: master_key.encrypt_root_key(&*context.random, cluster.id.as_str(), root.key_der()),
         cross_signed,
         worker_token: join_tokens::generate(context, cluster, root.certificate_der(), Role::Worker).stored,

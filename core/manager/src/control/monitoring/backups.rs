@@ -9,7 +9,7 @@ use wardroom_state::model::monitoring::{Backup, BackupFile, BackupSchedule};
 use super::{check_text, propose_change};
 use crate::backup::BackupEncryption;
 use crate::control::call::{Call, CallResult};
-use crate::monitoring::backups::try_folder;
+use crate::monitoring::backups::test_backup_directory;
 use crate::wire::error::Failure;
 
 const INTERVALS_MS: RangeInclusive<u64> = 60_000..=366 * 86_400_000;
@@ -31,8 +31,8 @@ pub(crate) async fn schedule(
             return Ok(v1::ScheduleBackupsResponse { index: current.index });
         }
         call.stop_if_rehearsal().await;
-        try_folder(&call, &new.folder).await.map_err(|error| {
-            let location = format!("{} on {}", new.folder, call.config.hostname);
+        test_backup_directory(&call, &new.directory).await.map_err(|error| {
+            let location = format!("{} on {}", new.directory, call.config.hostname);
             Failure::precondition(format!("cannot write to {location}: {error}; the schedule has not changed"))
         })?;
     }
@@ -56,7 +56,7 @@ fn requested_schedule(schedule: v1::BackupSchedule) -> Result<BackupSchedule, Fa
             KEEP_COUNTS.end()
         )));
     }
-    Ok(BackupSchedule { every_ms, recipients, folder, keep, since_ms: 0, index: 0, failure: None })
+    Ok(BackupSchedule { every_ms, recipients, directory: folder, keep, since_ms: 0, index: 0, failure: None })
 }
 
 /// Records that a client has stored a backup, or that it has verified one if the request has `verified_cluster`.

@@ -60,7 +60,7 @@ pub(super) async fn mute(call: Call, request: v1::MuteFindingRequest) -> CallRes
     if until_ms == 0 {
         return Ok(v1::MuteFindingResponse { index: propose_change(&call, MonitoringChange::Unmute { name }).await? });
     }
-    if Check::of(&name).is_none() {
+    if Check::from_finding_name(&name).is_none() {
         return Err(Failure::not_found(format!(
             "there is no finding or check {name}; `wardroom status --all` lists them"
         )));

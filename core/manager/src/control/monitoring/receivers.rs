@@ -40,7 +40,7 @@ pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> Call
     let v1::AddReceiverRequest { name, replace, .. } = request;
 
     call.stop_if_rehearsal().await;
-    if let Err(error) = delivery::test(&call, &destination).await {
+    if let Err(error) = delivery::send_test(&call, &destination).await {
         let problem = describe_failed_test(&call, &name, &error);
         return Err(Failure::precondition(format!("{problem}; nothing was stored")));
     }
@@ -56,7 +56,7 @@ pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> Call
 fn active_destination(call: &Call, name: &str) -> Option<Destination> {
     call.replica.read(|state| {
         let receiver = state.monitoring().receivers.get(name)?;
-        if state.holds_alerts_of(receiver) { None } else { Some(receiver.destination.clone()) }
+        if state.is_receiver_suspended(receiver) { None } else { Some(receiver.destination.clone()) }
     })
 }
 
@@ -66,7 +66,7 @@ async fn send_final_notice(call: &Call, old_destination: Option<Destination>, wh
     let Some(old_destination) = old_destination else { return };
     let actor = call.caller.actor();
     let text = format!("{what} (by {} from {})", actor.name, actor.from);
-    if let Err(error) = delivery::farewell(call, &old_destination, text).await {
+    if let Err(error) = delivery::send_farewell(call, &old_destination, text).await {
         tracing::warn!(
             to = old_destination.target,
             %error,
@@ -87,7 +87,7 @@ fn requested_destination(
     existing: Option<Destination>,
 ) -> Result<Destination, Failure> {
     let kind =
-        ReceiverKind::from_wire(request.kind()).ok_or_else(|| Failure::invalid("specify the kind of receiver"))?;
+        ReceiverKind::from_proto(request.kind()).ok_or_else(|| Failure::invalid("specify the kind of receiver"))?;
     let address = request.address.take().map(|mut address| SecretBytes::new(address.take()));
     let key = request.key.take().map(|mut key| SecretBytes::new(key.take()));
     check_destination_input(address.as_ref(), key.as_ref(), &request.ca_pem)?;
@@ -210,7 +210,7 @@ pub(crate) async fn test(call: Call, request: v1::TestReceiverRequest) -> CallRe
         ))
     })?;
 
-    let test_result = delivery::test(&call, &destination).await;
+    let test_result = delivery::send_test(&call, &destination).await;
     let delivery = match &test_result {
         Ok(()) => Delivery::Test,
         Err(error) => Delivery::Failed(error.to_string()),

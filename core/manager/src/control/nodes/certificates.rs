@@ -55,7 +55,7 @@ async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewRes
     let command = Command::SetCertificate { node: node.id.clone(), certificate };
     let committed = call.propose(command).await?;
     Ok(v1::RenewResponse {
-        role: role.wire().into(),
+        role: role.to_proto().into(),
         raft_id: node.raft_id,
         certificate_pem,
         roots_pem: issuer.roots_pem(),
@@ -69,7 +69,7 @@ async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewRes
 async fn depart(call: Call, _: v1::DepartRequest) -> CallResult<v1::DepartResponse> {
     let node = calling_node(&call)?.id;
     // End the session, so that the node's recent heartbeat does not mark it as ready again.
-    call.tables.sessions.drop_node(&node);
+    call.tables.sessions.end_session(&node);
     let command = Command::SetNodeState { node, state: NodeState::Down, message: NodeMessage::Left.to_string() };
     let committed = call.propose(command).await?;
     Ok(v1::DepartResponse { index: committed.index })

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tonic::{Request, Response, Status};
 use wardroom_api::v1;
 use wardroom_api::v1::join_server::Join;
-use wardroom_ca::{JoinToken, key_fingerprint_of};
+use wardroom_ca::{JoinToken, request_key_fingerprint};
 use wardroom_keys::SecretBytes;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::NodeId;
@@ -50,14 +50,14 @@ impl Join for JoinHandler {
 
 /// Checks the join token of a machine, adds the machine as a node, and returns its certificate.
 async fn admit(call: Call, mut request: v1::AdmitRequest) -> CallResult<v1::AdmitResponse> {
-    if !call.tables.attempts.admits(call.caller.host()) {
+    if !call.tables.wrong_tokens.allows_attempt(call.caller.host()) {
         return Err(Failure::Unavailable(
             "too many attempts with invalid join tokens from this machine; wait a moment, then try again".into(),
         ));
     }
 
     let token_text = take_secret(request.token.take());
-    let key_fingerprint = key_fingerprint_of(&request.csr_pem)
+    let key_fingerprint = request_key_fingerprint(&request.csr_pem)
         .map_err(|error| Failure::invalid(format!("the certificate request is invalid: {error}")))?;
     let now_ms = call.clock.now_ms();
     let cluster_ms = call.now_ms();
@@ -99,7 +99,7 @@ fn take_secret(field: Option<v1::Confidential>) -> SecretBytes {
 /// Records the refusal in the audit log, and delays the answer to slow down guessing. Returns `failure` unchanged.
 async fn record_wrong_token(call: &Call, failure: Failure) -> Failure {
     call.record_refusal(&failure.to_string());
-    call.tables.attempts.delay(call.caller.host()).await;
+    call.tables.wrong_tokens.delay(call.caller.host()).await;
     failure
 }
 
@@ -281,7 +281,7 @@ fn admit_response(
     Ok(v1::AdmitResponse {
         node_id: id.to_string(),
         cluster_id: context.config.cluster_id.clone(),
-        role: certified_role(&node).wire().into(),
+        role: certified_role(&node).to_proto().into(),
         raft_id: node.raft_id,
         certificate_pem,
         roots_pem,

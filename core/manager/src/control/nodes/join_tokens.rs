@@ -86,7 +86,7 @@ fn token_response(
 ) -> v1::JoinTokenResponse {
     v1::JoinTokenResponse {
         token: Some(v1::Confidential::new(token.text().expose().to_vec())),
-        facts: Some(wire::join_token_info(role, stored)),
+        info: Some(wire::join_token_info(role, stored)),
         address: context.config.advertise.clone(),
         index,
     }

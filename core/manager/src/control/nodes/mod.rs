@@ -87,7 +87,7 @@ pub(super) async fn update(call: Call, request: v1::UpdateNodeRequest) -> CallRe
         Ok::<_, Failure>((node.clone(), change))
     })?;
     let is_demoted = change.role == Some(Role::Worker);
-    let risk = if is_demoted { membership::quorum_without(&call, &id).await.err() } else { None };
+    let risk = if is_demoted { membership::check_quorum_without(&call, &id).await.err() } else { None };
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         Ok(plan::node_update(state, state.find_node(id.as_str())?, &change, risk.as_ref(), health))
     })?;
@@ -125,7 +125,7 @@ pub(super) async fn step_down(call: Call, request: v1::StepDownRequest) -> CallR
         detail: format!("leads now; changes waited {gap_ms} ms"),
     });
     // The leader has already changed, so a failure to record it is not an error.
-    let index = match call.proposer.routed().propose(call.caller.actor(), command).await {
+    let index = match call.proposer.with_forwarding().propose(call.caller.actor(), command).await {
         Ok(committed) => committed.index,
         Err(error) => {
             tracing::warn!(%error, "could not record the change of leader in the audit log");

@@ -202,7 +202,7 @@ fn former_access_command(state: &State, operator: &Operator) -> Option<Command> 
         OperatorRole::Runner => state.runner(&operator.id)?.secrets.clone(),
     };
     let mut shared = Vec::new();
-    if let Some(member) = Member::with_id(state, &operator.id) {
+    if let Some(member) = Member::for_operator(state, &operator.id) {
         if patterns == all_secrets {
             patterns = member.patterns.to_vec();
         }
@@ -212,7 +212,7 @@ fn former_access_command(state: &State, operator: &Operator) -> Option<Command> 
     }
 
     let identity = match state.teams().unix_user_of(&operator.id) {
-        Some(_) => Identity::of_unix_user(operator.role, operator.name.clone()),
+        Some(_) => Identity::for_unix_user(operator.role, operator.name.clone()),
         None => Identity::Operator(operator.role, operator.name.clone()),
     };
     let former = FormerOperator {

@@ -51,7 +51,7 @@ pub(super) fn prepare(
     state.issuer_ca(&operator.id).unwrap_or_default().clone_into(&mut request.issuer_ca_pem);
     if request.lifetime_ms == 0 {
         let expires_at_ms = match runner {
-            Some(runner) => runner.ends_at_ms,
+            Some(runner) => runner.expires_at_ms,
             None => operator.certificate.not_after_ms,
         };
         request.lifetime_ms = original_lifetime_ms(operator.created_at_ms, expires_at_ms);

@@ -45,7 +45,7 @@ pub(super) async fn add(
     if call.replica.read(State::format) < 5 {
         return Err(Failure::precondition("not all managers support runners yet; upgrade the older ones first"));
     }
-    let is_public = request.identity.as_ref().is_some_and(v1::JobIdentity::is_public);
+    let is_public = request.identity.as_ref().is_some_and(v1::JobIdentity::has_public_issuer);
     let identity = request.identity.clone().map(requested_identity).transpose()?;
     let ca_pem = request.issuer_ca_pem.clone();
     check_issuer_ca(&ca_pem, call.replica.read(State::format))?;
@@ -67,7 +67,8 @@ pub(super) async fn add(
     // A token that requires a job identity is useless on its own, so by default it does not expire.
     let never_expires = identity.is_some() && request.lifetime_ms == 0;
     let ends_at_ms = if never_expires { i64::MAX } else { call.now_ms().saturating_add_unsigned(lifetime_ms) };
-    let runner = Runner { secrets: request.secrets.clone(), ends_at_ms, token_digest: token.digest(), identity };
+    let runner =
+        Runner { secrets: request.secrets.clone(), expires_at_ms: ends_at_ms, token_digest: token.digest(), identity };
     let operator_id = operator.id.clone();
     commands.extend(add_operator_commands(Command::AddRunner { operator, runner }, &id, &request));
     if !ca_pem.is_empty() {
@@ -133,7 +134,7 @@ fn unreadable_keys_failure(issuer: &str, error: &std::io::Error) -> Failure {
 
 /// The lifetime of a new runner's certificate: until its token expires, but at most a day for a CI job.
 pub(crate) fn certificate_lifetime(runner: &Runner, now_ms: i64) -> Duration {
-    let remaining_ms = u64::try_from(runner.ends_at_ms.saturating_sub(now_ms)).unwrap_or(0);
+    let remaining_ms = u64::try_from(runner.expires_at_ms.saturating_sub(now_ms)).unwrap_or(0);
     Duration::from_millis(if runner.identity.is_some() { remaining_ms.min(DEFAULT_LIFETIME_MS) } else { remaining_ms })
 }
 
@@ -154,7 +155,7 @@ pub(crate) async fn check_job(
         ErrorKind::PermissionDenied => job_denial(operator, &format!("its identity token cannot be accepted: {error}")),
         _ => unreadable_keys_failure(&identity.issuer, &error),
     })?;
-    match identity.missing(&claims) {
+    match identity.missing_claim(&claims) {
         Some(claim) => Err(job_denial(operator, &format!("its claim {claim} does not match"))),
         None => Ok(()),
     }
@@ -224,7 +225,7 @@ fn resolve_lend_request(
     now_ms: i64,
 ) -> Result<LendRequest, Failure> {
     let runner = state.check_runner(operator, now_ms).map_err(|refusal| Failure::Denied(refusal.to_string()))?;
-    let member = Member::with_id(state, &operator.id);
+    let member = Member::for_operator(state, &operator.id);
     if let Some(prefix) = &request.prefix {
         let names = state
             .secrets_by_name(&prefix.to_lowercase(), "")
@@ -246,7 +247,7 @@ fn resolve_lend_request(
             member.check_secret("get", name).map_err(|denial| Failure::Denied(denial.to_string()))?;
         }
     }
-    let spec = wire::service_spec(state, runner_service_spec(node, request), &[])?;
+    let spec = wire::requested_service_spec(state, runner_service_spec(node, request), &[])?;
     Ok(LendRequest::Service(Box::new(spec)))
 }
 

@@ -9,7 +9,7 @@ use wardroom_state::model::node::{Node, NodeState};
 use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::{Health, Plan, abbreviate_list, counted, key_inputs};
-use crate::sources::database_of;
+use crate::sources::database_path;
 use crate::wire::error::Failure;
 
 /// Plans a change of the cluster's settings and networks.
@@ -108,7 +108,7 @@ fn add_policy_steps(plan: &mut Plan, state: &State, cluster: &Cluster, request: 
 fn add_restore_confirmation(plan: &mut Plan, state: &State) {
     let detail = "resume changing credentials; programs in the old cluster would lose access";
     plan.add_step(PlanAction::Swap, "sources and hooks", detail);
-    if state.scheduled_secrets().any(|secret| database_of(state, secret).is_some()) {
+    if state.scheduled_secrets().any(|secret| database_path(state, secret).is_some()) {
         let detail = "each is tested, and rotated first if its database refuses it";
         plan.add_step(PlanAction::Swap, "database secrets", detail);
     }
@@ -119,7 +119,7 @@ fn add_restore_confirmation(plan: &mut Plan, state: &State) {
     if !state.retire_hooks().is_empty() {
         plan.add_check(CheckLevel::Warn, "a key that was rotated after the backup is revoked by now; rotate it first");
     }
-    if state.monitoring().receivers.values().any(|receiver| state.holds_alerts_of(receiver)) {
+    if state.monitoring().receivers.values().any(|receiver| state.is_receiver_suspended(receiver)) {
         plan.add_step(PlanAction::Swap, "alert receivers", "receive alerts and heartbeats from this cluster");
     }
 }
@@ -133,7 +133,7 @@ fn add_autolock_on(plan: &mut Plan, managers: &Managers<'_>) {
 }
 
 fn add_autolock_off(plan: &mut Plan, state: &State, managers: &Managers<'_>) {
-    let (epoch, _) = state.keys().kept_unlock_key();
+    let (epoch, _) = state.keys().confirmed_unlock_key();
     let detail = format!("key number {epoch} is kept, and every manager stores it unencrypted on its disk");
     plan.add_step(PlanAction::Keep, "unlock key", detail);
     managers.add_still_locked_steps(plan);
@@ -194,7 +194,7 @@ fn add_operator_steps(plan: &mut Plan, state: &State, now_ms: i64) {
             let detail = "keeps its certificate from the old root; to get a new certificate, remove the operator and \
                           add it again";
             plan.add_step(PlanAction::Keep, format!("operator {}", operator.name), detail);
-        } else if state.runner(&operator.id).is_some_and(|runner| runner.ends_at_ms > now_ms) {
+        } else if state.runner(&operator.id).is_some_and(|runner| runner.expires_at_ms > now_ms) {
             let detail = "its token is refused once no node needs the old root; to get a new token, remove the runner \
                           and add it again";
             plan.add_step(PlanAction::Cut, format!("runner {}", operator.name), detail);
@@ -293,7 +293,7 @@ impl<'a> Managers<'a> {
     fn describe_down(&self, node: &Node) -> String {
         let hostname = &node.hostname;
         match self.reported_keys(node) {
-            Some(keys) if !keys.locks => {
+            Some(keys) if !keys.needs_unlock_key => {
                 format!("{hostname} is down: it starts without an unlock key, and then receives the new keys")
             }
             Some(keys) => {
@@ -305,10 +305,10 @@ impl<'a> Managers<'a> {
 
     /// Adds a step for each manager that is down, and so stays locked although autolock is turned off.
     fn add_still_locked_steps(&self, plan: &mut Plan) {
-        let (confirmed_epoch, _) = self.state.keys().kept_unlock_key();
+        let (confirmed_epoch, _) = self.state.keys().confirmed_unlock_key();
         for node in &self.down {
             let epoch = match self.reported_keys(node) {
-                Some(keys) if keys.locks => keys.kek_epoch,
+                Some(keys) if keys.needs_unlock_key => keys.kek_epoch,
                 // A manager that has never reported its keys is assumed to use the newest confirmed unlock key.
                 None if confirmed_epoch > FIRST_UNLOCK_KEY => confirmed_epoch,
                 _ => continue,

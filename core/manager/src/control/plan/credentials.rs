@@ -10,7 +10,7 @@ use wardroom_state::model::service::{Executor, OnChange};
 use wardroom_state::model::task::Task;
 
 use super::Plan;
-use crate::sources::{database_of, identities, logins, uses};
+use crate::sources::{database_path, identities, issuing_path, uses};
 use crate::wire;
 
 /// Adds warnings to a rotation's plan if the current account or key will keep working after the rotation, with the
@@ -25,7 +25,7 @@ pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, e
             plan.add_check(CheckLevel::Warn, text);
         }
         Kind::Key
-    } else if database_of(state, secret).is_some() {
+    } else if database_path(state, secret).is_some() {
         if erase_old {
             warn_about_open_connections(plan, state, secret);
         }
@@ -34,14 +34,14 @@ pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, e
         return;
     };
 
-    for reason in uses::apart_from_rotations(state, &secret.id, current, kind, state.at_ms()) {
+    for reason in uses::holders_of_version(state, &secret.id, current, kind, state.at_ms()) {
         let outlasts_rotation = match &reason {
             Use::Pin { .. } | Use::PreviousPin { .. } | Use::NodeDown { .. } | Use::SwarmNode { .. } => true,
-            Use::RenderedFile { place: location } => !is_watched(state, secret, location),
+            Use::RenderedFile { location } => !is_watched(state, secret, location),
             _ => false,
         };
         if outlasts_rotation {
-            let text = wire::credentials::described(&reason, &secret.name, current, kind).text;
+            let text = wire::credentials::describe_use(&reason, &secret.name, current, kind).text;
             plan.add_check(CheckLevel::Warn, format!("v{current} keeps working after the rotation, because {text}"));
         }
     }
@@ -66,7 +66,7 @@ fn warn_about_old_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
 /// Whether a running `render --watch` will write the rendered files at this location again.
 fn is_watched(state: &State, secret: &Secret, location: &str) -> bool {
     state.file_records_of_secret(&secret.id).any(|(key, _)| {
-        let is_at_location = state.unconfirmed_copy(key).is_some_and(|copy| copy.place() == location);
+        let is_at_location = state.unconfirmed_copy(key).is_some_and(|copy| copy.location() == location);
         is_at_location && state.tasks().get(&key.task).is_some_and(Task::is_live)
     })
 }
@@ -101,7 +101,7 @@ pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret,
         ""
     };
 
-    match (database_of(state, secret), logins(secret)) {
+    match (database_path(state, secret), issuing_path(secret)) {
         (Some(from), _) if version.is_none() => {
             let detail = format!("both database accounts are disabled and their sessions ended{restore_condition}");
             plan.add_step(PlanAction::Cut, from, detail);
@@ -121,7 +121,7 @@ pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret,
     }
 
     let Some(hook) = state.retire_hooks().get(&secret.id) else { return };
-    if !identities::has_records(state) {
+    if !identities::supports_credential_records(state) {
         let text = format!(
             "hook {} does not run until every manager is upgraded: revoke the key at the provider yourself",
             hook.name
@@ -146,7 +146,8 @@ pub(super) fn add_to_write_off(
 ) {
     for key in credentials {
         let Some(credential) = state.credential(key) else { continue };
-        let problem = wardroom_view::credentials::summary(&wire::credentials::credential(state, key, credential));
+        let problem =
+            wardroom_view::credentials::summary(&wire::credentials::credential_to_proto(state, key, credential));
         plan.add_step(PlanAction::WriteOff, format!("{} v{}", credential.secret_name, key.version), problem);
     }
     if !credentials.is_empty() {

@@ -25,7 +25,7 @@ fn lock(cluster: &mut TestCluster, epoch: u32) {
         unlock_key: Some(NewUnlockKey { epoch, check: [1; 4], encrypted: vec![1; 40].into() }),
         expected: None,
     });
-    cluster.apply(Command::KeepUnlockKey { epoch });
+    cluster.apply(Command::ConfirmUnlockKey { epoch });
 }
 
 fn report_keys(cluster: &mut TestCluster, name: &str, kek_epoch: u32, locks: bool) {
@@ -33,11 +33,11 @@ fn report_keys(cluster: &mut TestCluster, name: &str, kek_epoch: u32, locks: boo
         node: node_id(name),
         keys: ManagerKeys {
             kek_epoch,
-            locks,
+            needs_unlock_key: locks,
             dek_epoch: 1,
             dek_check: [1; 4],
             dek_created_at_ms: 1,
-            order: 0,
+            dek_order: 0,
             at_ms: 0,
         },
     });

@@ -124,7 +124,7 @@ fn a_demotion_is_refused_with_docker_s_text() {
     let called_off = update(&cluster, "w1", &role(Role::Worker));
     assert!(called_off.runnable && called_off.steps[0].detail.contains("cancelled"));
     cluster.apply(Command::SetRole { node: node_id("w1"), role: Role::Manager, certificate: None });
-    let risk = QuorumRisk { left: 1, of: 2 };
+    let risk = QuorumRisk { reachable: 1, total: 2 };
     let demoted = node_update(&cluster.state, node(&cluster, "m1"), &role(Role::Worker), Some(&risk), &health()).proto;
     assert_eq!(
         texts(&demoted, CheckLevel::Blocked),

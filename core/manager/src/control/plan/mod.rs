@@ -107,7 +107,7 @@ impl Health {
     pub(crate) fn current(context: &Context) -> Result<Self, Failure> {
         let (leader, confirmed) = {
             let leadership = context.leadership.borrow();
-            (leadership.leader.clone(), leadership.mine || context.proposer.is_routed())
+            (leadership.leader.clone(), leadership.leads_here || context.proposer.is_forwarding())
         };
         let leader_id = NodeId::new(leader.ok_or(Failure::NoLeader)?.node_id);
         let leader = context.replica.read(|state| hostname_or_id(state, &leader_id));
@@ -116,7 +116,7 @@ impl Health {
         let unreachable = statuses
             .borrow()
             .since(0)
-            .filter(|(_, entry)| matches!(entry, StatusEntry::Lost(_)))
+            .filter(|(_, entry)| matches!(entry, StatusEntry::Unreachable(_)))
             .map(|(node_id, _)| node_id.to_owned())
             .collect();
         Ok(Self { leader, unreachable, confirmed })
@@ -186,7 +186,8 @@ fn node_inputs(state: &State, node: &Node) -> Vec<String> {
 fn key_inputs(state: &State) -> Vec<String> {
     let cluster_version = state.cluster().map(|cluster| cluster.version_index).unwrap_or_default();
     let keys = state.keys();
-    let mut inputs = vec![cluster_version.to_string(), keys.unlock_epoch().to_string(), keys.last_order.to_string()];
+    let mut inputs =
+        vec![cluster_version.to_string(), keys.unlock_epoch().to_string(), keys.last_dek_order.to_string()];
     inputs.extend(manager_ids(state));
     inputs
 }

@@ -13,7 +13,7 @@ use wardroom_state::refusal::Refusal;
 use crate::control::nodes::NodeChange;
 use crate::control::plan::{Health, Plan, counted, new_check, node_inputs};
 use crate::membership::QuorumRisk;
-use crate::placement::satisfies;
+use crate::placement::is_node_eligible;
 
 /// The same text as in Docker.
 const QUORUM_LOSS: &str = "can't remove member from the raft: this would result in a loss of quorum";
@@ -33,7 +33,7 @@ pub(crate) fn node_update(
     let updated_node = Node { labels: change.labels.clone().unwrap_or_else(|| node.labels.clone()), ..node.clone() };
     let is_drained = change.availability == Some(Availability::Drain);
     let evictions =
-        find_evictions(state, node, |service| is_drained || !satisfies(state, &updated_node, &service.spec));
+        find_evictions(state, node, |service| is_drained || !is_node_eligible(state, &updated_node, &service.spec));
     match change.availability {
         Some(Availability::Active) => plan.add_step(PlanAction::Keep, node_subject(node), "accepts new tasks again"),
         Some(Availability::Pause) => {
@@ -99,7 +99,7 @@ pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Hea
         plan.proto.stays = vec![node.hostname.clone()];
     }
     if let Some(machine) = state.suspect_machines().get(&node.id) {
-        let text = format!("every secret is recorded as having an unconfirmed copy: {}", machine.place());
+        let text = format!("every secret is recorded as having an unconfirmed copy: {}", machine.location());
         plan.add_check(CheckLevel::Warn, text);
     }
     warn_about_stranded_services(&mut plan, state, node, &evictions);
@@ -163,7 +163,7 @@ fn add_eviction_steps(plan: &mut Plan, state: &State, node: &Node, evictions: &[
 fn other_suitable_nodes<'a>(state: &'a State, node: &'a Node, service: &'a Service) -> impl Iterator<Item = &'a Node> {
     state.nodes().values().filter(move |other| {
         let is_available = other.state == NodeState::Ready && other.availability == Availability::Active;
-        other.id != node.id && other.runs_tasks && is_available && satisfies(state, other, &service.spec)
+        other.id != node.id && other.runs_tasks && is_available && is_node_eligible(state, other, &service.spec)
     })
 }
 
@@ -226,7 +226,7 @@ fn add_demotion(plan: &mut Plan, state: &State, node: &Node, risk: Option<&Quoru
         plan.add_check(CheckLevel::Blocked, Refusal::LastManager.to_string());
     } else if let Some(risk) = risk {
         plan.add_check(CheckLevel::Blocked, QUORUM_LOSS);
-        let text = format!("{} of {} would be reachable", risk.left, counted(risk.of, "other manager"));
+        let text = format!("{} of {} would be reachable", risk.reachable, counted(risk.total, "other manager"));
         plan.add_check(CheckLevel::Warn, text);
     }
 }

@@ -15,7 +15,7 @@ use crate::control::plan::{
     Health, Holders, Plan, counted, credentials, hostnames, live_tasks, nodes_of, secret_inputs, services, swarms,
     unconfirmed_copies,
 };
-use crate::sources::{database_of, logins};
+use crate::sources::{database_path, issuing_path};
 use crate::wire::error::Failure;
 
 /// Plans the rotation of a secret. `fingerprint` is that of the new value, if the value is already known. With
@@ -87,7 +87,7 @@ fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secre
         if grant.pinned.is_some() {
             continue;
         }
-        for template in state.templates_with(service, grant) {
+        for template in state.templates_inserting(service, grant) {
             // The file of a template changes with the value that it inserts, even if the template itself is pinned.
             add_grant_step(plan, state, service, &Grant { pinned: None, ..template.clone() });
             if template.on_change == OnChange::Auto {
@@ -144,10 +144,10 @@ fn add_grant_step(plan: &mut Plan, state: &State, service: &Service, grant: &Gra
 fn add_old_version_steps(plan: &mut Plan, state: &State, secret: &Secret, erase_old: bool) {
     if let Some(hook) = state.retire_hooks().get(&secret.id) {
         let detail = format!("retired by hook {} once unused, and then cannot be restored", hook.name);
-        for number in secret.current.into_iter().chain(state.unretired(&secret.id)) {
+        for number in secret.current.into_iter().chain(state.unretired_versions(&secret.id)) {
             plan.add_step(PlanAction::Destroy, format!("version {number}"), &detail);
         }
-    } else if database_of(state, secret).is_some() {
+    } else if database_path(state, secret).is_some() {
         if let Some(number) = secret.current {
             let detail = "once unused, its account is disabled and its sessions are ended";
             plan.add_step(PlanAction::Destroy, format!("version {number}"), detail);
@@ -311,7 +311,7 @@ fn add_service_revocation(
     }
 
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
-        for template in state.templates_with(service, grant) {
+        for template in state.templates_inserting(service, grant) {
             let subject = format!("template {} of {}", template.target, service.spec.name);
             plan.add_step(PlanAction::Cut, subject, "its file is erased too, and no new task starts without the value");
         }
@@ -338,7 +338,7 @@ pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option
     let Ok(versions) = versions_to_revoke(secret, version) else { return false };
     let has_pending_withdrawal =
         state.old_credentials(&secret.id).any(|(key, _)| version.is_none_or(|number| number == key.version));
-    let may_have_accounts = version.is_none() && logins(secret).is_some();
+    let may_have_accounts = version.is_none() && issuing_path(secret).is_some();
     (has_pending_withdrawal || may_have_accounts)
         && already_revoked_refusal(state, secret, version, &versions).is_some()
 }

@@ -15,9 +15,9 @@ use wardroom_state::model::task::Task;
 use crate::control::plan::{
     Health, Plan, abbreviate_list, counted, hostnames, live_tasks, nodes_of, service_inputs, swarms,
 };
-use crate::placement::satisfies;
+use crate::placement::is_node_eligible;
 use crate::reconcile::rollout_queue::RolloutQueue;
-use crate::stale_values::{VersionInUse, will_use};
+use crate::stale_values::{VersionInUse, version_in_use_after_swap};
 use crate::wire::error::Failure;
 
 const MINUTE_MS: i64 = 60_000;
@@ -177,7 +177,7 @@ impl<'a> SpecUpdate<'a> {
             if grant.on_change == OnChange::Auto {
                 auto_targets.push(grant.target.clone());
             }
-            for template in self.state.templates_with(self.service, grant) {
+            for template in self.state.templates_inserting(self.service, grant) {
                 if template.on_change == OnChange::Auto {
                     auto_targets.push(insertion_target(template, grant));
                 }
@@ -201,11 +201,11 @@ impl<'a> SpecUpdate<'a> {
         let status =
             UpdateStatus { state: UpdateState::Updating, started_at_ms: 0, completed_at_ms: 0, message: String::new() };
         let updated_service = Service { spec: new_spec.clone(), update_status: Some(status), ..service.clone() };
-        let rollout_queue = RolloutQueue::of(state, &updated_service, state.at_ms());
+        let rollout_queue = RolloutQueue::new(state, &updated_service, state.at_ms());
         self.tasks
             .iter()
             .filter(|task| {
-                service.run_of(task.generation) != Some(&new_spec.run) || rollout_queue.restarts_for_files(task)
+                service.run_spec_of(task.generation) != Some(&new_spec.run) || rollout_queue.files_require_restart(task)
             })
             .count()
     }
@@ -226,9 +226,11 @@ impl<'a> SpecUpdate<'a> {
         let mut keys =
             state.file_records_of_task(&task.id).map(|(key, _)| key).filter(|key| key.file_target() == target);
         keys.any(|key| {
-            let VersionInUse::Earlier(read, _) = will_use(state, task, &key.target) else { return false };
+            let VersionInUse::Earlier(read, _) = version_in_use_after_swap(state, task, &key.target) else {
+                return false;
+            };
             let mut grants = self.new_spec.grants.iter().filter(|grant| grant.secret == read.secret);
-            !grants.any(|grant| state.version_wanted(grant).is_some_and(|version| version.number == read.version))
+            !grants.any(|grant| state.granted_version(grant).is_some_and(|version| version.number == read.version))
         })
     }
 
@@ -238,7 +240,7 @@ impl<'a> SpecUpdate<'a> {
             .tasks
             .iter()
             .filter_map(|task| self.state.nodes().get(task.node.as_ref()?))
-            .filter(|node| !satisfies(self.state, node, self.new_spec))
+            .filter(|node| !is_node_eligible(self.state, node, self.new_spec))
             .count();
         if count > 0 {
             let pace = describe_replacement_pace(&self.new_spec.update);
@@ -249,7 +251,7 @@ impl<'a> SpecUpdate<'a> {
 
     /// Warns about added secrets that have no value, and about removed files that running programs have read.
     fn add_grant_warnings(&self, plan: &mut Plan) {
-        for grant in self.added_grants.iter().filter(|grant| self.state.version_wanted(grant).is_none()) {
+        for grant in self.added_grants.iter().filter(|grant| self.state.granted_version(grant).is_none()) {
             let name = self.secret_name(grant);
             let text = format!("secret {name} has no current version, so new tasks wait until it is rotated");
             plan.add_check(CheckLevel::Warn, text);
@@ -263,7 +265,9 @@ impl<'a> SpecUpdate<'a> {
             let readers: Vec<String> = self
                 .tasks
                 .iter()
-                .filter(|task| matches!(will_use(self.state, task, &grant.target), VersionInUse::Earlier(..)))
+                .filter(|task| {
+                    matches!(version_in_use_after_swap(self.state, task, &grant.target), VersionInUse::Earlier(..))
+                })
                 .map(|task| task.name.clone())
                 .collect();
             if !readers.is_empty() {
@@ -279,7 +283,7 @@ impl<'a> SpecUpdate<'a> {
     fn add_template_warnings(&self, plan: &mut Plan) {
         let Self { state, service, new_spec, .. } = *self;
         for input in service.spec.grants.iter().filter(|grant| !has_target(new_spec, &grant.target)) {
-            for template in state.templates_with(service, input) {
+            for template in state.templates_inserting(service, input) {
                 if has_target(new_spec, &template.target) {
                     let text = format!(
                         "template {} inserts {}: its file is erased too, and no new task can start",
@@ -417,13 +421,13 @@ pub(super) fn add_auto_restart_steps(
 fn replacement_reason(state: &State, task: &Task, targets: &[String]) -> Option<String> {
     let mut uncertain_reason = None;
     for target in targets {
-        match will_use(state, task, target) {
+        match version_in_use_after_swap(state, task, target) {
             VersionInUse::Earlier(key, at_ms) => {
                 let when = describe_time(at_ms, state.at_ms());
                 return Some(format!("has read version {} of {} {when}", key.version, state.secret_name(&key.secret)));
             }
             VersionInUse::Unknown => uncertain_reason = Some(format!("it is unknown whether it has read {target}")),
-            VersionInUse::None | VersionInUse::Present(_) => {}
+            VersionInUse::None | VersionInUse::Current(_) => {}
         }
     }
     uncertain_reason

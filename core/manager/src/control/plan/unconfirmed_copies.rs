@@ -42,15 +42,15 @@ fn lost_copy_locations(state: &State, secret: &SecretId, is_affected: impl Fn(u3
             && let Some(copy) = state.unconfirmed_copy(key)
             && is_lost(state, key, copy)
         {
-            locations.insert(copy.place());
+            locations.insert(copy.location());
         }
     }
 
     let Some(secret) = state.secrets().get(secret) else { return locations };
     for number in secret.versions.keys().copied().filter(|number| is_affected(*number)) {
         let values = SecretValues { secret: secret.id.clone(), version: Some(number) };
-        let machines = state.lost_machines().filter(|(_, machine)| state.may_have(machine, &values));
-        locations.extend(machines.map(|(_, machine)| machine.place()));
+        let machines = state.lost_machines().filter(|(_, machine)| state.machine_may_have(machine, &values));
+        locations.extend(machines.map(|(_, machine)| machine.location()));
     }
     locations
 }
@@ -81,7 +81,7 @@ pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> 
     for key in copies {
         let Some(copy) = state.unconfirmed_copy(key) else { continue };
         let version = format!("{} v{}", copy.secret_name, key.version);
-        plan.add_step(PlanAction::WriteOff, &version, copy.place());
+        plan.add_step(PlanAction::WriteOff, &version, copy.location());
         if state.secrets().get(&key.secret).is_some_and(|secret| secret.current == Some(key.version)) {
             current_version = Some(version);
         }
@@ -93,7 +93,7 @@ pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> 
         Some(SecretValues { secret, version: Some(number) }) => format!("{} v{number}", state.secret_name(secret)),
     };
     for machine in machines.iter().filter_map(|id| state.suspect_machines().get(id)) {
-        plan.add_step(PlanAction::WriteOff, &subject, machine.place());
+        plan.add_step(PlanAction::WriteOff, &subject, machine.location());
     }
 
     if let Some(version) = current_version {

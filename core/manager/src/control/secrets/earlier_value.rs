@@ -37,7 +37,7 @@ pub(super) fn decrypt(context: &Context, secret: &SecretId, number: u32) -> Resu
         .replica
         .read(|state| find_restorable_version(state, state.find_secret(secret.as_str())?, number).cloned())?;
     let encrypted = version.encrypted.as_ref().expect("a kept version has its value");
-    let value = secret_values::open(context, secret, &version.id, encrypted)?;
+    let value = secret_values::decrypt(context, secret, &version.id, encrypted)?;
     Ok(EarlierValue { value, origin: ValueOrigin::of_version(&version.id) })
 }
 
@@ -91,8 +91,10 @@ pub(super) fn add_to_plan(plan: &mut Plan, state: &State, secret: &Secret, numbe
     }
     let names = former_readers(state, secret, number);
     if !names.is_empty() {
-        let text =
-            format!("the value of version {number} is known to {}, whose access was removed", copies::list(&names));
+        let text = format!(
+            "the value of version {number} is known to {}, whose access was removed",
+            copies::abbreviated_list(&names)
+        );
         plan.add_check(CheckLevel::Warn, text);
     }
 }
@@ -108,18 +110,19 @@ fn was_rolled_back(secret: &Secret, number: u32) -> bool {
 
 /// The names of the removed operators who could read the version.
 fn former_readers(state: &State, secret: &Secret, number: u32) -> Vec<String> {
-    let secret = wire::secret_without_ends(secret);
+    let secret = wire::secret_basics_to_proto(secret);
     let Some(version) = secret.version(number) else { return Vec::new() };
-    let former_operators: Vec<_> = state.monitoring().former_operators.iter().map(wire::former_operator).collect();
-    let history = wire::access_history(state);
+    let former_operators: Vec<_> =
+        state.monitoring().former_operators.iter().map(wire::former_operator_to_proto).collect();
+    let history = wire::access_history_to_proto(state);
     let now_ms = state.at_ms();
 
     let names: BTreeSet<&String> = former_operators.iter().map(|operator| &operator.name).collect();
     let mut readers = Vec::new();
     for name in names {
         let is_removed = state.operator_named(name, now_ms).is_none();
-        let past_access = PastAccess::of(name, history.as_ref(), &former_operators, now_ms);
-        if is_removed && past_access.of_version(&secret, version).is_some() {
+        let past_access = PastAccess::for_operator(name, history.as_ref(), &former_operators, now_ms);
+        if is_removed && past_access.knowledge_of_version(&secret, version).is_some() {
             readers.push(name.clone());
         }
     }

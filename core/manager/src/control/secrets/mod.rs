@@ -17,7 +17,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CreateSecret, RotateSecret, UpdateRetention, UpdateSecret};
 use wardroom_state::model::ids::{RotationId, SecretId, VersionId};
 use wardroom_state::model::rotation::RotationCause;
-use wardroom_state::model::secret::{EncryptedValue, Schedule, Secret, Template, ValueEnd, Version};
+use wardroom_state::model::secret::{EncryptedValue, Schedule, Secret, Template, ValueExpiry, Version};
 use wardroom_state::refusal::{Noun, Refusal};
 use wardroom_state::{State, validate};
 
@@ -29,7 +29,9 @@ use crate::control::nodes::changed_labels;
 use crate::control::operator_limits;
 use crate::control::plan::{self, Plan};
 use crate::hooks::SourceReply;
-use crate::secret_values::{check_end, check_template, encrypt, end_of, open, warnings};
+use crate::secret_values::{
+    check_expiry_date, check_template, decrypt, encrypt, new_value_warnings, set_expiry_command,
+};
 use crate::sources::accounts;
 use crate::sources::identities::{self, NewValue};
 use crate::wire::error::Failure;
@@ -54,13 +56,13 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     source_checks::stop_rehearsal_at_source(&call, &request).await?;
 
     let origin = ValueOrigin::of_request(request.value.as_ref());
-    let SourceReply { value, value_ends_at_ms, .. } =
+    let SourceReply { value, value_expires_at_ms: value_ends_at_ms, .. } =
         obtain_value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
     check_template(template, &value)?;
     let id = SecretId::new(call.new_id());
     let version = encrypt(&call, &id, &value, origin);
     let expires_at_ms = value_ends_at_ms.or(requested_expiry(request.ends_at_ms));
-    let expiry_command = end_of(&call, &id, &version, &value, expires_at_ms)?;
+    let expiry_command = set_expiry_command(&call, &id, &version, &value, expires_at_ms)?;
     // A source that creates values, such as a database, is followed without a polling interval.
     let creating_source = match &schedule {
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from.as_str()),
@@ -68,7 +70,7 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     };
     let has_retire_hook = !request.retire_hook.is_empty();
     let first_value = NewValue { secret: &id, version: &version.id, bytes: &value };
-    let tracking_commands = identities::track_first(&call, &first_value, creating_source, has_retire_hook);
+    let tracking_commands = identities::track_new_value(&call, &first_value, creating_source, has_retire_hook);
     // Wipe the value before waiting for a quorum.
     drop(value);
 
@@ -125,7 +127,7 @@ pub(super) fn check_may_change(call: &Call, reference: &str) -> Result<(), Failu
         .replica
         .read(|state| state.find_secret(reference).map(|secret| (secret.id.clone(), secret.name.to_string())));
     let Ok((id, name)) = lookup else { return Ok(()) };
-    if name.starts_with(validate::SOURCE) {
+    if name.starts_with(validate::SOURCE_PREFIX) {
         return call.check_admin("change or remove a source");
     }
     operator_limits::check_config(call, &id)
@@ -156,7 +158,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     let requested_value = request.value.take();
     check_may_change(&call, &request.reference)?;
     // Do this before reading the secret, because disabling its previous database account changes the secret.
-    accounts::free_previous(&call, &request.reference, !request.plan_only).await;
+    accounts::wait_for_previous_account(&call, &request.reference, !request.plan_only).await;
     let secret = call.replica.read(|state| {
         let secret = find_whole_secret(state, &request.reference)?;
         source_checks::check_is_not_followed(secret, requested_value.as_ref())?;
@@ -170,7 +172,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     })?;
 
     if requested_value.is_none() && request.plan_only {
-        let source_warnings = accounts::check_next(&call, &secret.id).await?;
+        let source_warnings = accounts::check_next_value(&call, &secret.id).await?;
         let plan = plan_rotation(&call, &request, &secret.id, None, source_warnings)?;
         return Ok(v1::RotateSecretResponse { index: plan.proto.index, plan: Some(plan.proto), ..Default::default() });
     }
@@ -221,8 +223,8 @@ async fn obtain_rotation_value(
     } else {
         let origin = ValueOrigin::of_request(requested_value.as_ref());
         let reply = obtain_value(call, requested_value, &secret.name, Some(&secret.id), secret.max_age_ms).await?;
-        if reply.value_ends_at_ms.is_some() {
-            expires_at_ms = reply.value_ends_at_ms;
+        if reply.value_expires_at_ms.is_some() {
+            expires_at_ms = reply.value_expires_at_ms;
         }
         (reply.value, origin)
     };
@@ -235,8 +237,8 @@ async fn obtain_rotation_value(
 /// Returns the expiry date that is recorded for an earlier version, unless a certificate in its value expires sooner.
 /// That can happen because older releases recorded only the expiry of the first certificate in a chain.
 fn recorded_expiry(context: &Context, secret: &SecretId, number: u32, value: &SecretBytes) -> Option<i64> {
-    let at_ms = context.replica.read(|state| state.value_end(secret, number).map(|expiry| expiry.at_ms))?;
-    if check_end(value, at_ms).is_ok() { Some(at_ms) } else { None }
+    let at_ms = context.replica.read(|state| state.value_expiry(secret, number).map(|expiry| expiry.at_ms))?;
+    if check_expiry_date(value, at_ms).is_ok() { Some(at_ms) } else { None }
 }
 
 /// Plans a rotation, with the checks of its new value. `value` is `None` if the caller wants a plan before choosing
@@ -266,7 +268,7 @@ fn plan_rotation(
             plan.add_check(v1::CheckLevel::Warn, text);
         }
         let Some(value) = value else { return Ok(plan) };
-        for text in warnings(state, secret, &value.bytes, value.expires_at_ms.is_some(), now_ms) {
+        for text in new_value_warnings(state, secret, &value.bytes, value.expires_at_ms.is_some(), now_ms) {
             plan.add_check(v1::CheckLevel::Warn, text);
         }
         plan.amend_checks(value_checks);
@@ -292,7 +294,7 @@ fn prepare_rotation(
     value: RotationValue,
 ) -> Result<NewRotation, Failure> {
     let version = encrypt(call, &secret.id, &value.bytes, value.origin);
-    let expiry_command = end_of(call, &secret.id, &version, &value.bytes, value.expires_at_ms)?;
+    let expiry_command = set_expiry_command(call, &secret.id, &version, &value.bytes, value.expires_at_ms)?;
     let version_id = version.id.clone();
     let id = RotationId::new(call.new_id());
     // The secret must not have changed since it was read if the caller has confirmed a plan, if the value was compared
@@ -306,7 +308,7 @@ fn prepare_rotation(
         expected: if must_be_unchanged { Some(secret.version_index) } else { None },
     });
     let new_value = NewValue { secret: &secret.id, version: &version_id, bytes: &value.bytes };
-    let mut commands = identities::with_rotation(call, &new_value, rotate);
+    let mut commands = identities::rotation_with_tracking(call, &new_value, rotate);
     drop(value);
 
     if let Some(command) = expiry_command {
@@ -350,7 +352,7 @@ fn index_if_current(context: &Context, id: &SecretId, fingerprint: [u8; 32]) -> 
 /// Checks the size of a value. A config can be larger than a secret.
 pub(super) fn check_size(name: &str, bytes: usize) -> Result<(), Failure> {
     validate::value_size(name, bytes).map_err(|refusal| {
-        if !name.starts_with(validate::CONFIG) {
+        if !name.starts_with(validate::CONFIG_PREFIX) {
             return refusal.into();
         }
         let limit = validate::CONFIG_SIZE_LIMIT;
@@ -374,7 +376,7 @@ impl StoredVersion {
     }
 
     fn decrypt(&self, context: &Context) -> Result<SecretBytes, Failure> {
-        open(context, &self.secret, &self.version.id, &self.encrypted)
+        decrypt(context, &self.secret, &self.version.id, &self.encrypted)
     }
 }
 
@@ -383,7 +385,7 @@ impl StoredVersion {
 pub(crate) fn read_config(call: &Call, request: &v1::ReadConfigRequest) -> Result<v1::ReadConfigResponse, Failure> {
     let stored = call.replica.read(|state| {
         let secret = state.for_reading().secret(&request.reference)?;
-        if !secret.name.starts_with(validate::CONFIG) {
+        if !secret.name.starts_with(validate::CONFIG_PREFIX) {
             return Err(call.deny(format!(
                 "Permission denied: {} is a secret; only tasks with a grant can read its value",
                 secret.name
@@ -445,18 +447,18 @@ fn check_new_expiry(call: &Call, reference: &str, at_ms: i64) -> Result<(), Fail
         StoredVersion::find(secret, secret.current?)
     });
     match current {
-        Some(current) => check_end(&current.decrypt(call)?, at_ms),
+        Some(current) => check_expiry_date(&current.decrypt(call)?, at_ms),
         None => Ok(()),
     }
 }
 
 /// Returns the command that changes the expiry date of the current value. The recorded certificate names stay the same.
-fn set_expiry_command(state: &State, secret: &Secret, at_ms: i64) -> Result<Command, Refusal> {
+fn change_expiry_command(state: &State, secret: &Secret, at_ms: i64) -> Result<Command, Refusal> {
     let current = secret.current.and_then(|number| secret.versions.get(&number));
     let current = current.ok_or_else(|| Refusal::NoCurrentVersion { secret: secret.name.to_string() })?;
-    let names = state.value_end(&secret.id, current.number).map(|expiry| expiry.names.clone()).unwrap_or_default();
-    let expiry = requested_expiry(at_ms).map(|at_ms| ValueEnd { at_ms, names });
-    Ok(Command::SetValueEnd { secret: secret.id.clone(), version: current.id.clone(), end: expiry })
+    let names = state.value_expiry(&secret.id, current.number).map(|expiry| expiry.names.clone()).unwrap_or_default();
+    let expiry = requested_expiry(at_ms).map(|at_ms| ValueExpiry { at_ms, names });
+    Ok(Command::SetValueExpiry { secret: secret.id.clone(), version: current.id.clone(), expiry })
 }
 
 /// Returns the commands for all changes in an update request. `new_schedule` is the request's schedule, if it has one.
@@ -496,7 +498,7 @@ fn update_commands(
         }
     }
     if let Some(at_ms) = request.ends_at_ms {
-        commands.push(set_expiry_command(state, secret, at_ms)?);
+        commands.push(change_expiry_command(state, secret, at_ms)?);
     }
     Ok(commands)
 }
@@ -565,7 +567,7 @@ async fn obtain_value(
             return Err(Failure::invalid("only a rotation can use the value of an earlier version"));
         }
         Some(Source::From(from)) => {
-            let reply = accounts::next(context, &from, secret, max_age_ms).await?;
+            let reply = accounts::next_value(context, &from, secret, max_age_ms).await?;
             validate::secret_size(reply.value.len())?;
             return Ok(reply);
         }

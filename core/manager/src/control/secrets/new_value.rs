@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::control::plan::new_check;
 use crate::secret_values;
 use crate::sources;
-use crate::sources::identities::{key_of, variants_of};
+use crate::sources::identities::{fingerprint_variants, key_fingerprint};
 
 /// Returns the warnings and blocking checks for rotating a secret to `new_value`.
 ///
@@ -27,8 +27,8 @@ pub(super) fn plan_checks(
     erase_old: bool,
 ) -> Vec<PlanCheck> {
     let mut checks = Vec::new();
-    let trimmed_fingerprint = key_of(context, id, new_value);
-    let fingerprints = variants_of(context, id, new_value);
+    let trimmed_fingerprint = key_fingerprint(context, id, new_value);
+    let fingerprints = fingerprint_variants(context, id, new_value);
     let [exact_fingerprint, ..] = fingerprints;
     let may_be_revoked = context.replica.read(|state| {
         state.check_key_works(id, trimmed_fingerprint)?;
@@ -45,7 +45,7 @@ pub(super) fn plan_checks(
         Ok(false) => {}
     }
 
-    let Ok(Some(current)) = sources::current(context, id) else { return checks };
+    let Ok(Some(current)) = sources::current_value(context, id) else { return checks };
     if let Some(secret) = context.replica.read(|state| state.secrets().get(id).cloned())
         && let Some(text) = secret_values::placeholder_refusal(&secret, &current, new_value)
     {
@@ -55,7 +55,7 @@ pub(super) fn plan_checks(
         let problem = "has no private key, but the current value has one; check that no file was missing";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     }
-    if erase_old && current.len() != new_value.len() && key_of(context, id, &current) == trimmed_fingerprint {
+    if erase_old && current.len() != new_value.len() && key_fingerprint(context, id, &current) == trimmed_fingerprint {
         let problem = "differs from the current one only in what --trim removes, so the old value would not be gone; \
                        provide another value, or omit --erase-old";
         checks.push(new_check(CheckLevel::Blocked, ValueCheck::Problem(problem).to_string()));

@@ -22,7 +22,7 @@ struct RevokedSecret {
     /// Says that the revocation itself has succeeded, for the error if its credentials then cannot be withdrawn.
     success_note: String,
     /// The path of the secret's database if this call must disable the accounts itself: see
-    /// [`accounts::without_record`].
+    /// [`accounts::database_without_records`].
     database: Option<String>,
     /// Whether the value is already revoked, so that the call only retries the withdrawal of its credentials.
     is_retry: bool,
@@ -42,7 +42,7 @@ impl RevokedSecret {
             version,
             version_index: secret.version_index,
             success_note: format!("{}{version_suffix} is revoked", secret.name),
-            database: if version.is_none() { accounts::without_record(state, secret) } else { None },
+            database: if version.is_none() { accounts::database_without_records(state, secret) } else { None },
             is_retry: plan::repeats_revocation(state, secret, version),
         })
     }
@@ -61,15 +61,15 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     let expected = if request.plan_basis.is_empty() { None } else { Some(version_index) };
     let mut commands = match version {
         None => identities::track_before_revoke(&call, &secret),
-        Some(_) => identities::track_stored(&call, &secret),
+        Some(_) => identities::track_stored_versions(&call, &secret),
     };
     if request.shred {
         commands.push(Command::ShredSecret { secret: secret.clone(), version, expected });
     } else if !is_retry {
         commands.push(Command::RevokeSecret { secret: secret.clone(), version, expected });
     }
-    if is_retry && call.replica.read(identities::has_records) {
-        commands.push(accounts::retry(&secret));
+    if is_retry && call.replica.read(identities::supports_credential_records) {
+        commands.push(accounts::retry_command(&secret));
     }
     if request.plan_only {
         call.rehearse(&plan, commands)?;
@@ -94,7 +94,7 @@ struct RemovedSecret {
     /// The path of the source that creates the secret's accounts or certificates, if there is one.
     source_path: Option<String>,
     /// The path of the secret's database if this call must disable the accounts itself: see
-    /// [`accounts::without_record`].
+    /// [`accounts::database_without_records`].
     database: Option<String>,
 }
 
@@ -107,13 +107,13 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
         Ok::<_, Failure>(RemovedSecret {
             id: secret.id.clone(),
             success_note: format!("{} is removed", secret.name),
-            source_path: sources::logins(secret).map(str::to_owned),
-            database: accounts::without_record(state, secret),
+            source_path: sources::issuing_path(secret).map(str::to_owned),
+            database: accounts::database_without_records(state, secret),
         })
     })?;
     if let Some(from) = &source_path {
         // After a restore, the original cluster may still be running, and its programs may still use the accounts.
-        sources::check_may_change(&call, from)?;
+        sources::check_may_change_credentials(&call, from)?;
     }
 
     let mut commands = identities::track_before_revoke(&call, &secret);

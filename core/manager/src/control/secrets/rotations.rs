@@ -6,7 +6,7 @@ use wardroom_state::command::{Command, RetireChange};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationSteer};
 use wardroom_state::model::secret::Schedule;
-use wardroom_state::validate::{self, SOURCE};
+use wardroom_state::validate::{self, SOURCE_PREFIX};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
@@ -65,11 +65,11 @@ pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> Call
 fn secrets_to_prune(state: &State, caller: &Caller, references: &[String]) -> Result<Vec<SecretId>, Failure> {
     if references.is_empty() {
         let is_admin = authorize::check_admin(caller, "prune a source").is_ok();
-        let member = Member::of(state, caller);
+        let member = Member::for_caller(state, caller);
         let secrets = state
             .secrets()
             .values()
-            .filter(|secret| is_admin || !secret.name.starts_with(SOURCE))
+            .filter(|secret| is_admin || !secret.name.starts_with(SOURCE_PREFIX))
             .filter(|secret| member.is_none_or(|member| member.owns(&secret.name)));
         return Ok(secrets.map(|secret| secret.id.clone()).collect());
     }
@@ -107,7 +107,7 @@ pub(super) fn check_hours(call: &Call, hours: &str, schedule: Option<&Schedule>)
     if hours.is_empty() {
         return Ok(());
     }
-    if !call.replica.read(identities::has_records) {
+    if !call.replica.read(identities::supports_credential_records) {
         return Err(Failure::precondition("hours for rotations can be set only once every manager runs this release"));
     }
     check_text("the hours", hours)?;

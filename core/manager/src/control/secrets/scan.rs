@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aho_corasick::AhoCorasick;
-use wardroom_api::scan::{PASSAGE, PASSAGES_MAX, Piece, WINDOW, mark, pieces};
+use wardroom_api::scan::{PASSAGE_BYTES_MAX, PASSAGES_MAX, Piece, WINDOW, extract_pieces, mark};
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::secret::{Secret, is_sensitive};
-use wardroom_state::validate::{CONFIG, SOURCE};
+use wardroom_state::validate::{CONFIG_PREFIX, SOURCE_PREFIX};
 
 use crate::auth::member::Member;
 use crate::context::Context;
@@ -35,8 +35,8 @@ pub(crate) async fn scan(call: Call, request: v1::ScanRequest) -> CallResult<v1:
         return Err(Failure::invalid(format!("at most {PASSAGES_MAX} passages can be searched at a time")));
     }
     let passages: Vec<SecretBytes> = request.passages.into_iter().map(SecretBytes::new).collect();
-    if passages.iter().any(|passage| passage.len() > PASSAGE) {
-        return Err(Failure::invalid(format!("a passage is limited to {PASSAGE} bytes")));
+    if passages.iter().any(|passage| passage.len() > PASSAGE_BYTES_MAX) {
+        return Err(Failure::invalid(format!("a passage is limited to {PASSAGE_BYTES_MAX} bytes")));
     }
 
     let _permit = call.tables.scan_permit.acquire().await;
@@ -82,7 +82,7 @@ fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Fai
     let mut stored_versions = Vec::new();
     let mut not_sensitive = Vec::new();
     call.replica.read(|state: &State| {
-        let member = Member::of(state, &call.caller);
+        let member = Member::for_caller(state, &call.caller);
         for secret in state.secrets().values().filter(|secret| is_searchable(secret, member)) {
             if is_sensitive(&secret.labels) {
                 let versions = secret.versions.keys().filter_map(|number| StoredVersion::find(secret, *number));
@@ -98,10 +98,10 @@ fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Fai
     for (secret_name, stored) in stored_versions {
         let value = stored.decrypt(call)?;
         values.push(SearchedValue {
-            pieces: pieces(value.expose()),
+            pieces: extract_pieces(value.expose()),
             secret: secret_name,
             version: stored.version.number,
-            state: stored.version.state.wire(),
+            state: stored.version.state.to_proto(),
         });
     }
     Ok((values, not_sensitive))
@@ -109,8 +109,8 @@ fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Fai
 
 /// A scan leaves out configs, the credentials of sources, and the secrets that a team member cannot read.
 fn is_searchable(secret: &Secret, member: Option<Member<'_>>) -> bool {
-    !secret.name.starts_with(CONFIG)
-        && !secret.name.starts_with(SOURCE)
+    !secret.name.starts_with(CONFIG_PREFIX)
+        && !secret.name.starts_with(SOURCE_PREFIX)
         && member.is_none_or(|member| member.can_read(secret))
 }
 

@@ -7,7 +7,7 @@ use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::secret::{Schedule, Secret};
-use wardroom_state::validate::SOURCE;
+use wardroom_state::validate::SOURCE_PREFIX;
 use wardroom_view::credentials;
 
 use crate::auth::member::Member;
@@ -25,32 +25,32 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
     let tests_credentials = request.definition.is_none() && !request.from.contains(':');
     let source_path = match request.definition.as_mut().and_then(|value| value.source.take()) {
         Some(v1::value::Source::Bytes(definition)) => {
-            check_may_define(&call, SOURCE)?;
+            check_may_define(&call, SOURCE_PREFIX)?;
             let (source, path) = request.from.split_once(':').unwrap_or((&request.from, ""));
             SourcePath { source, path, definition: SecretBytes::new(definition) }
         }
-        _ => SourcePath::of(&call, &request.from)?,
+        _ => SourcePath::resolve(&call, &request.from)?,
     };
     let source = source_path.source.to_owned();
     let operation = if request.list { SourceOperation::List } else { SourceOperation::Read };
     let answer = if tests_credentials {
-        source_path.check(&call, operation).await?
+        source_path.request_and_record_status(&call, operation).await?
     } else {
-        source_path.ask(&call, operation).await?
+        source_path.request(&call, operation).await?
     };
 
     let fields: Option<BTreeMap<String, &RawValue>> = serde_json::from_slice(answer.value.expose()).ok();
     let mut paths: Vec<String> = answer.paths.iter().map(|path| format!("{source}:{path}")).collect();
     // Some stores list every path that starts with the directory's name, which can include the paths of other teams.
     call.replica.read(|state| {
-        if let Some(member) = Member::of(state, &call.caller) {
+        if let Some(member) = Member::for_caller(state, &call.caller) {
             paths.retain(|path| member.check_path(path).is_ok());
         }
     });
     Ok(v1::TestSourceResponse {
         size: u32::try_from(answer.value.len()).unwrap_or(u32::MAX),
         fields: fields.unwrap_or_default().into_keys().collect(),
-        places: paths,
+        locations: paths,
         remark: answer.remark,
     })
 }
@@ -62,7 +62,7 @@ pub(super) async fn stop_rehearsal_at_source(call: &Call, request: &v1::CreateSe
     if let Some(v1::value::Source::From(from)) = source
         && call.is_rehearsal()
     {
-        accounts::check_first(call, from, request.max_age_ms).await?;
+        accounts::check_first_value(call, from, request.max_age_ms).await?;
         call.stop_if_rehearsal().await;
     }
     Ok(())
@@ -71,7 +71,7 @@ pub(super) async fn stop_rehearsal_at_source(call: &Call, request: &v1::CreateSe
 /// Allows only admins to define a source, because managers connect to any address that a source names, with their own
 /// network access.
 pub(crate) fn check_may_define(call: &Call, secret: &str) -> Result<(), Failure> {
-    if secret.starts_with(SOURCE) { call.check_admin("define a source") } else { Ok(()) }
+    if secret.starts_with(SOURCE_PREFIX) { call.check_admin("define a source") } else { Ok(()) }
 }
 
 /// Refuses to set a value by hand if the secret follows a source, because the source would overwrite it soon.
@@ -91,7 +91,7 @@ pub(crate) fn check_is_not_followed(secret: &Secret, value: Option<&v1::Value>) 
 /// Refuses to revoke the current credentials of a source, because they may be the only copy, as the key of a CA is.
 /// `version` is `None` if all versions are revoked.
 pub(crate) fn check_keeps_source_credentials(secret: &Secret, version: Option<u32>) -> Result<(), Failure> {
-    let Some(name) = secret.name.strip_prefix(SOURCE) else { return Ok(()) };
+    let Some(name) = secret.name.strip_prefix(SOURCE_PREFIX) else { return Ok(()) };
     let revokes_current = version.is_none() || version == secret.current;
     if revokes_current {
         return Err(Failure::precondition(format!(
@@ -105,7 +105,7 @@ pub(crate) fn check_keeps_source_credentials(secret: &Secret, version: Option<u3
 
 /// Refuses to remove a source while secrets follow it, or while it has accounts to withdraw. Other secrets pass.
 pub(crate) fn check_is_unused(state: &State, source: &Secret) -> Result<(), Failure> {
-    let Some(name) = source.name.strip_prefix(SOURCE) else {
+    let Some(name) = source.name.strip_prefix(SOURCE_PREFIX) else {
         return Ok(());
     };
     let mut followers: Vec<&str> = Vec::new();
@@ -135,7 +135,8 @@ fn is_at_source(path: &str, source: &str) -> bool {
 fn check_no_pending_withdrawals(state: &State, source: &str) -> Result<(), Failure> {
     for (key, credential) in state.credentials().filter(|(_, credential)| credential.is_open()) {
         if credential.identity.source_path().is_some_and(|path| is_at_source(path, source)) {
-            let problem = credentials::problem(&wire::credentials::credential(state, key, credential));
+            let problem =
+                credentials::describe_problem(&wire::credentials::credential_to_proto(state, key, credential));
             return Err(Failure::precondition(format!(
                 "source {source} is still needed, because {problem}; wait, or give up with \
                  `wardroom secret write-off {}`",

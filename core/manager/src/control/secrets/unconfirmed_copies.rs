@@ -117,7 +117,7 @@ impl Selector<'_> {
             .lost_machines()
             .filter(|(_, machine)| self.matches_host(&machine.hostname))
             .filter(|(_, machine)| {
-                self.reference.is_empty() || values.is_some_and(|values| state.may_have(machine, values))
+                self.reference.is_empty() || values.is_some_and(|values| state.machine_may_have(machine, values))
             })
             .map(|(id, _)| id.clone())
             .collect()

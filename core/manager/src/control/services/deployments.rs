@@ -21,7 +21,7 @@ use crate::wire::error::Failure;
 pub(crate) async fn check(call: &Call, request: v1::CheckDeploymentRequest) -> CallResult<v1::CheckDeploymentResponse> {
     let mut state = call.replica.read(State::clone);
     for secret in request.secrets {
-        let subject = match secret.name.strip_prefix(validate::CONFIG) {
+        let subject = match secret.name.strip_prefix(validate::CONFIG_PREFIX) {
             Some(config) => format!("config {config}"),
             None => format!("secret {}", secret.name),
         };
@@ -94,7 +94,7 @@ fn try_service(call: &Call, state: &mut State, mut spec: v1::ServiceSpec) -> Res
     if let Some(run) = &mut spec.run {
         wire::complete_networks(state, run);
     }
-    let spec = wire::service_spec(state, spec, old_grants)?;
+    let spec = wire::requested_service_spec(state, spec, old_grants)?;
     let spec = operator_limits::restrict_spec(state, &call.caller, spec, before).map_err(|reason| call.deny(reason))?;
     service_limits::check_shares_stay(state, &call.caller, &spec, before).map_err(|reason| call.deny(reason))?;
     super::check_new_settings(&spec, before)?;

@@ -24,9 +24,9 @@ use wardroom_state::model::task::{Task, TaskState};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
-use crate::auth::team_rules::{self, Stop};
+use crate::auth::team_rules::{self, TeamRuleError};
 use crate::context::Context;
-use crate::context::logs::{End, Lines, LogRequestError};
+use crate::context::logs::{LineSender, LogRequestEnd, LogRequestError};
 use crate::control::call::Call;
 use crate::control::forward;
 use crate::replica::{Applied, next_change};
@@ -42,7 +42,7 @@ const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Streams the output of the requested services and tasks, until it ends or the caller loses access.
 pub(crate) async fn logs(context: &Context, request: Request<v1::LogsRequest>) -> Result<Stream, Status> {
-    let caller = Caller::of(&request);
+    let caller = Caller::from_request(&request);
     let request = request.into_inner();
     let open = |mut leader: ControlClient<Channel>, request| async move { leader.logs(request).await };
     if let Some(lines) = forward::open_leader_stream(context, &caller, &request, CALL_DEADLINE, open).await? {
@@ -89,15 +89,15 @@ fn affects_access(key: &ObjectKey) -> bool {
 /// Says why the caller may not read these logs in this state. Returns `None` if the caller may.
 fn denial_reason(state: &State, caller: &Caller, request: &v1::LogsRequest) -> Option<String> {
     let caller = caller.clone().with_current_role(state);
-    if caller.subject.as_deref().is_some_and(|subject| state.subject_removed(subject)) {
+    if caller.subject.as_deref().is_some_and(|subject| state.is_subject_removed(subject)) {
         return Some(format!("Permission denied: {} was removed", caller.identity.actor_name()));
     }
     if let Err(denial) = authorize::check(Rpc::Logs.path(), &caller) {
         return Some(denial.to_string());
     }
     match team_rules::check(state, &caller, request) {
-        Err(Stop::Denied(denial)) => Some(denial.to_string()),
-        Ok(()) | Err(Stop::Unresolved(_)) => None,
+        Err(TeamRuleError::Denied(denial)) => Some(denial.to_string()),
+        Ok(()) | Err(TeamRuleError::Unresolved(_)) => None,
     }
 }
 
@@ -189,10 +189,10 @@ struct LogReader {
     context: Context,
     request: v1::LogsRequest,
     selection: LogSelection,
-    lines: Lines,
+    lines: LineSender,
     /// Receives the id of each request to a worker that has ended, and how it ended.
-    end_sender: mpsc::UnboundedSender<(String, End)>,
-    end_receiver: mpsc::UnboundedReceiver<(String, End)>,
+    end_sender: mpsc::UnboundedSender<(String, LogRequestEnd)>,
+    end_receiver: mpsc::UnboundedReceiver<(String, LogRequestEnd)>,
     requested_tasks: BTreeSet<TaskId>,
     /// Workers that were disconnected, so that their output is missing.
     disconnected_nodes: BTreeSet<NodeId>,
@@ -213,7 +213,7 @@ struct OpenRequest {
 impl Drop for LogReader {
     fn drop(&mut self) {
         for id in self.open_requests.keys() {
-            self.context.tables.logs.forget(id);
+            self.context.tables.logs.cancel_request(id);
         }
     }
 }
@@ -233,10 +233,10 @@ impl LogReader {
                 biased;
                 () = self.lines.closed() => return,
                 () = stop.cancelled() => return,
-                () = leadership.wait_for(|leadership| !leadership.mine).map(drop) => {
+                () = leadership.wait_for(|leadership| !leadership.leads_here).map(drop) => {
                     return self.end_with_retry("the leader has changed; read the logs again").await;
                 }
-                () = logs.any_listens(&self.disconnected_nodes),
+                () = logs.wait_for_any_worker(&self.disconnected_nodes),
                     if self.request.follow && !self.disconnected_nodes.is_empty() =>
                 {
                     return self.end_with_retry("a worker has reconnected; read the logs again").await;
@@ -289,20 +289,20 @@ impl LogReader {
             let open =
                 OpenRequest { node: node.clone(), tasks: tasks.clone(), deadline: Instant::now() + WORKER_TIMEOUT };
             let logs = &self.context.tables.logs;
-            match logs.ask(node, tasks, log_request, self.lines.clone(), self.end_sender.clone()) {
+            match logs.send_request(node, tasks, log_request, self.lines.clone(), self.end_sender.clone()) {
                 Ok(()) => {
                     self.open_requests.insert(id, open);
                 }
-                Err(LogRequestError::Away) => self.report_disconnected(open, "its node is not connected").await,
+                Err(LogRequestError::NotConnected) => self.report_disconnected(open, "its node is not connected").await,
                 Err(LogRequestError::Busy) => self.send_notice(&open, "its node has too many open log requests").await,
             }
         }
     }
 
     /// Forgets a request that has ended. If the worker's connection was lost, tells the client that output is missing.
-    async fn close_request(&mut self, id: &str, end: End) {
+    async fn close_request(&mut self, id: &str, end: LogRequestEnd) {
         if let Some(open) = self.open_requests.remove(id)
-            && end == End::Cut
+            && end == LogRequestEnd::Interrupted
         {
             self.report_disconnected(open, "its node has disconnected").await;
         }
@@ -320,13 +320,13 @@ impl LogReader {
         let overdue_ids: Vec<String> =
             self.open_requests.iter().filter(|(_, open)| open.deadline <= now).map(|(id, _)| id.clone()).collect();
         for id in overdue_ids {
-            if self.context.tables.logs.has_begun(&id) {
+            if self.context.tables.logs.is_being_answered(&id) {
                 if let Some(open) = self.open_requests.get_mut(&id) {
                     open.deadline = now + Duration::from_secs(365 * 86_400);
                 }
                 continue;
             }
-            self.context.tables.logs.forget(&id);
+            self.context.tables.logs.cancel_request(&id);
             if let Some(open) = self.open_requests.remove(&id) {
                 self.send_notice(&open, "its node is not responding").await;
             }

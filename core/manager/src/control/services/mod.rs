@@ -36,7 +36,7 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
         if let Some(run) = &mut requested_spec.run {
             wire::complete_networks(state, run);
         }
-        wire::service_spec(state, requested_spec, &[])
+        wire::requested_service_spec(state, requested_spec, &[])
     })?;
     let spec = operator_limits::restrict(&call, spec, None)?;
     check_new_settings(&spec, None)?;
@@ -57,7 +57,7 @@ fn check_new_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Resul
 
 fn find_mistakes(spec: &ServiceSpec) -> Vec<spec::mistakes::Mistake> {
     let targets: Vec<&str> = spec.grants.iter().map(|grant| grant.target.as_str()).collect();
-    spec::mistakes::of_service(&wire::run(&spec.run), &targets)
+    spec::mistakes::find_in_service(&wire::run_spec_to_proto(&spec.run), &targets)
 }
 
 /// Refuses `on-change` settings that the service's executor cannot carry out.
@@ -229,7 +229,7 @@ fn updated_spec(state: &State, service: &Service, request: &v1::UpdateServiceReq
         if let Some(run) = &mut spec.run {
             wire::complete_networks(state, run);
         }
-        return wire::service_spec(state, spec, &service.spec.grants);
+        return wire::requested_service_spec(state, spec, &service.spec.grants);
     }
 
     let mut spec = with_changed_grants(state, &service.spec, &request.add, &request.remove)?;

@@ -65,10 +65,10 @@ pub(crate) fn adapt_for_caller(
     caller: &Caller,
     mut message: v1::WatchMessage,
 ) -> Option<v1::WatchMessage> {
-    if caller.subject.as_deref().is_some_and(|subject| state.subject_removed(subject)) {
+    if caller.subject.as_deref().is_some_and(|subject| state.is_subject_removed(subject)) {
         return None;
     }
-    let member = Member::of(state, caller);
+    let member = Member::for_caller(state, caller);
     match &mut message.body {
         Some(watch_message::Body::Snapshot(snapshot)) => {
             snapshot.caller = describe_caller(state, caller);

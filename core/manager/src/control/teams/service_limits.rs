@@ -8,12 +8,12 @@ use wardroom_state::State;
 use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::service::{Grant, MountKind, RunSpec, ServiceSpec};
-use wardroom_state::validate::CONFIG;
+use wardroom_state::validate::CONFIG_PREFIX;
 
 use crate::auth::caller::Caller;
 use crate::auth::denial::Denial;
 use crate::auth::member::Member;
-use crate::placement::satisfies;
+use crate::placement::is_node_eligible;
 use crate::wire;
 
 /// The networks that every Docker Engine has, and that give no access to the host's network. Every team may use them.
@@ -26,7 +26,7 @@ pub(crate) fn restrict_spec(
     mut spec: ServiceSpec,
     before: Option<&ServiceSpec>,
 ) -> Result<ServiceSpec, Denial> {
-    member.check("change service", &spec.name)?;
+    member.check_owns("change service", &spec.name)?;
     check_references(member, &spec, before)?;
     let Some(setting) = setting_that_reaches_others(member, &spec) else { return Ok(spec) };
     let is_unchanged = before.is_some_and(|before| {
@@ -38,7 +38,7 @@ pub(crate) fn restrict_spec(
     }
 
     spec.constraints.push(team_nodes_constraint(member));
-    if member.state.nodes().values().any(|node| satisfies(member.state, node, &spec)) {
+    if member.state.nodes().values().any(|node| is_node_eligible(member.state, node, &spec)) {
         return Ok(spec);
     }
     Err(member.denial(
@@ -76,8 +76,8 @@ pub(crate) fn check_shares_stay(
     spec: &ServiceSpec,
     before: Option<&ServiceSpec>,
 ) -> Result<(), Denial> {
-    let (Some(member), Some(before)) = (Member::of(state, caller), before) else { return Ok(()) };
-    let Some(secret) = state.shares_only_in(before, spec).next() else { return Ok(()) };
+    let (Some(member), Some(before)) = (Member::for_caller(state, caller), before) else { return Ok(()) };
+    let Some(secret) = state.shared_secrets_only_in(before, spec).next() else { return Ok(()) };
     let (noun, name) = noun_and_name(secret);
     Err(member.denial(
         format!("deploy without {name}, which an admin has shared"),
@@ -95,7 +95,7 @@ pub(crate) fn check_rollback_keeps_shares(
     previous: &ServiceSpec,
     current: &ServiceSpec,
 ) -> Result<(), Denial> {
-    let Some(secret) = member.state.shares_only_in(current, previous).next() else { return Ok(()) };
+    let Some(secret) = member.state.shared_secrets_only_in(current, previous).next() else { return Ok(()) };
     let (noun, name) = noun_and_name(secret);
     let service = &current.name;
     Err(member.denial(
@@ -109,7 +109,7 @@ pub(crate) fn check_rollback_keeps_shares(
 
 /// Returns `("config", name without its prefix)` for a config, and `("secret", name)` for any other secret.
 fn noun_and_name(secret: &str) -> (&'static str, &str) {
-    match secret.strip_prefix(CONFIG) {
+    match secret.strip_prefix(CONFIG_PREFIX) {
         Some(config) => ("config", config),
         None => ("secret", secret),
     }
@@ -120,9 +120,9 @@ fn noun_and_name(secret: &str) -> (&'static str, &str) {
 fn check_references(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
     for grant in &spec.grants {
         if !before.is_some_and(|before| has_grant(before, grant)) {
-            member
-                .check_secret(&format!("let {} read", spec.name), member.state.secret_name(&grant.secret))
-                .map_err(|denial| denial.and("only an admin can share it, even if the service had it before"))?;
+            member.check_secret(&format!("let {} read", spec.name), member.state.secret_name(&grant.secret)).map_err(
+                |denial| denial.with_remark("only an admin can share it, even if the service had it before"),
+            )?;
         }
     }
     if before.is_none_or(|before| before.labels.get(STACK_LABEL) != spec.labels.get(STACK_LABEL)) {
@@ -139,7 +139,7 @@ fn has_grant(spec: &ServiceSpec, grant: &Grant) -> bool {
 
 /// Checks that the team owns the networks that the service defines, and those that it starts to use.
 fn check_networks(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
-    let options = wire::run(&spec.run).options.unwrap_or_default();
+    let options = wire::run_spec_to_proto(&spec.run).options.unwrap_or_default();
     for network in &options.networks {
         if !network.external
             && let Some(settings) = &network.own
@@ -153,7 +153,7 @@ fn check_networks(member: Member<'_>, spec: &ServiceSpec, before: Option<&Servic
         // These networks restrict the service to the team's own nodes, where the team can access everything anyway.
         let is_host_or_container = name == "host" || name.starts_with("container:");
         if !was_used && !is_host_or_container && !COMMON_NETWORKS.contains(&name.as_str()) {
-            member.check("use network", name)?;
+            member.check_owns("use network", name)?;
         }
     }
     Ok(())
@@ -171,7 +171,7 @@ fn check_volumes(member: Member<'_>, spec: &ServiceSpec, before: Option<&Service
             Some((prefix, _)) => format!("{prefix}{{{{...}}}}"),
             None => name.to_owned(),
         };
-        member.check("use volume", &name)?;
+        member.check_owns("use volume", &name)?;
     }
     Ok(())
 }
@@ -191,7 +191,7 @@ pub(crate) fn specs_with_grant<'a>(state: &'a State, secret: &'a SecretId) -> im
 /// Refuses a member's change to a config that is used by another team's service, or by one that can reach the workers
 /// of others. A config can be a program, so changing it changes what those services run.
 pub(crate) fn check_config(member: Member<'_>, secret: &SecretId) -> Result<(), Denial> {
-    let Some(config) = member.state.secret_name(secret).strip_prefix(CONFIG) else { return Ok(()) };
+    let Some(config) = member.state.secret_name(secret).strip_prefix(CONFIG_PREFIX) else { return Ok(()) };
     for spec in specs_with_grant(member.state, secret) {
         if !member.owns(&spec.name) || setting_that_reaches_others(member, spec).is_some() {
             let reason = format!("service {} could run it outside the team", spec.name);

@@ -58,12 +58,12 @@ pub(crate) async fn run(consensus: Consensus, channels: ChannelPool) {
 /// Keeps replication paused for as long as this leader cannot reach a quorum. Does nothing unless this manager leads
 /// other voters. Never returns.
 async fn pause_while_without_quorum(consensus: &Consensus, channels: &ChannelPool) {
-    if !consensus.leads() || consensus.view().is_only_voter() || is_planted("raft.no-quorum-check") {
+    if !consensus.is_leader() || consensus.status().is_only_voter() || is_planted("raft.no-quorum-check") {
         return std::future::pending().await;
     }
     loop {
         // Sleep until the last confirmation expires. A new leader has none yet, and gets one election timeout for it.
-        let election_timeout = Duration::from_millis(consensus.timing.now().election_min_ms);
+        let election_timeout = Duration::from_millis(consensus.timing.current().election_min_ms);
         sleep(confirmation_time_left(consensus).unwrap_or(election_timeout)).await;
 
         if confirmation_time_left(consensus).is_some() || should_send_heartbeats(consensus, channels).await {
@@ -75,14 +75,14 @@ async fn pause_while_without_quorum(consensus: &Consensus, channels: &ChannelPoo
 }
 
 fn confirmation_time_left(consensus: &Consensus) -> Option<Duration> {
-    consensus.view().confirmation_left(consensus.timing.now())
+    consensus.status().confirmation_time_left(consensus.timing.current())
 }
 
 /// Probes the other voters with a pre-vote. Returns `true` if a quorum answers, or if any manager has a later vote. In
 /// the second case, Raft needs the answer to a heartbeat to learn of that vote and step down.
 async fn should_send_heartbeats(consensus: &Consensus, channels: &ChannelPool) -> bool {
     let own_vote = consensus.raft.server_metrics().borrow().vote;
-    let time_limit = 2 * Duration::from_millis(consensus.timing.now().election_max_ms);
+    let time_limit = 2 * Duration::from_millis(consensus.timing.current().election_max_ms);
     let mut has_seen_later_vote = false;
     let has_quorum_answered = consensus
         .collect_pre_votes(channels, time_limit, |response, _request| {

@@ -224,7 +224,7 @@ pub(crate) async fn run(
 
         // Raft first handles the heartbeats that have already arrived, so none is overlooked after a slow write.
         let Ok(contact) = consensus.last_contact().await else { return };
-        let timing = consensus.timing.now();
+        let timing = consensus.timing.current();
         let min_timeout = Duration::from_millis(timing.election_min_ms);
         let contact_skew = consensus.timing.contact_skew();
         if contact.is_with_leader() && contact.vote.leader_id.node_id == consensus.own_raft_id() {
@@ -232,7 +232,7 @@ pub(crate) async fn run(
             sleep(min_timeout).await;
             continue;
         }
-        let wait = time_until_election(&contact, consensus.view().is_only_voter(), timing, contact_skew, jitter);
+        let wait = time_until_election(&contact, consensus.status().is_only_voter(), timing, contact_skew, jitter);
         if !wait.is_zero() {
             consensus.elections.set_lost_leader(None);
             failed_pre_votes = 0;
@@ -291,8 +291,7 @@ impl Consensus {
     }
 
     /// Returns the term of the last leader that this manager tried to replace, and how long ago that leader was heard.
-    // RENAME: previous_leader_last_heard
-    pub(crate) fn last_heard(&self) -> Option<(u64, Duration)> {
+    pub(crate) fn previous_leader_last_heard(&self) -> Option<(u64, Duration)> {
         self.elections.last_heard.borrow().map(|(term, heard_at)| (term, heard_at.elapsed()))
     }
 
@@ -474,7 +473,7 @@ mod tests {
         let timing = AdaptiveTiming::new(TIMING);
         (0..9).for_each(|_| timing.note_write(write));
         let led = contact(Vote::new_committed(3, 1), 0);
-        let left = |jitter| time_until_election(&led, false, timing.now(), timing.contact_skew(), jitter);
+        let left = |jitter| time_until_election(&led, false, timing.current(), timing.contact_skew(), jitter);
         assert_eq!((left(0.0), left(1.0)), (write * 7, write * 9));
     }
 }

@@ -69,8 +69,7 @@ impl AdaptiveTiming {
     }
 
     /// Returns the timeouts in force: the configured ones, or longer ones if the disks or the network are slow.
-    // RENAME: current
-    pub(crate) fn now(&self) -> Timing {
+    pub(crate) fn current(&self) -> Timing {
         let configured = self.0.configured;
         let delay = self.delay();
         Timing {
@@ -217,7 +216,7 @@ mod tests {
             ]),
             "a",
         );
-        assert_eq!(timing.now(), Timing::fast());
+        assert_eq!(timing.current(), Timing::fast());
     }
 
     #[test]
@@ -235,23 +234,23 @@ mod tests {
             let timing = timing(own);
             timing.adopt_measurements(&table(&[Reported { node: "a", write_ms: leader, answer_ms: 0 }]), "a");
             let expected = Timing { heartbeat_ms: 40, election_min_ms: 1_200, election_max_ms: 1_800 };
-            assert_eq!(timing.now(), expected);
+            assert_eq!(timing.current(), expected);
             timing.adopt_measurements(&StatusTable::default(), "");
-            assert_eq!(timing.now(), expected, "the leader is lost, and its successor has to be elected");
+            assert_eq!(timing.current(), expected, "the leader is lost, and its successor has to be elected");
         }
     }
 
     #[test]
     fn elections_wait_for_the_own_disk_before_any_leader_is_known() {
         let timing = timing(300);
-        assert_eq!((timing.now().election_min_ms, timing.now().election_max_ms), (1_200, 1_800));
+        assert_eq!((timing.current().election_min_ms, timing.current().election_max_ms), (1_200, 1_800));
     }
 
     #[test]
     fn a_disk_that_hardly_works_does_not_keep_its_leader_in_office() {
         let timing = timing(3);
         timing.adopt_measurements(&table(&[Reported { node: "a", write_ms: 30_000, answer_ms: 0 }]), "a");
-        assert_eq!((timing.now().election_min_ms, timing.now().election_max_ms), (4_000, 6_000));
+        assert_eq!((timing.current().election_min_ms, timing.current().election_max_ms), (4_000, 6_000));
         assert_eq!(timing.answer_deadline(), MS * 5_000);
     }
 
@@ -276,7 +275,7 @@ mod tests {
             ]),
             "a",
         );
-        assert_eq!(timing.now(), Timing::fast());
+        assert_eq!(timing.current(), Timing::fast());
         assert_eq!(timing.answer_deadline(), MS * 1_500);
     }
 
@@ -284,7 +283,7 @@ mod tests {
     fn distant_managers_get_longer_timeouts() {
         let timing = timing(3);
         timing.adopt_measurements(&table(&[Reported { node: "a", write_ms: 3, answer_ms: 97 }]), "a");
-        assert_eq!((timing.now().election_min_ms, timing.now().election_max_ms), (400, 600));
+        assert_eq!((timing.current().election_min_ms, timing.current().election_max_ms), (400, 600));
         assert_eq!(timing.answer_deadline(), MS * 500);
     }
 }

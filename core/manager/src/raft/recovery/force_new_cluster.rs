@@ -20,7 +20,7 @@ use wardroom_state::State;
 
 use crate::config::{Dependencies, ManagerConfig};
 use crate::net::Peer;
-use crate::raft::open::{CipherError, check_snapshot_covers_purged, open_disk};
+use crate::raft::open::{OpenError, check_snapshot_covers_purged, open_disk};
 use crate::raft::recovery::lost_entries;
 use crate::raft::recovery::new_cluster_marker::NewClusterMarker;
 use crate::raft::storage::encode::{self, DecodeError};
@@ -59,7 +59,7 @@ pub enum ForceNewClusterError {
     )]
     NotEmpty,
     #[error(transparent)]
-    Open(#[from] CipherError),
+    Open(#[from] OpenError),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -163,7 +163,7 @@ impl Store {
 
         let mut store = Self { log, snapshots, vote, last_purged, last_in_log: last_purged, snapshot_meta, membership };
         store.scan_log()?;
-        check_snapshot_covers_purged(last_purged, store.last_in_snapshot()).map_err(CipherError::from)?;
+        check_snapshot_covers_purged(last_purged, store.last_in_snapshot()).map_err(OpenError::from)?;
         Ok(store)
     }
 

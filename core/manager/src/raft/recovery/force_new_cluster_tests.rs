@@ -17,7 +17,7 @@ use wardroom_state::State;
 use crate::NoHooks;
 use crate::config::{Dependencies, ManagerConfig, Timing};
 use crate::net::Peer;
-use crate::raft::open::{CipherError, open_disk};
+use crate::raft::open::{OpenError, open_disk};
 use crate::raft::recovery::force_new_cluster::{
     ForceNewClusterError, NewClusterPosition, Survivor, make_only_voter, write_restored_state,
 };
@@ -50,7 +50,7 @@ fn survivor_on(disk: &MemDisk) -> Survivor {
             listen: String::new(),
             advertise: address,
             timing: Timing::fast(),
-            kept_entries: 0,
+            retained_log_entries: 0,
             is_embedded: false,
         },
         keyring: Arc::new(SharedKeyring::new(keyring, Arc::new(MemKeyStore::default()))),
@@ -178,7 +178,7 @@ fn a_missing_or_older_snapshot_is_refused_when_the_log_was_purged() {
     disk.unlink(&format!("snapshots/{newer}")).unwrap();
     disk.sync_dir("snapshots").unwrap();
     let refused = |disk: &MemDisk| {
-        matches!(make_only_voter(&survivor_on(disk)), Err(ForceNewClusterError::Open(CipherError::SnapshotGone(_))))
+        matches!(make_only_voter(&survivor_on(disk)), Err(ForceNewClusterError::Open(OpenError::SnapshotGone(_))))
     };
     assert!(refused(&disk), "the snapshot was removed");
     disk.tamper(&path, older);

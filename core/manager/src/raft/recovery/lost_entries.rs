@@ -9,7 +9,7 @@ use std::io;
 
 use wardroom_log::{Disk, Log, is_no_space, write_file};
 
-use crate::raft::open::CipherError;
+use crate::raft::open::OpenError;
 
 const LOG_BEGUN: &str = "log-begun";
 const ENTRIES_LOST: &str = "entries-lost";
@@ -38,7 +38,7 @@ fn has_marker(disk: &dyn Disk, marker: &str) -> io::Result<bool> {
 }
 
 /// Fails if this disk once had a log that is now missing. Call it before opening the log, which would create a new one.
-pub(crate) fn check_log_exists(disk: &dyn Disk) -> Result<(), CipherError> {
+pub(crate) fn check_log_exists(disk: &dyn Disk) -> Result<(), OpenError> {
     // Earlier releases wrote no marker, but they created the snapshot directory once the log existed.
     let had_log = has_marker(disk, LOG_BEGUN)? || disk.list("snapshots").is_ok();
     if had_log && !Log::exists(disk)? {
@@ -60,7 +60,7 @@ pub(crate) fn mark_log_created(disk: &dyn Disk) -> io::Result<()> {
 }
 
 /// Fails if an earlier run of this manager found that it had lost entries.
-pub(crate) fn check_none_lost(disk: &dyn Disk) -> Result<(), CipherError> {
+pub(crate) fn check_none_lost(disk: &dyn Disk) -> Result<(), OpenError> {
     if has_marker(disk, ENTRIES_LOST)? {
         return Err(LostEntries::EarlierCopy.into());
     }

@@ -36,7 +36,7 @@ pub(crate) enum CompactionError {
 /// Takes a snapshot each time the number of entries given in the cluster's settings has been applied. openraft's own
 /// interval is not used, because it cannot be changed after the start. Returns when Raft has stopped.
 pub(crate) async fn run(consensus: Consensus, replica: Replica) {
-    let mut applied_index = replica.indices();
+    let mut applied_index = replica.subscribe_index();
     loop {
         applied_index.mark_unchanged();
         let snapshot_index = index_or_zero(consensus.snapshots.last_covered());
@@ -66,8 +66,7 @@ fn is_snapshot_due(state: &State, last_snapshot_index: u64) -> bool {
 
 impl Consensus {
     /// Starts a snapshot of the applied state, and does not wait for it.
-    // RENAME: request_snapshot
-    pub(crate) async fn snapshot(&self) -> Result<(), ProposeError> {
+    pub(crate) async fn request_snapshot(&self) -> Result<(), ProposeError> {
         self.raft.trigger().snapshot().await.map_err(|fatal| ProposeError::Stopped(fatal.into()))
     }
 
@@ -76,7 +75,7 @@ impl Consensus {
         // Subscribe before the request, so that no snapshot is missed.
         let mut snapshot_watch = self.snapshots.watch();
         loop {
-            self.snapshot().await?;
+            self.request_snapshot().await?;
             // Raft ignores the request while it takes another snapshot, so repeat it after a while.
             if let Ok(last_index) = timeout(RETRY, snapshot_watch.next()).await {
                 return Ok(last_index?);
@@ -93,8 +92,8 @@ impl Consensus {
     /// Continues the log under the keyring's current DEK, and removes segments without live entries. Returns the index
     /// of the last entry that is still encrypted with another DEK, if there is one. It is safe to call this again.
     pub(crate) async fn start_segment_under_new_key(&self) -> Result<Option<u64>, CompactionError> {
-        match self.log.writer().roll().await {
-            Ok(rolled) => Ok(rolled.upto),
+        match self.log.writer().switch_to_new_key().await {
+            Ok(rolled) => Ok(rolled.last_index_under_old_key),
             Err(cause) => {
                 let error = CompactionError::Roll(cause);
                 // Stop the manager if the log has failed. Raft notices only failures of its own writes, and until then
@@ -129,12 +128,12 @@ impl Consensus {
         let mut changes = self.changes();
         // Raft learns of a snapshot shortly after the file is written, and purges only entries that it knows to be
         // covered.
-        while self.view().snapshot < index {
+        while self.status().snapshot_index < index {
             changes.next().await?;
         }
 
         self.raft.trigger().purge_log(index).await.map_err(StopReason::from)?;
-        while self.log.pointers().first <= index {
+        while self.log.indexes().first <= index {
             changes.next().await?;
         }
         Ok(())
@@ -143,7 +142,7 @@ impl Consensus {
     /// Runs `work` if the log and all snapshots are encrypted with the DEK of `epoch`, and returns `None` otherwise. No
     /// snapshot is written while `work` runs.
     pub(crate) fn run_if_all_data_uses_dek<R>(&self, epoch: u32, work: impl FnOnce() -> R) -> Option<R> {
-        let log_uses_other_dek = self.log.reader().uses().iter().any(|usage| usage.epoch != epoch);
+        let log_uses_other_dek = self.log.reader().epoch_usage().iter().any(|usage| usage.epoch != epoch);
         if log_uses_other_dek {
             return None;
         }
@@ -153,7 +152,7 @@ impl Consensus {
     /// Returns how much data on the disk each DEK encrypts, oldest epoch first.
     pub(crate) fn dek_uses(&self) -> Vec<v1::DekUse> {
         let mut uses_by_epoch = BTreeMap::new();
-        for log_use in self.log.reader().uses() {
+        for log_use in self.log.reader().epoch_usage() {
             let dek_use = v1::DekUse {
                 epoch: log_use.epoch,
                 segments: u32::try_from(log_use.segments).unwrap_or(u32::MAX),

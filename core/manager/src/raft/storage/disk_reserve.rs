@@ -14,20 +14,18 @@ const METADATA_BYTES: u64 = 64 << 10;
 
 /// How much may still be written to the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: DiskSpace
-pub(crate) enum Room {
+pub(crate) enum DiskSpace {
     Enough,
     /// The disk is full, except for this many bytes of the reserve. Only writes that must not be refused may use them.
     /// An append that does not fit would stop this manager.
-    // RENAME: Remaining
-    Last(u64),
+    Remaining(u64),
 }
 
-impl Room {
+impl DiskSpace {
     pub(crate) fn fits(self, bytes: usize) -> bool {
         match self {
             Self::Enough => true,
-            Self::Last(remaining) => bytes as u64 <= remaining,
+            Self::Remaining(remaining) => bytes as u64 <= remaining,
         }
     }
 }

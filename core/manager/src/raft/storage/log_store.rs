@@ -30,7 +30,7 @@ use wardroom_log::{Log, LogError, LogReader, Purged, Record, Spawn, Writer};
 
 use crate::opaque::Opaque;
 use crate::raft::election::timing::AdaptiveTiming;
-use crate::raft::storage::disk_reserve::{DiskReserves, Room};
+use crate::raft::storage::disk_reserve::{DiskReserves, DiskSpace};
 use crate::raft::storage::encode;
 use crate::raft::storage::snapshot_store::{Coverage, SnapshotStore};
 use crate::raft::types::{Entry, LogId, StorageError, StorageIoError, TypeConfig, Vote, index_after, index_or_zero};
@@ -149,7 +149,7 @@ impl LogStore {
         reserves: DiskReserves,
     ) -> Result<Self, StorageError> {
         let reader = log.reader();
-        let records_at_start = reader.uses().iter().map(|usage| usage.records).sum();
+        let records_at_start = reader.epoch_usage().iter().map(|usage| usage.records).sum();
         let mut head = Head::read(&reader).map_err(|error| StorageIoError::read_logs(AnyError::new(&error)))?;
 
         // A leader resumes its term after an orderly stop, but must not after its next crash. So it first stores its
@@ -195,8 +195,7 @@ impl LogStore {
         *self.0.head.lock()
     }
 
-    // RENAME: indexes
-    pub(crate) fn pointers(&self) -> LogIndexes {
+    pub(crate) fn indexes(&self) -> LogIndexes {
         let head = self.head();
         LogIndexes {
             first: index_after(head.purged),
@@ -229,8 +228,7 @@ impl LogStore {
     }
 
     /// Returns the number of records that the log had at the start, plus those written since.
-    // RENAME: record_count
-    pub(crate) fn records(&self) -> u64 {
+    pub(crate) fn record_count(&self) -> u64 {
         self.0.records_at_start + self.reader().stats().records
     }
 
@@ -253,15 +251,14 @@ impl LogStore {
 
     /// Returns how much may still be written to the disk. Call it before writing `bytes`. A full disk is checked again
     /// from time to time, so that the manager resumes once there is free space.
-    // RENAME: check_space
-    pub(crate) async fn room(&self, bytes: usize) -> Room {
-        let needs_new_segment = self.can_create_segment() && bytes as u64 > self.reader().left();
+    pub(crate) async fn check_space(&self, bytes: usize) -> DiskSpace {
+        let needs_new_segment = self.can_create_segment() && bytes as u64 > self.reader().preallocated_space();
         if needs_new_segment {
             // Create the segment now, because an append that finds no space for it would stop this manager.
-            self.0.writer.look_for_room().await;
+            self.0.writer.probe_disk_space().await;
         }
         if !self.is_full() {
-            return Room::Enough;
+            return DiskSpace::Enough;
         }
 
         let mut last_check = self.0.last_space_check.lock().await;
@@ -271,7 +268,7 @@ impl LogStore {
         }
 
         let space = self.last_known_space();
-        let is_full = space != Room::Enough;
+        let is_full = space != DiskSpace::Enough;
         self.0.is_full.send_if_modified(|published| {
             let has_changed = *published != is_full;
             *published = is_full;
@@ -283,22 +280,22 @@ impl LogStore {
     /// Tries to create the log's next segment. If the disk has space again, this also restores the reserves. Otherwise
     /// it releases the log's reserve, and creates the segment in that space.
     async fn recheck_full_disk(&self) {
-        self.0.writer.look_for_room().await;
+        self.0.writer.probe_disk_space().await;
         if self.can_create_segment() {
             self.restore_reserves();
         } else if self.0.reserves.for_log.release() {
-            self.0.writer.look_for_room().await;
+            self.0.writer.probe_disk_space().await;
         }
     }
 
     /// Whether the disk had space for another segment of the log at the last check.
     fn can_create_segment(&self) -> bool {
-        self.reader().room().is_none()
+        self.reader().space_left_on_full_disk().is_none()
     }
 
     /// Returns how much may still be written to the disk, according to the last check.
-    pub(crate) fn last_known_space(&self) -> Room {
-        if self.is_full() { Room::Last(self.reader().left()) } else { Room::Enough }
+    pub(crate) fn last_known_space(&self) -> DiskSpace {
+        if self.is_full() { DiskSpace::Remaining(self.reader().preallocated_space()) } else { DiskSpace::Enough }
     }
 
     /// Whether the disk is full, or a reserve is in use.

@@ -166,7 +166,7 @@ impl SnapshotStore {
     }
 
     fn has_space(&self, bytes: u64) -> bool {
-        self.files.lock().has_room(bytes)
+        self.files.lock().has_space_for(bytes)
     }
 
     /// Ends all waits for a snapshot, because no more will be saved. Only the first reason is kept.

@@ -64,7 +64,7 @@ impl StateMachine {
         self.membership = meta.last_membership.clone();
         self.replica.replace(index_or_zero(meta.last_log_id), state);
         let last_leader = meta.last_log_id.map(|id| id.leader_id).unwrap_or_default();
-        self.pending.skipped(last_leader);
+        self.pending.report_snapshot(last_leader);
     }
 
     /// Saves a snapshot that the leader has sent, and continues from its state.
@@ -101,12 +101,12 @@ impl StateMachine {
                 }
             }
             EntryPayload::Blank => {
-                self.replica.pass(index);
+                self.replica.apply_internal_entry(index);
                 Outcome::default()
             }
             EntryPayload::Membership(members) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), members.clone());
-                self.replica.pass(index);
+                self.replica.apply_internal_entry(index);
                 Outcome::default()
             }
         };

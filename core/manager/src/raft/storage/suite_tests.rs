@@ -111,11 +111,11 @@ async fn a_reopened_store_has_its_earlier_content() {
     log.save_committed(Some(encode::position(2, 1, 5))).await.unwrap();
     log.purge(encode::position(2, 1, 3)).await.unwrap();
     append(&mut log, vec![entry(3, 8, 3)]).await;
-    let before = (log.get_log_state().await.unwrap(), log.pointers());
+    let before = (log.get_log_state().await.unwrap(), log.indexes());
     log.close().await;
 
     let (mut log, _) = fixture.open();
-    assert_eq!((log.get_log_state().await.unwrap(), log.pointers()), before);
+    assert_eq!((log.get_log_state().await.unwrap(), log.indexes()), before);
     assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new_committed(3, 1)));
     assert_eq!(log.read_committed().await.unwrap(), Some(encode::position(2, 1, 5)));
     let kept = log.try_get_log_entries(..).await.unwrap();

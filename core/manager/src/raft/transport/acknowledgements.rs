@@ -59,8 +59,7 @@ impl Acknowledgements {
     }
 
     /// Returns the Raft ids of the managers that have lost entries.
-    // RENAME: managers_with_lost_entries
-    pub(crate) fn broken(&self) -> Vec<u64> {
+    pub(crate) fn managers_with_lost_entries(&self) -> Vec<u64> {
         self.0.borrow().iter().filter(|(_, recorded)| recorded.has_lost_entries).map(|(raft_id, _)| *raft_id).collect()
     }
 

@@ -21,9 +21,9 @@ use wardroom_api::{channel, v1};
 use wardroom_keys::failpoint::is_planted;
 use wardroom_log::SnapshotReader;
 
-use crate::entry_limits::KEPT_FOR_SMALL_ENTRIES;
+use crate::entry_limits::RESERVED_FOR_SMALL_ENTRIES;
 use crate::net::Peer;
-use crate::net::channel_pool::{ChannelPool, Lane, is_late};
+use crate::net::channel_pool::{ChannelPool, Lane, is_timeout};
 use crate::raft::election::quorum_check::ReplicationPause;
 use crate::raft::election::timing::AdaptiveTiming;
 use crate::raft::storage::log_store::LogStore;
@@ -115,7 +115,7 @@ impl PeerClient {
 
     /// Converts the status of a failed call into openraft's error.
     fn call_error(&self, action: RPCTypes, time_limit: Duration, status: &Status) -> RpcError {
-        if is_late(status) {
+        if is_timeout(status) {
             return RPCError::Timeout(self.timeout_error(action, time_limit));
         }
         RPCError::Unreachable(Unreachable::new(status))
@@ -131,15 +131,18 @@ impl PeerClient {
     fn note_response(&mut self, response: &v1::AppendResponse, sent_at: Instant) {
         self.missed_deadlines = 0;
         self.commit_notices.may_wait_since = if response.commit_can_wait { Some(sent_at) } else { None };
-        self.network.managers.note_disk(&self.peer.node_id, response.disk_left);
+        self.network.managers.record_free_disk_bytes(&self.peer.node_id, response.disk_left);
     }
 
     /// Records what a failed append says about the peer: that it is slow, has a full disk, or has lost entries.
     fn note_failed_append(&mut self, status: &Status) {
-        self.missed_deadlines = if is_late(status) { self.missed_deadlines + 1 } else { 0 };
+        self.missed_deadlines = if is_timeout(status) { self.missed_deadlines + 1 } else { 0 };
         self.commit_notices.may_wait_since = None;
         match status.message() {
-            wire::DISK_FULL => self.network.managers.note_disk(&self.peer.node_id, Some(KEPT_FOR_SMALL_ENTRIES as u64)),
+            wire::DISK_FULL => self
+                .network
+                .managers
+                .record_free_disk_bytes(&self.peer.node_id, Some(RESERVED_FOR_SMALL_ENTRIES as u64)),
             wire::ENTRIES_LOST => self.network.acknowledgements.note_lost_entries(self.peer_raft_id),
             _ => {}
         }
@@ -155,7 +158,7 @@ impl PeerClient {
 
         // A heartbeat counts as progress only if the peer already has the whole log.
         if !request.entries.is_empty() || request.prev_log_id == self.network.log.head().last {
-            self.network.managers.note_progress(&self.peer.node_id);
+            self.network.managers.record_progress(&self.peer.node_id);
         }
     }
 }
@@ -179,7 +182,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         self.network.log.wait_until_durable(request.leader_commit).await.map_err(|error| network_error(&error))?;
         if is_heartbeat {
             // Hold back heartbeats while this leader's disk hangs, so that another manager takes over.
-            let limit = Duration::from_millis(self.network.timing.now().election_max_ms);
+            let limit = Duration::from_millis(self.network.timing.current().election_max_ms);
             self.network.log.wait_until_responsive(limit).await.map_err(|error| network_error(&error))?;
         }
 
@@ -247,7 +250,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             progress_sender.send_replace(());
         });
 
-        let (connection, attempt) = self.network.channels.attempt(&self.peer, Lane::Bulk);
+        let (connection, attempt) = self.network.channels.start_attempt(&self.peer, Lane::Bulk);
         let mut client = channel::raft(connection);
         let request = channel::request(tokio_stream::iter(chunks), time_limit);
         let transfer = tokio::time::timeout(time_limit, client.install_snapshot(request));
@@ -264,10 +267,10 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             return Err(StorageError::from(StorageIoError::read_snapshot(Some(meta.signature()), error.clone())).into());
         }
         let response = match result {
-            Ok(response) if !response.as_ref().is_err_and(is_late) => response,
+            Ok(response) if !response.as_ref().is_err_and(is_timeout) => response,
             _ => return Err(StreamingError::Timeout(self.timeout_error(RPCTypes::InstallSnapshot, time_limit))),
         };
-        attempt.answered();
+        attempt.mark_answered();
 
         let response = response.map_err(|status| StreamingError::Unreachable(Unreachable::new(&status)))?;
         let peer_vote = wire::decode_vote(response.into_inner().vote)

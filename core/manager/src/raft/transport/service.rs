@@ -22,7 +22,7 @@ use crate::entry_limits::needed_space;
 use crate::raft::Consensus;
 use crate::raft::election::timer;
 use crate::raft::recovery::lost_entries::{self, LostEntries};
-use crate::raft::storage::disk_reserve::Room;
+use crate::raft::storage::disk_reserve::DiskSpace;
 use crate::raft::storage::encode::DecodeError;
 use crate::raft::transport::wire;
 use crate::raft::types::{LogId, Membership, SnapshotData, TypeConfig, Vote};
@@ -50,7 +50,7 @@ impl RaftHandler {
         }
         let log = &self.consensus.log;
         let needed_bytes = space_needed_by(entries);
-        let space = log.room(needed_bytes).await;
+        let space = log.check_space(needed_bytes).await;
         if space.fits(needed_bytes) {
             return true;
         }
@@ -123,8 +123,8 @@ impl RaftHandler {
     /// a caller here is waiting for a commit.
     fn append_response(&self, response: &AppendEntriesResponse<u64>) -> v1::AppendResponse {
         let disk_left = match self.consensus.log.last_known_space() {
-            Room::Enough => None,
-            Room::Last(remaining) => Some(remaining),
+            DiskSpace::Enough => None,
+            DiskSpace::Remaining(remaining) => Some(remaining),
         };
         let commit_can_wait = self.consensus.pending.is_empty();
         v1::AppendResponse { disk_left, commit_can_wait, takes_more: true, ..wire::encode_append_response(response) }
@@ -134,8 +134,8 @@ impl RaftHandler {
     async fn answer_pre_vote(&self, request: &VoteRequest<u64>) -> Result<v1::VoteResponse, Status> {
         let consensus = &self.consensus;
         let contact = consensus.last_contact().await.map_err(stopped_status)?;
-        let timing = consensus.timing.now();
-        let is_confirmed_leader = consensus.leads() && consensus.view().confirmation_left(timing).is_some();
+        let timing = consensus.timing.current();
+        let is_confirmed_leader = consensus.is_leader() && consensus.status().confirmation_time_left(timing).is_some();
         let answer = timer::decide_pre_vote(&contact, is_confirmed_leader, consensus.log.head().last, request, timing);
         Ok(v1::VoteResponse {
             vote: Some(wire::encode_vote(&contact.vote)),
@@ -165,7 +165,7 @@ impl RaftHandler {
     /// Refuses to follow or elect another manager while this one is the only voter. After a forced new cluster, the old
     /// managers may still be running, and their leader would undo the changes of the new cluster.
     fn check_may_follow(&self) -> Result<(), Status> {
-        if self.consensus.view().is_only_voter() {
+        if self.consensus.status().is_only_voter() {
             return Err(Status::failed_precondition(
                 "this manager is the only manager in its cluster and does not follow another manager",
             ));

@@ -21,7 +21,7 @@ fn create(cluster: &mut TestCluster, name: &str, replicas: u32, stack: Option<&s
     };
     let labels = stack.into_iter().map(|stack| (STACK_LABEL.to_owned(), stack.to_owned())).collect();
     let spec = v1::ServiceSpec { name: name.into(), replicas, labels, run: Some(run), ..Default::default() };
-    let spec = wire::service_spec(&cluster.state, spec, &[]).expect("the spec is valid");
+    let spec = wire::requested_service_spec(&cluster.state, spec, &[]).expect("the spec is valid");
     cluster.apply(Command::CreateService { id: ServiceId::new(name), spec });
     cluster.settle();
 }

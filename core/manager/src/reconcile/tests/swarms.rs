@@ -24,7 +24,7 @@ fn created(managers: &[&str]) -> TestCluster {
     cluster.apply(Command::RaiseFormat { format: 7 });
     for manager in managers {
         let facts = [(SWARM_MANAGER_FACT.to_owned(), "true".to_owned())].into();
-        cluster.apply(Command::SetNodeFacts { node: node_id(manager), facts });
+        cluster.apply(Command::SetNodeInfo { node: node_id(manager), info: facts });
     }
     cluster.secret("db");
     let run = RunSpec { executor: Executor::Swarm { take_over: false }, ..RunSpec::default() };
@@ -46,7 +46,7 @@ fn synced() -> (TestCluster, TaskId) {
 
 /// The services of the Swarm that keep a version of `db` in use.
 fn swarm_users(cluster: &TestCluster, version: u32) -> Vec<String> {
-    let all = uses::apart_from_rotations(&cluster.state, &SecretId::new("db"), version, Kind::Key, cluster.now_ms);
+    let all = uses::holders_of_version(&cluster.state, &SecretId::new("db"), version, Kind::Key, cluster.now_ms);
     all.into_iter()
         .filter_map(|reason| if let Use::SwarmService { name } = reason { Some(name) } else { None })
         .collect()

@@ -26,7 +26,7 @@ impl Leader {
         let mut cluster = TestCluster::with_workers(1);
         let clock = Arc::new(ManualClock::new(cluster.now_ms + 2 * HOUR_MS));
         let time = ClusterTime::new(Arc::<ManualClock>::clone(&clock), ManagerStatuses::new());
-        time.begin(&cluster.state);
+        time.begin_term(&cluster.state);
         cluster.now_ms = time.now_ms(&cluster.state);
         cluster.secret("db");
         cluster.service("web", Mode::Replicated(1), vec![TestCluster::grant("db", OnChange::Swap)]);

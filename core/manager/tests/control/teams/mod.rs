@@ -70,7 +70,7 @@ async fn view(control: &mut Control) -> ClusterView {
     control.list(v1::ListRequest { kind: v1::Kind::Cluster.into(), ..Default::default() }).await.unwrap();
     let mut watch = control.watch(v1::WatchRequest::default()).await.unwrap().into_inner();
     let mut view = ClusterView::default();
-    view.take(watch.message().await.unwrap().unwrap());
+    view.apply_owned(watch.message().await.unwrap().unwrap());
     view
 }
 

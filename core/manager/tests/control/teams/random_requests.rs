@@ -8,7 +8,7 @@ use wardroom_api::teams::owns;
 use wardroom_api::v1::{self, OperatorRole};
 use wardroom_api::{CONFIG, ClusterView};
 use wardroom_keys::{Random, SeededRandom};
-use wardroom_view::access::{self, Reach};
+use wardroom_view::access::{self, OperatorAccess};
 use wardroom_view::format::service_name;
 
 use super::{Control, container, create, create_team, person, secret, start, view};
@@ -221,11 +221,11 @@ fn foreign(view: &ClusterView, team: &v1::Team) -> BTreeMap<String, String> {
 fn breach(before: &ClusterView, after: &ClusterView, member: &str) -> Option<String> {
     let operator = before.operators.values().find(|operator| operator.name == member).unwrap();
     let team = access::team_of(before, operator).unwrap();
-    let listed = Reach::of(before, operator);
+    let listed = OperatorAccess::new(before, operator);
     let grants =
-        access::services(after, team).into_iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.grants);
+        access::team_services(after, team).into_iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.grants);
     let mut received = grants.filter_map(|grant| before.secrets.get(&grant.secret_id));
-    if let Some(secret) = received.find(|secret| listed.way(secret).is_none()) {
+    if let Some(secret) = received.find(|secret| listed.reason_for(secret).is_none()) {
         return Some(format!("a service of {} receives {}", team.name, secret.name));
     }
     (foreign(before, team) != foreign(after, team)).then(|| format!("{member} has changed what others own"))

@@ -19,8 +19,8 @@ pub(super) struct Connection(Conn);
 impl Connection {
     /// Logs in with the source's own user, and sets up the session.
     pub(super) async fn log_in_as_source(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
-        let user = request.definition.need(Key::User)?;
-        let password = request.definition.need(Key::Password)?;
+        let user = request.definition.require(Key::User)?;
+        let password = request.definition.require(Key::Password)?;
         let mut connection = Self::log_in(request, user, password).await.map_err(as_setup_error)?;
         connection.run(SESSION_SETTINGS).await?;
         Ok(connection)

@@ -68,7 +68,7 @@ pub(super) async fn check(
     role_accounts: Option<&RoleAccounts<'_>>,
 ) -> Result<Vec<String>, SourceError> {
     let connection = Connection::log_in_as_source(request).await?;
-    let source_user = request.definition.need(Key::User)?;
+    let source_user = request.definition.require(Key::User)?;
     if accounts_expire(request) {
         // The accounts may not exist yet, so the source's user is tested. The same rule usually applies to them.
         check_needs_password(request, source_user).await?;
@@ -127,7 +127,7 @@ async fn check_needs_password(request: &SourceRequest<'_>, user: &str) -> Result
 /// Checks that the source's user may create or change both accounts of a role. The error lists the statements that
 /// allow it.
 async fn check_privileges(request: &SourceRequest<'_>, connection: &Connection, role: &str) -> Result<(), SourceError> {
-    let user = sanitize(request.definition.need(Key::User)?);
+    let user = sanitize(request.definition.require(Key::User)?);
     let mut statements = Vec::new();
     if !connection.is_true("(SELECT rolsuper OR rolcreaterole FROM pg_roles WHERE rolname = current_user)").await? {
         statements.push(format!("ALTER ROLE {} CREATEROLE", identifier(&user)));
@@ -178,7 +178,7 @@ async fn change_account(
     let mut result = connection.client.batch_execute(statements).await;
     let is_blocked = result.as_ref().is_err_and(|error| error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE));
     if is_blocked {
-        sessions::end_blocking_sessions(connection, request.definition.need(Key::User)?, account).await?;
+        sessions::end_blocking_sessions(connection, request.definition.require(Key::User)?, account).await?;
         result = connection.client.batch_execute(statements).await;
     }
 
@@ -221,7 +221,7 @@ pub(super) async fn set_credentials(
     let name = &account.name;
     let connection = Connection::log_in_as_source(request).await?;
     let connection_limit = query_connection_limit(&connection, role).await?;
-    let differences = Differences::load(&connection, request.definition.need(Key::User)?, role, name).await?;
+    let differences = Differences::load(&connection, request.definition.require(Key::User)?, role, name).await?;
     differences.check_can_copy_essential_settings()?;
     let expiry = query_expiry(&connection, lifetime).await?;
 

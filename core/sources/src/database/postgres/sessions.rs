@@ -131,7 +131,7 @@ async fn terminate_if_disabled(
     }
     // The statement repeats the check, because a rotation may enable the account in the meantime.
     let statement = format!("{} AND NOT {}", end_sessions_sql(name), can_log_in_sql(name));
-    run_termination(connection, request.definition.need(Key::User)?, &statement).await
+    run_termination(connection, request.definition.require(Key::User)?, &statement).await
 }
 
 /// Removes the password of an account. Fails without a change if a rotation has enabled the account again.

@@ -43,14 +43,14 @@ impl<'a> Secret<'a> {
 
     /// Tests the source for this secret's role, and returns the warnings.
     async fn test(&self) -> Result<String, SourceError> {
-        Ok(Sources::default().read(&self.source, self.role).await?.remark)
+        Ok(Sources::default().read(&self.source, self.role).await?.warnings)
     }
 
     async fn try_rotate(&mut self) -> Result<NewValue, SourceError> {
         self.rotations += 1;
         let fresh = [self.rotations; 20];
-        let request = NewValueRequest { current: self.current.as_ref(), fresh: &fresh, max_age: self.max_age };
-        let new_value = Sources::default().make(&self.source, self.role, &request).await?;
+        let request = NewValueRequest { current: self.current.as_ref(), random_bytes: &fresh, max_age: self.max_age };
+        let new_value = Sources::default().create_value(&self.source, self.role, &request).await?;
         self.current = Some(SecretBytes::new(new_value.value.expose().to_vec()));
         Ok(new_value)
     }
@@ -111,7 +111,7 @@ async fn a_disabled_account_loses_its_password_and_its_sessions(mut secret: Secr
     intruder.run(&secret.server.own_password_sql(password)).await;
 
     let refusal = secret.end_sessions(&first).await.unwrap_err().text;
-    let warning = Sources::default().read(&secret.source, "").await.unwrap().remark;
+    let warning = Sources::default().read(&secret.source, "").await.unwrap().warnings;
     assert_eq!(fix(&refusal, "may not end"), fix(&warning, "may not end"));
     admin.run(fix(&refusal, "may not end")).await;
     assert_eq!(secret.end_sessions(&first).await, Ok(1));

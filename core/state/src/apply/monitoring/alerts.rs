@@ -68,7 +68,7 @@ impl Monitoring {
 
     /// Queues a message for a new receiver about each open finding of which the other receivers have been notified.
     fn enqueue_open_findings(&mut self, receiver: &mut Receiver, now_ms: i64) {
-        let notified_findings = self.findings.values().filter(|finding| finding.told_as.is_some());
+        let notified_findings = self.findings.values().filter(|finding| finding.notified_severity.is_some());
         let messages: Vec<Message> =
             notified_findings.map(|finding| finding.message(MessageKind::Began, now_ms)).collect();
         for message in messages {

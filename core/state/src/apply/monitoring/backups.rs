@@ -34,7 +34,7 @@ pub(super) fn set_schedule(transaction: &mut Transaction<'_>, new: Option<&Backu
 fn describe_schedule(schedule: &BackupSchedule) -> String {
     let interval = format_duration(schedule.every_ms);
     let recipients = counted(schedule.recipients.len(), "recipient");
-    format!("every {interval} into {}, for {recipients}, {} kept", schedule.folder, schedule.keep)
+    format!("every {interval} into {}, for {recipients}, {} kept", schedule.directory, schedule.keep)
 }
 
 /// Records a backup that was written completely. A scheduled backup also clears the schedule's last failure.

@@ -118,7 +118,7 @@ fn current_accesses(state: &State, subject: &Subject) -> Vec<Access> {
 
 fn operator_rights(state: &State, operator: &Operator) -> Rights {
     let (secrets, expires_ms) = match state.runner(&operator.id) {
-        Some(runner) => (runner.secrets.clone(), runner.ends_at_ms),
+        Some(runner) => (runner.secrets.clone(), runner.expires_at_ms),
         None => (Vec::new(), operator.certificate.not_after_ms),
     };
     // The time is 0 for a Unix user, who has no certificate, and the maximum for a token that never expires.
@@ -126,7 +126,7 @@ fn operator_rights(state: &State, operator: &Operator) -> Rights {
     Rights {
         name: operator.name.clone(),
         role: operator.role,
-        team: state.teams().of(&operator.id).map(|(name, patterns)| (name.to_owned(), patterns.to_vec())),
+        team: state.teams().team_of(&operator.id).map(|(name, patterns)| (name.to_owned(), patterns.to_vec())),
         secrets,
         expires_ms: if never_expires { None } else { Some(expires_ms) },
     }

@@ -59,7 +59,7 @@ pub(super) fn add(
 /// Checks that no operator or node has this id, or has had it. A certificate contains only the id, so a node and an
 /// operator cannot share one.
 fn check_id_is_unused(state: &State, id: &OperatorId) -> Result<(), Refusal> {
-    if state.subject_removed(id.as_str()) {
+    if state.is_subject_removed(id.as_str()) {
         return Err(Refusal::IdRetired { noun: Noun::Operator, id: id.to_string() });
     }
     if state.nodes().contains_key(&NodeId::new(id)) || state.operators().contains_key(id) {
@@ -70,7 +70,7 @@ fn check_id_is_unused(state: &State, id: &OperatorId) -> Result<(), Refusal> {
 
 /// Describes what a runner's token allows, such as `for prod.*, ends in 30d`.
 fn describe_runner(runner: &Runner, now_ms: i64) -> String {
-    let remaining_ms = u64::try_from(runner.ends_at_ms.saturating_sub(now_ms)).unwrap_or(0);
+    let remaining_ms = u64::try_from(runner.expires_at_ms.saturating_sub(now_ms)).unwrap_or(0);
     let limit = match &runner.identity {
         Some(identity) => format!("with an identity of {}", identity.issuer),
         None => format!("ends in {}", format_duration(remaining_ms)),
@@ -124,7 +124,7 @@ mod tests {
         assert_eq!((ada.created_by.as_str(), ada.created_at_ms), ("admin:root", 1_002));
         expect(&script.play(add("o2", "Ada")), "AlreadyExists: operator Ada already exists");
         expect(&script.play(remove("o1")), "-operator o1\noperator.rm ada [ok] viewer");
-        assert!(script.state.subject_removed("o1"));
+        assert!(script.state.is_subject_removed("o1"));
         assert_eq!(script.state.removed()["o1"].name, "ada");
         expect(&script.play(remove("o1")), "NotFound: operator o1 not found");
         expect(

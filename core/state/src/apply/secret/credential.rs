@@ -29,7 +29,7 @@ use crate::apply::{manager_keys, revoke};
 use crate::command::{CredentialChange, Statements, StepResult};
 use crate::event::ObjectKey;
 use crate::model::credential::{
-    Credential, CredentialKey, Identity, KeptValue, Kind, Stage, StepFailure, Use, is_same_role,
+    Credential, CredentialKey, Identity, Kind, RetainedValue, Stage, StepFailure, Use, is_same_role,
 };
 use crate::model::ids::{SecretId, VersionId};
 use crate::model::keys::DekOrderReason;
@@ -86,7 +86,7 @@ fn track(
         is_revoked: secret.current.is_none() && version.encrypted.is_none(),
         is_running: false,
         failure: None,
-        kept: None,
+        retained_value: None,
     };
     if key.kind == Kind::Account && secret.current == Some(key.version) {
         move_earlier_records_to_other_account(transaction, id, identity);
@@ -304,8 +304,8 @@ fn hook_name(transaction: &Transaction<'_>, key: &CredentialKey) -> String {
 /// Deletes the copy of a revoked value that was retained for the retire hook, if there is one.
 fn delete_retained_value(transaction: &mut Transaction<'_>, key: &CredentialKey) {
     let Some(credential) = transaction.state.credential(key).cloned() else { return };
-    let Some(retained_value) = credential.kept else { return };
-    edit(transaction, key, |credential| credential.kept = None);
+    let Some(retained_value) = credential.retained_value else { return };
+    edit(transaction, key, |credential| credential.retained_value = None);
     version::finish_revocation(transaction, &key.secret, key.version);
 
     // Snapshots written since the shred contain the copy, so the managers must replace their DEKs once more.
@@ -413,7 +413,7 @@ pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, id: &SecretId,
             credential.uses.clear();
             credential.failure = None;
             if retained_value.is_some() {
-                credential.kept = retained_value;
+                credential.retained_value = retained_value;
             }
         });
     }
@@ -421,13 +421,13 @@ pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, id: &SecretId,
 
 /// Copies the encrypted value that the retire hook needs. Returns `None` if the value is already deleted, and for an
 /// account, which is disabled by its name.
-fn copy_value_for_hook(state: &State, key: &CredentialKey) -> Option<KeptValue> {
+fn copy_value_for_hook(state: &State, key: &CredentialKey) -> Option<RetainedValue> {
     if key.kind != Kind::Key {
         return None;
     }
     let version = state.version(&key.secret, key.version)?;
     let encrypted = version.encrypted.clone()?;
-    Some(KeptValue { version: version.id.clone(), encrypted, is_shredded: false })
+    Some(RetainedValue { version: version.id.clone(), encrypted, is_shredded: false })
 }
 
 /// Adds the role's other account to the credential of the current version, so that both accounts are withdrawn. A
@@ -446,7 +446,7 @@ pub(in crate::apply) fn include_other_account(transaction: &mut Transaction<'_>,
 pub(in crate::apply) fn mark_shredded(transaction: &mut Transaction<'_>, id: &SecretId, versions: &[u32]) {
     for key in keys_where(transaction, id, |key, _| versions.contains(&key.version)) {
         edit(transaction, &key, |credential| {
-            if let Some(retained_value) = &mut credential.kept {
+            if let Some(retained_value) = &mut credential.retained_value {
                 retained_value.is_shredded = true;
             }
         });

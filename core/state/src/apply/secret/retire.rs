@@ -43,8 +43,7 @@ const FAILED_ACTION: &str = "secret.retire.failed";
 impl State {
     /// The old versions that the secret's retire hook still has to retire. If several have the same value, only the
     /// newest is listed.
-    // RENAME: unretired_versions
-    pub fn unretired(&self, id: &SecretId) -> BTreeSet<u32> {
+    pub fn unretired_versions(&self, id: &SecretId) -> BTreeSet<u32> {
         let Some(hook) = self.retire_hooks().get(id) else { return BTreeSet::new() };
         let Some(secret) = self.secrets().get(id) else { return BTreeSet::new() };
 
@@ -70,7 +69,7 @@ impl State {
     pub(in crate::apply) fn awaits_withdrawal(&self, id: &SecretId, number: u32) -> bool {
         self.credential_of(id, number, Kind::Account).is_some_and(Credential::works)
             || self.credential_of(id, number, Kind::Key).is_some_and(Credential::works)
-            || self.unretired(id).contains(&number)
+            || self.unretired_versions(id).contains(&number)
     }
 
     /// Whether a run of the hook for this version has begun and not ended. Format 7 only.
@@ -82,7 +81,7 @@ impl State {
     /// Whether the hook may run for this version now. Format 7 only.
     pub(in crate::apply) fn may_retire(&self, id: &SecretId, number: u32) -> bool {
         let Some(secret) = self.secrets().get(id) else { return false };
-        if self.outside_held_since_ms().is_some() || !self.unretired(id).contains(&number) {
+        if self.outside_held_since_ms().is_some() || !self.unretired_versions(id).contains(&number) {
             return false;
         }
         // An earlier leader has begun the run, and nothing could start to use the value since.
@@ -306,7 +305,7 @@ fn is_old_version(state: &State, id: &SecretId, number: u32) -> bool {
 /// Deletes the hook of a secret that is being removed. Refuses the removal if the hook still has a key to retire.
 pub(super) fn remove_hook_with_secret(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     credential::check_keys_are_retired(transaction, id)?;
-    if let Some(version) = transaction.state.unretired(id).pop_first() {
+    if let Some(version) = transaction.state.unretired_versions(id).pop_first() {
         return Err(Refusal::NotRetired { secret: transaction.state.secret_name(id).to_owned(), version });
     }
     audit_unretired_versions(transaction, id, |_| true, "removed");
@@ -325,7 +324,7 @@ pub(in crate::apply) fn audit_unretired_versions(
     if !transaction.state.retire_hooks().contains_key(id) {
         return;
     }
-    let mut numbers: Vec<u32> = transaction.state.unretired(id).into_iter().collect();
+    let mut numbers: Vec<u32> = transaction.state.unretired_versions(id).into_iter().collect();
     if let Some(current) = transaction.state.current_version_number(id) {
         numbers.push(current);
     }

@@ -21,7 +21,7 @@ fn changes_by_operators_outlive_the_other_records() {
     // A refused group of changes deletes no record.
     let refused = Command::All(vec![noise(), noise(), Command::RemoveNetwork { name: "none".into() }]);
     assert!(apply("worker:n1", refused).is_err());
-    assert_eq!(state.check(), Vec::<String>::new());
+    assert_eq!(state.invariant_violations(), Vec::<String>::new());
     let earlier = &state.earlier_changes().records;
     let last = earlier.iter().next_back().unwrap();
     assert_eq!((earlier.get(0), &*last.action, &*last.object), (Some(first), "secret.create", "key"));

@@ -14,11 +14,11 @@ fn autolock_needs_a_new_key_and_changes_no_disk_until_it_is_confirmed() {
     assert_eq!((record.epoch, record.check, record.since_ms), (2, [2; 4], 1_003));
     assert_eq!((record.by.as_str(), &record.encrypted[..]), ("admin:root", &[2; 40][..]));
     // The first key is on the disks in clear, so it is not kept.
-    assert!(keys.earlier.is_empty());
+    assert!(keys.earlier_unlock_keys.is_empty());
     assert!(script.state.cluster().unwrap().autolock);
     expect(&script.play(Command::SetLock { autolock: true, unlock_key: None, expected: None }), "");
     expect(&script.play(no_lock()), "cluster\ncluster.autolock demo [ok] on -> off");
-    assert_eq!(script.state.keys().last_order, 0, "no disk changes, because the key was not confirmed");
+    assert_eq!(script.state.keys().last_dek_order, 0, "no disk changes, because the key was not confirmed");
     expect(&script.play(keep(2)), "Precondition: cannot rotate because autolock is not turned on");
     expect(&script.play(lock(3)), "cluster\ncluster.autolock demo [ok] off -> on: unlock key epoch 3");
     assert!(script.state.keys().encrypted_unlock_key(2).is_none(), "the key was not confirmed");
@@ -73,16 +73,16 @@ fn a_key_takes_effect_once_it_is_confirmed() {
     expect(&script.play(keep(2)), gone);
     script.play(lock(2));
     let record = |script: &Script| script.state.keys().unlock_key.clone().unwrap();
-    assert!(!record(&script).is_kept());
+    assert!(!record(&script).is_confirmed());
     expect(&script.play(keep(2)), "cluster\nunlock-key.keep epoch 2 [ok] DEK order 1");
-    assert!(record(&script).is_kept());
+    assert!(record(&script).is_confirmed());
     expect(&script.play(keep(2)), "");
     script.play(lock(3));
-    assert!(!record(&script).is_kept());
+    assert!(!record(&script).is_confirmed());
     let gone = "Conflict: unlock key epoch 2 is not the current one, 3; read and confirm the current key";
     expect(&script.play(keep(2)), gone);
     script.play(keep(3));
-    let reasons: Vec<String> = script.state.keys().orders.iter().map(|order| order.reason.to_string()).collect();
+    let reasons: Vec<String> = script.state.keys().dek_orders.iter().map(|order| order.reason.to_string()).collect();
     assert_eq!(reasons, ["autolock was turned on", "the unlock key was rotated"]);
 }
 
@@ -90,7 +90,7 @@ fn a_key_takes_effect_once_it_is_confirmed() {
 fn disks_open_with_the_newest_confirmed_key() {
     let mut script = Script::new();
     let disks = |script: &Script| {
-        let (epoch, encrypted) = script.state.keys().kept_unlock_key();
+        let (epoch, encrypted) = script.state.keys().confirmed_unlock_key();
         (epoch, encrypted.is_some(), script.state.disks_need_unlock_key())
     };
     assert_eq!(disks(&script), (1, false, false));
@@ -117,7 +117,7 @@ fn a_key_that_replaces_an_unconfirmed_one_takes_over_its_reason() {
     script.play(lock(2));
     script.play(lock(3));
     script.play(keep(3));
-    assert_eq!(script.state.keys().orders[0].reason, crate::model::keys::DekOrderReason::Autolock);
+    assert_eq!(script.state.keys().dek_orders[0].reason, crate::model::keys::DekOrderReason::Autolock);
 }
 
 /// Harbour and two more managers.
@@ -129,7 +129,7 @@ fn three_managers() -> Script {
 }
 
 fn kept(script: &Script) -> Vec<u32> {
-    script.state.keys().earlier.keys().copied().collect()
+    script.state.keys().earlier_unlock_keys.keys().copied().collect()
 }
 
 #[test]
@@ -144,12 +144,12 @@ fn an_earlier_key_is_kept_while_a_manager_may_need_it() {
     script.play(record("m1", 4, 0));
     script.play(record("m2", 4, 0));
     assert_eq!(kept(&script), [2, 3]);
-    assert_eq!(script.state.on_earlier_unlock_key(), [crate::model::ids::NodeId::new("m3")]);
+    assert_eq!(script.state.managers_on_earlier_unlock_key(), [crate::model::ids::NodeId::new("m3")]);
     script.play(record("m3", 3, 0));
     assert_eq!(kept(&script), [3]);
     script.play(record("m3", 4, 0));
     assert_eq!(kept(&script), [0u32; 0]);
-    assert!(script.state.on_earlier_unlock_key().is_empty());
+    assert!(script.state.managers_on_earlier_unlock_key().is_empty());
     assert!(script.state.keys().encrypted_unlock_key(4).is_some());
     assert!(script.state.keys().encrypted_unlock_key(3).is_none());
 }

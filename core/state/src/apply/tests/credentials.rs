@@ -107,10 +107,10 @@ fn a_shredded_key_is_kept_until_its_hook_has_run_and_then_shredded_again() {
     assert!(script.play(remove()).contains("to retire it, run `wardroom secret revoke db`"));
     script.play(Command::ShredSecret { secret: secret("db"), version: Some(2), expected: None });
     attempt(&mut script, &key(2, Kind::Key), down());
-    assert_eq!((script.version("db", 2), script.state.keys().last_order), (VersionState::Revoked, 1));
+    assert_eq!((script.version("db", 2), script.state.keys().last_dek_order), (VersionState::Revoked, 1));
     attempt(&mut script, &key(2, Kind::Key), CLOSED);
-    assert_eq!((script.version("db", 2), script.state.keys().last_order), (VersionState::Destroyed, 2));
-    assert_eq!(script.state.credential(&key(2, Kind::Key)).unwrap().kept, None);
+    assert_eq!((script.version("db", 2), script.state.keys().last_dek_order), (VersionState::Destroyed, 2));
+    assert_eq!(script.state.credential(&key(2, Kind::Key)).unwrap().retained_value, None);
     script.play(revoke("db", None));
     assert!(script.play(remove()).contains("version 1 of secret 'db' is not retired yet"));
     attempt(&mut script, &key(1, Kind::Key), CLOSED);

@@ -9,14 +9,14 @@ fn an_order_records_its_reason_and_the_managers_that_must_fulfil_it() {
     let mut script = Script::new();
     let before = script.state.cluster().unwrap().version_index;
     expect(&script.play(Command::OrderDek), "cluster\ndek.rotate order 1 [ok] on demand, 1 manager owes it");
-    let order = script.state.keys().order(1).unwrap();
+    let order = script.state.keys().dek_order(1).unwrap();
     assert_eq!((order.reason.clone(), order.index, order.at_ms), (DekOrderReason::Demand, 2, 1_002));
     assert_eq!((order.by.as_str(), order.is_finished()), ("admin:root", false));
     // The cluster's settings are unchanged, so plans made with them stay valid.
     assert_eq!(script.state.cluster().unwrap().version_index, before);
     script.play(Command::OrderDek);
-    assert_eq!(script.state.keys().last_order, 2);
-    assert!(script.state.keys().order(3).is_none() && script.state.owing(3).is_empty());
+    assert_eq!(script.state.keys().last_dek_order, 2);
+    assert!(script.state.keys().dek_order(3).is_none() && script.state.pending_managers(3).is_empty());
 }
 
 #[test]

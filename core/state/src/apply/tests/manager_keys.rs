@@ -14,7 +14,7 @@ fn two_managers() -> Script {
 }
 
 fn owing(script: &Script, order: u64) -> Vec<String> {
-    let owing = script.state.owing(order);
+    let owing = script.state.pending_managers(order);
     owing.iter().map(ToString::to_string).collect()
 }
 
@@ -29,12 +29,12 @@ fn the_last_manager_finishes_an_order() {
     assert_eq!(owing(&script, 1), ["m1", "m2"]);
     expect(&script.play(record("m1", 1, 2)), "cluster");
     assert_eq!(owing(&script, 2), ["m2"]);
-    assert_eq!(script.state.keys().order(1).unwrap().done[&NodeId::new("m1")], 1_007);
+    assert_eq!(script.state.keys().dek_order(1).unwrap().done[&NodeId::new("m1")], 1_007);
     expect(&script.play(record("m2", 1, 1)), "cluster\ndek.done order 1 [ok] on demand: harbour, onyx");
-    assert_eq!(script.state.keys().order(1).unwrap().finished_at_ms, 1_008);
+    assert_eq!(script.state.keys().dek_order(1).unwrap().finished_at_ms, 1_008);
     assert_eq!(owing(&script, 2), ["m2"]);
     let keys = &script.state.keys().managers[&NodeId::new("m2")];
-    assert_eq!((keys.dek_epoch, keys.order, keys.at_ms), (2, 1, 1_008));
+    assert_eq!((keys.dek_epoch, keys.dek_order, keys.at_ms), (2, 1, 1_008));
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_manager_with_an_older_keyring_must_fulfil_the_order_again() {
     script.play(record("m1", 1, 1));
     script.play(record("m1", 1, 0));
     assert_eq!(owing(&script, 1), ["m1", "m2"]);
-    assert!(script.state.keys().order(1).unwrap().done.is_empty());
+    assert!(script.state.keys().dek_order(1).unwrap().done.is_empty());
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn old_finished_orders_are_deleted_and_unfinished_ones_kept() {
     }
     script.play(record("m1", 1, most + 3));
     script.play(record("m2", 1, most + 2));
-    let numbers: Vec<u64> = script.state.keys().orders.iter().map(|order| order.number).collect();
+    let numbers: Vec<u64> = script.state.keys().dek_orders.iter().map(|order| order.number).collect();
     assert_eq!(numbers, (3..=most + 3).collect::<Vec<_>>());
     assert_eq!(owing(&script, most + 3), ["m2"]);
 }

@@ -27,7 +27,7 @@ fn only_a_worker_that_is_down_can_be_removed_without_force() {
     expect(&script.play(remove_node("n1", false)), "NotFound: node n1 not found");
     let tombstone = &script.state.removed()["n1"];
     assert_eq!((tombstone.name.as_str(), tombstone.raft_id, tombstone.removed_at_ms), ("ember", 0, 1_005));
-    assert!(script.state.subject_removed("n1"));
+    assert!(script.state.is_subject_removed("n1"));
     expect(
         &script.play(remove_node("n2", true)),
         "-node n2\nnode.rm flint [ok] 0 tasks left, 0 erasure receipts never came, by force",
@@ -109,7 +109,7 @@ fn a_forced_new_cluster_has_one_manager() {
          node.rm ember [ok] 1 task left, 1 erasure receipt never came, as a new cluster was forced
          cluster.force-new onyx [ok] the only manager; 2 other managers removed",
     );
-    assert!(script.state.subject_removed("m1") && script.state.raft_id_used(1) && script.state.raft_id_used(8));
+    assert!(script.state.is_subject_removed("m1") && script.state.raft_id_used(1) && script.state.raft_id_used(8));
     assert!(script.state.nodes().contains_key(&NodeId::new("n2")));
     // A manager that was being demoted stays a manager.
     script.play(admit(&joiner("m3", "agate", 9), 2));

@@ -32,7 +32,7 @@ fn a_worker_can_be_promoted_and_demoted_again() {
     expect(&script.play(set_role("n1", Role::Worker)), "node n1\nnode.role ember [ok] manager -> worker");
     let node = &script.state.nodes()[&ember];
     assert_eq!((node.raft_id, node.address.as_str()), (0, ""));
-    assert!(script.state.raft_id_used(7) && !script.state.subject_removed("n1"));
+    assert!(script.state.raft_id_used(7) && !script.state.is_subject_removed("n1"));
     expect(
         &script.play(desire_role("n1", Role::Manager, 7)),
         "AlreadyExists: Raft id 7 has been used by another manager; propose again with a new one",

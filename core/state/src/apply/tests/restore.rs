@@ -28,7 +28,7 @@ fn a_restored_cluster_changes_nothing_outside_until_the_old_one_is_gone() {
     script.play(Command::ForceNewCluster { node: joiner("m9", "basalt", 4) });
     let since_ms = Some(script.state.at_ms());
     assert_eq!(script.state.outside_held_since_ms(), since_ms);
-    let held = |schedule: Schedule| script.state.held_since_ms(&schedule);
+    let held = |schedule: Schedule| script.state.schedule_suspended_since_ms(&schedule);
     assert_eq!((held(credentials("pg:app")), held(Schedule::Hook("rotate".into()))), (since_ms, since_ms));
     assert_eq!(held(credentials("CA:web.example.org")), None, "a certificate changes nothing outside");
     assert_eq!(held(Schedule::Follow { from: "vault:kv/app".into(), every_ms: 1_000 }), None);

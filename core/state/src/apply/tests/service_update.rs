@@ -36,18 +36,18 @@ fn a_run_spec_is_kept_until_the_last_task_of_its_generation_is_removed() {
         "service svc-web\nservice.update web [ok] replaced by force",
     );
     assert_eq!((web(&script).generation, generation(&script, "t1")), (2, 1));
-    assert_eq!(web(&script).run_of(1).map(|run| run.force), Some(0));
+    assert_eq!(web(&script).run_spec_of(1).map(|run| run.force), Some(0));
     script.start("t2", "web", "n1");
     // No task runs the third generation, so its run spec is not kept.
     script.play(update("web", running("web", &[], 2)));
     script.play(update("web", running("web", &[], 3)));
-    assert_eq!(web(&script).earlier.keys().copied().collect::<Vec<_>>(), [1, 2]);
+    assert_eq!(web(&script).earlier_run_specs.keys().copied().collect::<Vec<_>>(), [1, 2]);
     let token = web(&script).version_index;
     ended_and_reaped(&mut script, "t1");
-    assert_eq!(web(&script).earlier.keys().copied().collect::<Vec<_>>(), [2]);
+    assert_eq!(web(&script).earlier_run_specs.keys().copied().collect::<Vec<_>>(), [2]);
     assert_eq!(web(&script).version_index, token, "callers need not read the service again");
     ended_and_reaped(&mut script, "t2");
-    assert!(web(&script).earlier.is_empty());
+    assert!(web(&script).earlier_run_specs.is_empty());
 }
 
 #[test]

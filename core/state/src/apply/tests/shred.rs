@@ -24,7 +24,7 @@ fn shredding_revokes_the_value_and_orders_new_deks() {
          secret.shred db [ok] v1, v2: DEK order 1, 1 manager owes it",
     );
     let reason = DekOrderReason::Shred { secret: secret("db"), name: "db".into(), versions: vec![1, 2] };
-    assert_eq!(script.state.keys().order(1).unwrap().reason, reason);
+    assert_eq!(script.state.keys().dek_order(1).unwrap().reason, reason);
     expect(&script.play(record("m1", 1, 1)), "cluster\ndek.done order 1 [ok] db v1, v2 shredded: harbour");
 }
 
@@ -50,5 +50,5 @@ fn shredding_is_refused_when_revoking_would_be() {
     expect(&script.play(shred("none", None)), "NotFound: secret s-none not found");
     let stale = Command::ShredSecret { secret: secret("db"), version: None, expected: Some(1) };
     expect(&script.play(stale), "Conflict: update out of sequence");
-    assert_eq!(script.state.keys().last_order, 0);
+    assert_eq!(script.state.keys().last_dek_order, 0);
 }

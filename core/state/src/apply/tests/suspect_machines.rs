@@ -12,7 +12,7 @@ use crate::testing::{
 };
 
 fn suspects(script: &Script) -> Vec<String> {
-    script.state.suspect_machines().values().map(SuspectMachine::place).collect()
+    script.state.suspect_machines().values().map(SuspectMachine::location).collect()
 }
 
 /// A cluster with the secret `db`, whose second manager `onyx` is demoted.
@@ -50,7 +50,7 @@ fn a_removed_manager_may_have_the_values_of_its_time_until_it_is_written_off() {
     script.play(rotate("db", 2));
     let values = |version| SecretValues { secret: testing::secret("db"), version };
     let may_have = |script: &Script, version| {
-        script.state.lost_machines().any(|(_, machine)| script.state.may_have(machine, &values(version)))
+        script.state.lost_machines().any(|(_, machine)| script.state.machine_may_have(machine, &values(version)))
     };
     assert!(may_have(&script, None) && may_have(&script, Some(1)) && !may_have(&script, Some(2)));
 

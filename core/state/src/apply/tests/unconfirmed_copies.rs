@@ -11,7 +11,7 @@ use crate::testing::{self, Script, change, create, expect, receipt, receipts, re
 
 fn copy_locations(script: &Script) -> Vec<String> {
     let copies = script.state.unconfirmed_copies();
-    copies.map(|(key, copy)| format!("{} v{}: {}", copy.secret_name, key.version, copy.place())).collect()
+    copies.map(|(key, copy)| format!("{} v{}: {}", copy.secret_name, key.version, copy.location())).collect()
 }
 
 fn close_all(script: &mut Script, closure: Closure) -> String {

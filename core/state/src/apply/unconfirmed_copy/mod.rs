@@ -88,7 +88,7 @@ fn open(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) 
         return false;
     }
 
-    let secret_name = state.name_of_held_secret(key).unwrap_or_default().to_owned();
+    let secret_name = state.secret_name_of_file(key).unwrap_or_default().to_owned();
     let file_records = state.file_records_of_version(&key.secret, key.version);
     let copy_count = file_records.filter(|(other, _)| state.unconfirmed_copy(other).is_some()).count();
     if copy_count >= NAMED_COPIES_MAX {
@@ -123,14 +123,14 @@ pub(super) fn close(transaction: &mut Transaction<'_>, keys: &[FileRecordKey], c
         let Some(copy) = transaction.state.unconfirmed_copy(key) else { continue };
         let secret = copy.secret_name.clone();
         let versions = Versions::one(&secret, key.version);
-        let location = shorten(&copy.place(), 500);
+        let location = shorten(&copy.location(), 500);
         match closure {
             Closure::Erased if !can_count_as_erased(transaction, key, copy) => continue,
-            Closure::Erased => transaction.audit_event(&Event::CopyErased { versions, place: &location }),
+            Closure::Erased => transaction.audit_event(&Event::CopyErased { versions, location: &location }),
             Closure::WrittenOff { reason } => {
                 transaction.audit_event(&Event::WrittenOff {
                     versions,
-                    place: &location,
+                    location: &location,
                     reason: &shorten(reason, 500),
                 });
             }

@@ -175,7 +175,7 @@ fn store_swarm_copy(
 ) {
     let old_key = old_key.unwrap_or(key);
     let record = UnconfirmedCopy {
-        secret_name: transaction.state.name_of_held_secret(old_key).unwrap_or_default().to_owned(),
+        secret_name: transaction.state.secret_name_of_file(old_key).unwrap_or_default().to_owned(),
         hostname: DOCKER_SWARM.to_owned(),
         task_name: transaction.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default(),
         holder: Holder::Swarm(copy),
@@ -223,7 +223,7 @@ fn locations(copy: &SwarmCopy) -> Vec<String> {
 }
 
 fn audit_location(transaction: &mut Transaction<'_>, key: &FileRecordKey, kind: ReceiptKind, location: &str) {
-    let secret = transaction.state.name_of_held_secret(key).unwrap_or_default().to_owned();
+    let secret = transaction.state.secret_name_of_file(key).unwrap_or_default().to_owned();
     let receipt = Receipt {
         kind,
         has_failed: false,

@@ -23,8 +23,7 @@ pub struct Finding {
     pub command: String,
     pub secrets: Vec<SecretId>,
     /// The severity with which the receivers were notified; `None` if they have not been notified.
-    // RENAME: notified_severity
-    pub told_as: Option<Severity>,
+    pub notified_severity: Option<Severity>,
 }
 
 impl Finding {
@@ -36,7 +35,7 @@ impl Finding {
             at_ms,
             since_ms: self.since_ms,
             name: self.name.clone(),
-            severity: self.told_as.unwrap_or(self.severity),
+            severity: self.notified_severity.unwrap_or(self.severity),
             text: if self.why.is_empty() { self.what.clone() } else { format!("{}: {}", self.what, self.why) },
             command: self.command.clone(),
         }

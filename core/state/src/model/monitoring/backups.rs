@@ -7,8 +7,7 @@ pub struct BackupSchedule {
     pub every_ms: u64,
     pub recipients: Vec<String>,
     /// The directory for the backups, on whichever manager is the leader.
-    // RENAME: directory
-    pub folder: String,
+    pub directory: String,
     /// How many backups to keep.
     pub keep: u32,
     pub since_ms: i64,

@@ -198,16 +198,14 @@ impl VersionState {
 /// An old version with the time at which its retention expires. These are ordered by that time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ExpiringVersion {
-    // RENAME: expires_at_ms
-    pub end_ms: i64,
+    pub expires_at_ms: i64,
     pub secret: SecretId,
     pub version: u32,
 }
 
 /// The expiry date of a version's value. Since format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: ValueExpiry
-pub struct ValueEnd {
+pub struct ValueExpiry {
     pub at_ms: i64,
     /// If the value is a certificate, the names that it was issued for.
     pub names: Vec<String>,

@@ -20,7 +20,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
             None => &[],
         };
         // A job whose runner was killed is not a problem of the cluster.
-        if tasks.iter().any(|task| view.nodes.get(&task.node_id).is_some_and(members::is_lost_runner)) {
+        if tasks.iter().any(|task| view.nodes.get(&task.node_id).is_some_and(members::is_unreachable_runner)) {
             continue;
         }
         report_invalid_setting(view, service, findings);
@@ -30,7 +30,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
 
 /// Determines the status of one service, and adds the findings that apply in that status.
 fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms: i64, findings: &mut Findings) {
-    let status = service_status::verdict(view, service, tasks, None, now_ms);
+    let status = service_status::evaluate(view, service, tasks, None, now_ms);
     match &status {
         ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_) => {
             let update = service.update_status.as_ref();
@@ -40,7 +40,7 @@ fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms:
                 report_failure(service, &status, Check::Update, Severity::Warning, findings);
             }
             // The tasks may run well although the update has stopped, so they are checked again without the update.
-            let status_of_tasks = service_status::verdict(view, service, tasks, update, now_ms);
+            let status_of_tasks = service_status::evaluate(view, service, tasks, update, now_ms);
             report_failure(service, &status_of_tasks, Check::Service, Severity::Failure, findings);
         }
         ServiceStatus::Failed(_) => report_failure(service, &status, Check::Service, Severity::Failure, findings),
@@ -67,7 +67,7 @@ fn report_failure(
     let Some(failure) = status.failure() else { return };
     let name = format::service_name(service);
     findings
-        .add(severity, check.about(name), format!("service {name}"), About::Service(service.id.clone()))
+        .add(severity, check.finding_name(name), format!("service {name}"), About::Service(service.id.clone()))
         .why(&failure.reason)
         .command(format!("wardroom service ps --no-trunc {name}"));
 }
@@ -80,10 +80,10 @@ fn report_invalid_setting(view: &ClusterView, service: &Service, findings: &mut 
     let Some(spec) = &service.spec else { return };
     let Some(run) = &spec.run else { return };
     let targets: Vec<&str> = spec.grants.iter().map(|grant| grant.target.as_str()).collect();
-    let Some(mistake) = spec::mistakes::of_service(run, &targets).into_iter().next() else { return };
+    let Some(mistake) = spec::mistakes::find_in_service(run, &targets).into_iter().next() else { return };
 
     let name = &spec.name;
-    let finding_name = Check::Service.about(format!("{name}/(settings)"));
+    let finding_name = Check::Service.finding_name(format!("{name}/(settings)"));
     let what = format!("service {name} has an invalid setting");
     findings
         .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
@@ -105,7 +105,7 @@ fn report_missing_files(view: &ClusterView, service: &Service, tasks: &[&Task], 
         }
         let secret = &grant.secret_name;
         let what = format!("service {name} is running without {secret}");
-        let finding_name = Check::Service.about(format!("{name}/{secret}"));
+        let finding_name = Check::Service.finding_name(format!("{name}/{secret}"));
         findings
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
             .why("the secret is granted, but has no version to deliver")
@@ -129,7 +129,7 @@ fn report_repeated_failures(service: &Service, tasks: &[&Task], now_ms: i64, fin
     let frequency = format!("{count} failures in {} minutes", service_status::FAILURE_WINDOW_MINUTES);
     let what = format!("service {name} keeps failing");
     findings
-        .add(Severity::Warning, Check::Service.about(name), what, About::Service(service.id.clone()))
+        .add(Severity::Warning, Check::Service.finding_name(name), what, About::Service(service.id.clone()))
         .why(format!("{frequency}; {}: {}", last_failed.name, last_failed.error))
         .command(format!("wardroom service logs {name}"));
 }

@@ -23,7 +23,7 @@ impl<'a> RunningService<'a> {
         let spec = service.spec.as_ref()?;
         let nodes: Vec<&Node> = view
             .tasks_of_service(&service.id)
-            .filter(|task| task.desired() == TaskState::Running && members::is_running(view, task))
+            .filter(|task| task.desired() == TaskState::Running && members::is_task_running(view, task))
             .filter_map(|task| view.nodes.get(&task.node_id))
             .collect();
         if nodes.is_empty() { None } else { Some(Self { service, spec, nodes }) }
@@ -44,7 +44,7 @@ impl<'a> RunningService<'a> {
 
 /// Identifies the machine of a node. Nodes that use the same Docker Engine share its networks, so they count as one.
 fn machine_id(node: &Node) -> &str {
-    node.facts.get("engine.id").unwrap_or(&node.id)
+    node.attributes.get("engine.id").unwrap_or(&node.id)
 }
 
 /// Whether new tasks can be placed on the node, which may also be a manager.
@@ -117,7 +117,7 @@ fn report_placement(
     findings: &mut Findings,
 ) {
     let name = format::service_name(running.service);
-    let finding_name = Check::Placement.about(name);
+    let finding_name = Check::Placement.finding_name(name);
     let about = About::Service(running.service.id.clone());
     let cause = format!("it shares network {network} with {}, and networks do not span machines", neighbor.spec.name);
 

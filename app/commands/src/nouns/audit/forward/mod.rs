@@ -201,7 +201,7 @@ impl Forwarder<'_> {
     /// Reports a failure, and schedules the next attempt.
     fn retry_later(&mut self, reason: &str, session: &mut Session) {
         notify(reason, session);
-        self.retry_at = Instant::now() + self.backoff.fail();
+        self.retry_at = Instant::now() + self.backoff.record_failure();
     }
 }
 

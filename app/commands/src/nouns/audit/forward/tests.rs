@@ -80,7 +80,7 @@ async fn a_refused_record_is_reported_as_kept_only_once_it_is() {
     assert!(forwarder.unsent.add_consecutive(chain("a", 1..=1).into_iter()));
     let (output, recorder) = crate::fixture::output();
     let warnings = || recorder.take().notes.iter().map(crate::output::Note::line).collect::<String>();
-    let target = ClusterEndpoint { place: EndpointKind::Socket(directory.path().join("none")), context: None };
+    let target = ClusterEndpoint { kind: EndpointKind::Socket(directory.path().join("none")), context: None };
     let mut session = Session::connect(target, output).unwrap();
     // A directory in place of the file makes the write fail.
     std::fs::create_dir(&refused).unwrap();

@@ -2,7 +2,7 @@
 //! in Docker. A command after two dashes without an image makes a process on the worker. A service without a name gets
 //! a random one.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor};
 use wardroom_report::Report;
 
@@ -10,8 +10,7 @@ use super::parse_options::{self, container_only_error};
 use crate::nouns::grammar;
 use crate::nouns::service::ServiceCreate;
 
-// RENAME: build_spec
-pub fn spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
+pub fn build_spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
     let mut run = run_spec(create)?;
     parse_options::set_reload_hook(&create.reload, &mut run)?;
     let name = match &create.name {
@@ -49,7 +48,7 @@ fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
         Executor::Process if command.is_empty() => Err(Report::usage("a command is required")
             .hint("specify an image, or a command after two dashes: -- sleep 1000")),
         Executor::Files | Executor::Swarm if !command.is_empty() => {
-            Err(Report::usage(format!("the {} executor does not run a command", executor.word()))
+            Err(Report::usage(format!("the {} executor does not run a command", executor.label()))
                 .hint("remove the command"))
         }
         _ => Ok(v1::RunSpec {
@@ -65,7 +64,7 @@ fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
 /// Refuses an image name that starts with a hyphen. It is an unknown option that the parser has taken for the image.
 fn check_options(create: &ServiceCreate) -> Result<(), Report> {
     match create.words.first() {
-        Some(arg) if arg.starts_with('-') => Err(grammar::unknown_option("service create", arg)),
+        Some(arg) if arg.starts_with('-') => Err(grammar::unknown_option_error("service create", arg)),
         _ => Ok(()),
     }
 }
@@ -84,15 +83,14 @@ const NOUNS: [&str; 32] = [
 /// Generates a name such as `steady_anchor42`. Collisions are rare, and the manager refuses a name that is in use.
 pub fn random_name() -> Result<String, Report> {
     let mut bytes = [0u8; 4];
-    random(&mut bytes)?;
+    fill_random(&mut bytes)?;
     let adjective = ADJECTIVES[usize::from(bytes[0]) % ADJECTIVES.len()];
     let noun = NOUNS[usize::from(bytes[1]) % NOUNS.len()];
     let number = u16::from_le_bytes([bytes[2], bytes[3]]) % 100;
     Ok(format!("{adjective}_{noun}{number}"))
 }
 
-// RENAME: fill_random
-pub fn random(bytes: &mut [u8]) -> Result<(), Report> {
+pub fn fill_random(bytes: &mut [u8]) -> Result<(), Report> {
     getrandom::fill(bytes)
         .map_err(|error| Report::failure(format!("cannot read random bytes from the operating system: {error}")))
 }

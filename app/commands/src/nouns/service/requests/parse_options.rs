@@ -8,11 +8,11 @@ use wardroom_api::v1::{self, Executor, MountKind, Protocol, reload};
 use wardroom_engine::settings::{Form, MOUNT, NETWORK_USE, Part, SETTINGS, Setting, normalize};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::compose::{Problems, dotenv};
-use wardroom_spec::config_name::CONFIG;
-use wardroom_spec::executors::is_of_containers;
-use wardroom_spec::networks::join;
-use wardroom_spec::ports::{self, PortRange, expand_ports, protocol, short_ports};
-use wardroom_spec::setting_text::{put, remove, signal, texts};
+use wardroom_spec::config_name::CONFIG_PREFIX;
+use wardroom_spec::executors::requires_container;
+use wardroom_spec::networks::join_network;
+use wardroom_spec::ports::{self, PortRange, expand_ports, parse_protocol, parse_short_ports};
+use wardroom_spec::setting_text::{format_unless_default, normalize_signal, remove_value, set_value};
 use wardroom_spec::{csv_option, did_you_mean, grant};
 
 use crate::input::Input;
@@ -45,8 +45,8 @@ fn parse_fields<O>(
     example: &str,
     object: &mut O,
 ) -> Result<(), Report> {
-    for field in csv_option::fields(text).map_err(|error| Report::usage(error.to_string()).hint(example))? {
-        let (key, value) = csv_option::pair(&field);
+    for field in csv_option::split_fields(text).map_err(|error| Report::usage(error.to_string()).hint(example))? {
+        let (key, value) = csv_option::split_key_value(&field);
         let key = without_alias(&key);
         if MOUNT_WITHOUT_EFFECT.contains(&key) {
             continue;
@@ -58,7 +58,7 @@ fn parse_fields<O>(
         };
         // A switch without a value is turned on.
         let value = if matches!(setting.form, Form::Switch(_)) && value.is_empty() { "true" } else { value };
-        put(&setting.form, value, object)
+        set_value(&setting.form, value, object)
             .map_err(|error| Report::usage(format!("invalid {noun} {key}: {error}")).hint(example))?;
     }
     Ok(())
@@ -100,27 +100,26 @@ fn mount_error(message: &str) -> Report {
 
 /// Parses a port such as `8080:80/tcp` or `80`, a range, or the long form. Ports are published on the node that runs
 /// the container.
-// RENAME: parse_ports
-pub fn ports(text: &str) -> Result<Vec<v1::Port>, Report> {
+pub fn parse_ports(text: &str) -> Result<Vec<v1::Port>, Report> {
     if !text.contains('=') {
-        return short_ports(text).map_err(|error| port_error(format!("invalid port '{text}': {error}")));
+        return parse_short_ports(text).map_err(|error| port_error(format!("invalid port '{text}': {error}")));
     }
 
     let mut published = None;
     let mut target = None;
     let mut kind = Protocol::Tcp;
-    for field in csv_option::fields(text).map_err(|error| port_error(error.to_string()))? {
-        let (key, value) = csv_option::pair(&field);
+    for field in csv_option::split_fields(text).map_err(|error| port_error(error.to_string()))? {
+        let (key, value) = csv_option::split_key_value(&field);
         match key.as_str() {
             "published" => published = Some(parse_port_range(value)?),
             "target" => target = Some(parse_port_range(value)?),
-            "protocol" => kind = protocol(value)?,
+            "protocol" => kind = parse_protocol(value)?,
             // Accepted without effect: in both modes, the port is published on the node that runs the task.
             "mode" if ["host", "ingress"].contains(&value.to_ascii_lowercase().as_str()) => {}
             "mode" => {
                 return Err(port_error(format!("invalid publish mode '{value}': expected host or ingress")));
             }
-            _ => return Err(unknown_key_error("port", &key, &PORT_KEYS, ports::EXAMPLE)),
+            _ => return Err(unknown_key_error("port", &key, &PORT_KEYS, ports::SYNTAX_HINT)),
         }
     }
     let target = target.ok_or_else(|| port_error("a target port is required".to_owned()))?;
@@ -133,7 +132,7 @@ fn parse_port_range(text: &str) -> Result<PortRange, Report> {
 }
 
 fn port_error(message: String) -> Report {
-    Report::usage(message).hint(ports::EXAMPLE)
+    Report::usage(message).hint(ports::SYNTAX_HINT)
 }
 
 /// Builds the error for an unknown key. Its hint suggests the most similar valid key, or lists all of them.
@@ -197,11 +196,11 @@ pub fn read_env_files(
             let value = if at.value.is_some() { at.value } else { lookup(&name) };
             match value {
                 Some(value) => variables.push(format!("{name}={value}")),
-                None => problems.warn_each(&at.place, dotenv::NO_VALUE),
+                None => problems.warn_at_every_location(&at.location, dotenv::NO_VALUE_WARNING),
             }
         }
     }
-    problems.check_as("cannot use the variables from --env-file")?;
+    problems.check_with_heading("cannot use the variables from --env-file")?;
     Ok(variables)
 }
 
@@ -235,7 +234,7 @@ pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec
     for GivenSetting { key, edit, values } in options {
         let Some(setting) = SETTINGS.iter().find(|setting| setting.key == *key) else { continue };
         let option = edit.name(setting.option);
-        if !is_container && *edit != Edit::Remove && is_of_containers(setting) {
+        if !is_container && *edit != Edit::Remove && requires_container(setting) {
             return Err(container_only_error(&format!("--{option}")));
         }
         if spec.global && option == "replicas" {
@@ -248,7 +247,7 @@ pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec
         }
         for value in values {
             if *edit != Edit::Remove {
-                set_value(setting, *edit, value, spec)?;
+                apply_setting_value(setting, *edit, value, spec)?;
             } else if let Err(existing_names) = remove_named(&setting.form, value, spec) {
                 notes.push(missing_element_note(&noun(setting), value, existing_names.iter().map(String::as_str)));
             }
@@ -272,7 +271,7 @@ fn configures_health_check(key: &str) -> bool {
 }
 
 /// Parses one value of an option, and stores it in the spec. If the setting is a list, the value is added to it.
-fn set_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
+fn apply_setting_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
     match &setting.form {
         Form::Environment(environment_of) => {
             let environment = environment_of(spec);
@@ -283,7 +282,7 @@ fn set_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1::ServiceS
             Ok(())
         }
         Form::Part(part) => add_part(*part, edit, value, spec),
-        form => put(form, value, spec).map_err(|error| {
+        form => set_value(form, value, spec).map_err(|error| {
             let option = edit.name(setting.option);
             Report::usage(format!("invalid --{option}: {error}"))
         }),
@@ -295,7 +294,7 @@ fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> R
     let run = spec.run.get_or_insert_default();
     match part {
         Part::Secrets | Part::Configs => add_grant(part, edit, text, spec)?,
-        Part::Networks => join(run, parse_network(text)?),
+        Part::Networks => join_network(run, parse_network(text)?),
         Part::Mounts => {
             let mount = parse_mount(text)?;
             if edit != Edit::Put {
@@ -304,7 +303,7 @@ fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> R
             run.mounts.push(mount);
         }
         Part::Ports => {
-            for port in ports(text)? {
+            for port in parse_ports(text)? {
                 if edit != Edit::Put {
                     run.ports.retain(|other| (other.target, other.protocol) != (port.target, port.protocol));
                 }
@@ -326,10 +325,10 @@ fn add_grant(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> 
     })?;
     if part == Part::Configs {
         grant.target = grant::config_target(&grant.target, spec.executor() == Executor::Container);
-        grant.secret_name.insert_str(0, CONFIG);
+        grant.secret_name.insert_str(0, CONFIG_PREFIX);
     }
 
-    if let Err(mut report) = grant::check_target(&spec.grants, &grant) {
+    if let Err(mut report) = grant::check_can_add(&spec.grants, &grant) {
         if edit == Edit::Add {
             report = report.hint(format!(
                 "to replace the first, also give {base_option}-rm with its name; to keep both, choose another target"
@@ -348,7 +347,8 @@ fn remove_named(form: &Form<v1::ServiceSpec>, name: &str, spec: &mut v1::Service
         Form::Environment(_) => remove_from(&mut run.env, name, |variable| variable_name(variable).to_owned()),
         Form::Part(Part::Secrets | Part::Configs) => {
             // Only configs are removed here. They share the list with secrets, so the name needs the config prefix.
-            let result = remove_from(&mut spec.grants, &format!("{CONFIG}{name}"), |grant| grant.secret_name.clone());
+            let result =
+                remove_from(&mut spec.grants, &format!("{CONFIG_PREFIX}{name}"), |grant| grant.secret_name.clone());
             result.map_err(|names| config_names(&names))
         }
         Form::Part(Part::Networks) => {
@@ -360,10 +360,10 @@ fn remove_named(form: &Form<v1::ServiceSpec>, name: &str, spec: &mut v1::Service
         Form::Part(Part::Mounts) => remove_from(&mut run.mounts, name, |mount| mount.target.clone()),
         Form::Part(Part::Ports) => remove_from(&mut run.ports, name, |port| port.target.to_string()),
         _ => {
-            if remove(form, name, spec) {
+            if remove_value(form, name, spec) {
                 return Ok(());
             }
-            Err(texts(form, spec).iter().map(|text| variable_name(text).to_owned()).collect())
+            Err(format_unless_default(form, spec).iter().map(|text| variable_name(text).to_owned()).collect())
         }
     }
 }
@@ -380,7 +380,7 @@ fn remove_from<T>(list: &mut Vec<T>, name: &str, name_of: impl Fn(&T) -> String)
 
 /// Selects the names of configs, and removes their prefix.
 fn config_names(stored_names: &[String]) -> Vec<String> {
-    stored_names.iter().filter_map(|name| name.strip_prefix(CONFIG)).map(str::to_owned).collect()
+    stored_names.iter().filter_map(|name| name.strip_prefix(CONFIG_PREFIX)).map(str::to_owned).collect()
 }
 
 /// Returns what messages call one element of this setting, such as `port` for `--publish`.
@@ -409,7 +409,7 @@ pub fn container_only_error(option: &str) -> Report {
 /// Sets the reload hook of a files service, if one of the `--reload-*` options or `--restart-unit` was given.
 pub fn set_reload_hook(hook: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), Report> {
     let how = if let Some(path) = &hook.reload_pidfile {
-        let signal = signal(hook.reload_signal.as_deref().unwrap_or("SIGHUP"));
+        let signal = normalize_signal(hook.reload_signal.as_deref().unwrap_or("SIGHUP"));
         reload::How::Pidfile(v1::PidfileSignal { path: path.clone(), signal })
     } else if let Some(unit) = &hook.reload_unit {
         reload::How::Unit(unit.clone())

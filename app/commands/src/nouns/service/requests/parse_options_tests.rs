@@ -41,7 +41,7 @@ fn ports_are_parsed_as_in_docker() {
         address: String::new(),
         on_host: false,
     };
-    let port = |text: &str| ports(text).map(|mut ports| ports.remove(0));
+    let port = |text: &str| parse_ports(text).map(|mut ports| ports.remove(0));
     assert_eq!(port("8080:80").unwrap(), made(8080, 80, Protocol::Tcp));
     assert_eq!(port("53/udp").unwrap(), made(0, 53, Protocol::Udp));
     assert_eq!(port("published=1,target=2,protocol=sctp,mode=host").unwrap(), made(1, 2, Protocol::Sctp));
@@ -54,8 +54,8 @@ fn ports_are_parsed_as_in_docker() {
     ] {
         assert_eq!(port(text).unwrap_err().message, message);
     }
-    assert_eq!(ports("127.0.0.1:80-81:8080-8081").unwrap()[1].address, "127.0.0.1");
-    assert_eq!(ports("target=80,published=80,mode=ingress").unwrap(), [made(80, 80, Protocol::Tcp)]);
+    assert_eq!(parse_ports("127.0.0.1:80-81:8080-8081").unwrap()[1].address, "127.0.0.1");
+    assert_eq!(parse_ports("target=80,published=80,mode=ingress").unwrap(), [made(80, 80, Protocol::Tcp)]);
 }
 
 #[test]

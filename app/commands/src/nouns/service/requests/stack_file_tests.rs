@@ -15,13 +15,13 @@ fn spec(line: &str) -> ServiceSpec {
     else {
         panic!("{line}")
     };
-    crate::nouns::service::requests::create_spec::spec(&create).unwrap()
+    crate::nouns::service::requests::create_spec::build_spec(&create).unwrap()
 }
 
 #[test]
 fn a_written_service_has_no_needless_settings() {
     let spec = spec("--name web --replicas 2 --secret db --secret source=key,mode=0400 nginx:1");
-    insta::assert_snapshot!(wardroom_spec::compose::emit_as_it_is(&wardroom_spec::compose::write_service(&spec)), @r#"
+    insta::assert_snapshot!(wardroom_spec::compose::to_yaml(&wardroom_spec::compose::write_service(&spec)), @r#"
     services:
       web:
         image: "nginx:1"

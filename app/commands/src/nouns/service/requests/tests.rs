@@ -16,7 +16,7 @@ fn made(line: &str) -> Result<v1::ServiceSpec, Report> {
     let line = format!("wardroom service create {line}");
     let matches = parser().try_get_matches_from(line.split(' ')).unwrap();
     match Arguments::from_arg_matches(&matches).unwrap().command {
-        Some(Noun::Service(Service::Create(create))) => create_spec::spec(&create),
+        Some(Noun::Service(Service::Create(create))) => create_spec::build_spec(&create),
         _ => panic!("another command"),
     }
 }
@@ -120,10 +120,10 @@ fn every_docker_option_sets_its_field() {
 fn a_share_of_the_processors_reaches_the_engine() {
     let file = b"services: {web: {image: busybox, cpu_shares: 512}}";
     let mut problems = Problems::default();
-    let tree = compose::read("c.yml", file, &mut problems).unwrap();
-    let of_file = compose::shape(&tree, &mut problems).services["web"].spec.run.clone().unwrap();
+    let tree = compose::parse_file("c.yml", file, &mut problems).unwrap();
+    let of_file = compose::read_compose(&tree, &mut problems).services["web"].spec.run.clone().unwrap();
     for run in [run("--cpu-shares 512 busybox"), of_file] {
         assert_eq!(wardroom_engine::settings::container_request(&run)["HostConfig"]["CpuShares"], 512);
     }
-    assert!(problems.is_empty() && problems.warnings().next().is_none());
+    assert!(problems.has_no_errors() && problems.warnings().next().is_none());
 }

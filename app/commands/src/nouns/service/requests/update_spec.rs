@@ -1,7 +1,7 @@
 //! Applies the options of `service update` to a spec. Removals come before additions, so that one command can replace
 //! an element of a list.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor};
 use wardroom_report::Report;
 
@@ -69,7 +69,8 @@ fn remove_grants(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secre
 fn check_command(run: &v1::RunSpec) -> Result<(), Report> {
     match run.executor() {
         executor @ (Executor::Files | Executor::Swarm) => {
-            Err(Report::usage(format!("the {} executor does not run a command", executor.word())).hint("remove --args"))
+            Err(Report::usage(format!("the {} executor does not run a command", executor.label()))
+                .hint("remove --args"))
         }
         Executor::Process | Executor::Unspecified if run.command.is_empty() => {
             Err(Report::usage("a process requires a command").hint("use --args 'PROGRAM ARGUMENT...'"))

@@ -1,14 +1,14 @@
 //! Adds, edits and removes receivers, mutes findings, and changes the settings of alerts.
 
 use wardroom_api::v1::{Receiver, ReceiverKind};
-use wardroom_api::{ClusterView, Word, receiver};
-use wardroom_commands::time::{End, now_ms};
+use wardroom_api::{ClusterView, Labeled, receiver};
+use wardroom_commands::time::{Expiry, now_ms};
 use wardroom_spec::duration;
-use wardroom_view::alerts::{self, or_any};
-use wardroom_view::attention::Attention;
+use wardroom_view::alerts::{self, setting_or_any};
+use wardroom_view::attention::ClusterFinding;
 
-use crate::operations::form::{Form, Hidden, Line, NewField, choice, hidden, line, path, proposal};
-use crate::operations::page::{args, option};
+use crate::operations::form::{Form, Hidden, Line, NewField, choice, hidden, line, path, proposed_line};
+use crate::operations::page::{args, option_args};
 use crate::operations::{Page, PageError, Selected};
 
 const KINDS: [(ReceiverKind, &str); 4] = [
@@ -32,7 +32,7 @@ fn check_address(address: &str) -> Result<(), String> {
 
 /// A hidden field for a receiver's address, which may contain a token. Only the host is displayed.
 fn address_field() -> NewField<Hidden> {
-    hidden("Address").checked(check_address).with_public_part(|address| Some(format!("to {}", host(address).ok()?)))
+    hidden("Address").with_rule(check_address).with_public_part(|address| Some(format!("to {}", host(address).ok()?)))
 }
 
 fn program_field(program: &str) -> NewField<Line> {
@@ -53,14 +53,14 @@ pub fn add_page() -> Page {
     let heartbeat = form.add(line("Heartbeat", "").hint("such as 5m, or 0 for none; empty: the default"));
 
     let page = Page::new(form, move |form| {
-        let mut line = args(["alert", "add", name.text(form), kind.chosen(form).word()]);
+        let mut line = args(["alert", "add", name.text(form), kind.chosen(form).label()]);
         if address.is_visible(form) {
-            line.extend(option("--url-file", "-"));
+            line.extend(option_args("--url-file", "-"));
         }
-        line.extend(option("--program", program.text(form)));
-        line.extend(option("--key-file", key.text(form)));
-        line.extend(option("--ca-file", ca.text(form)));
-        line.extend(option("--heartbeat", heartbeat.text(form)));
+        line.extend(option_args("--program", program.text(form)));
+        line.extend(option_args("--key-file", key.text(form)));
+        line.extend(option_args("--ca-file", ca.text(form)));
+        line.extend(option_args("--heartbeat", heartbeat.text(form)));
         line
     });
     page.titled("New alert receiver").with_value(Some(address))
@@ -75,7 +75,8 @@ pub fn edit_page(receiver: &Receiver) -> Page {
     let address_hint = format!("empty: unchanged ({})", receiver.target);
     let address = if is_hook { None } else { Some(form.add(address_field().hint(address_hint))) };
     let program = if is_hook { Some(form.add(program_field(&receiver.target))) } else { None };
-    let heartbeat_hint = format!("such as 5m, or 0 for none; empty: unchanged ({})", alerts::heartbeat(receiver));
+    let heartbeat_hint =
+        format!("such as 5m, or 0 for none; empty: unchanged ({})", alerts::describe_heartbeat(receiver));
     let heartbeat = form.add(line("Heartbeat", "").hint(heartbeat_hint));
     let key = path("Key file", "").hint("signs the messages; empty: unchanged");
     let key = if kind == ReceiverKind::Webhook { Some(form.add(key)) } else { None };
@@ -83,40 +84,40 @@ pub fn edit_page(receiver: &Receiver) -> Page {
 
     let name = receiver.name.clone();
     let page = Page::new(form, move |form| {
-        let mut line = args(["alert", "add", &name, kind.word(), "--replace"]);
+        let mut line = args(["alert", "add", &name, kind.label(), "--replace"]);
         if address.is_some_and(|address| !address.secret(form).is_empty()) {
-            line.extend(option("--url-file", "-"));
+            line.extend(option_args("--url-file", "-"));
         }
         for (option_name, field) in [("--program", program), ("--key-file", key), ("--ca-file", ca)] {
             if let Some(field) = field {
-                line.extend(option(option_name, field.text(form)));
+                line.extend(option_args(option_name, field.text(form)));
             }
         }
-        line.extend(option("--heartbeat", heartbeat.text(form)));
+        line.extend(option_args("--heartbeat", heartbeat.text(form)));
         line
     });
-    page.titled(format!("Edit receiver {}", receiver.name)).with_value(address).editing()
+    page.titled(format!("Edit receiver {}", receiver.name)).with_value(address).requiring_change()
 }
 
 /// Builds the page that removes the selected receiver or forwarder.
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
     if let Some(Receiver { name, .. }) = selected.receiver {
-        return Ok(Page::of_line(args(["alert", "rm", name])).titled(format!("Remove receiver {name}")));
+        return Ok(Page::from_line(args(["alert", "rm", name])).titled(format!("Remove receiver {name}")));
     }
     let forwarder = selected.forwarder.ok_or(PageError::NoReceiverSelected)?;
-    Ok(Page::of_line(args(["alert", "update", "--forwarder-gone", &forwarder.name])))
+    Ok(Page::from_line(args(["alert", "update", "--forwarder-gone", &forwarder.name])))
 }
 
 /// Builds the page that mutes the finding, or unmutes it if it is already muted.
-pub fn mute_or_unmute_page(finding: &Attention) -> Page {
+pub fn mute_or_unmute_page(finding: &ClusterFinding) -> Page {
     match &finding.mute {
-        Some(mute) => Page::of_line(args(["alert", "unmute", &mute.name])),
-        None => mute_page(if finding.is_sum() { finding.check.name() } else { &finding.name }),
+        Some(mute) => Page::from_line(args(["alert", "unmute", &mute.name])),
+        None => mute_page(if finding.is_summary() { finding.check.name() } else { &finding.name }),
     }
 }
 
 fn check_mute_expiry(text: &str) -> Result<(), String> {
-    match End::parse(text) {
+    match Expiry::parse(text) {
         Ok(end) if end.at_ms() <= now_ms() => Err("a mute needs an expiry date in the future".to_owned()),
         // Text that cannot be parsed is reported later by the command-line parser.
         _ => Ok(()),
@@ -126,7 +127,7 @@ fn check_mute_expiry(text: &str) -> Result<(), String> {
 pub fn mute_page(name: &str) -> Page {
     let mut form = Form::default();
     let reason = form.add(line("Reason", "").required().hint("shown to others and kept in the audit log"));
-    let until = proposal("Until", "7d").required().checked(check_mute_expiry);
+    let until = proposed_line("Until", "7d").required().with_rule(check_mute_expiry);
     let until = form.add(until.hint("a duration such as 7d, or a date"));
     let title = format!("Mute {name}");
     let name = name.to_owned();
@@ -139,15 +140,15 @@ pub fn mute_page(name: &str) -> Page {
 pub fn settings_page(view: &ClusterView) -> Page {
     let settings = view.monitoring.clone().unwrap_or_default();
     let mut form = Form::default();
-    let delay = proposal("Delay", &duration::short(settings.delay_ms)).required();
+    let delay = proposed_line("Delay", &duration::format_short(settings.delay_ms)).required();
     let delay = form.add(delay.hint("how long a finding must last before an alert"));
     let hours = form.add(line("Hours", &settings.hours).hint("mon-fri 07:00-19:00 Europe/Berlin; empty: any"));
     let networks = form.add(line("Networks", &settings.networks.join(",")).hint("such as 10.0.0.0/8; empty: any"));
 
     let page = Page::new(form, move |form| {
-        let hours = or_any(hours.text(form));
-        let networks = or_any(networks.text(form));
+        let hours = setting_or_any(hours.text(form));
+        let networks = setting_or_any(networks.text(form));
         args(["alert", "update", "--delay", delay.text(form), "--hours", hours, "--networks", networks])
     });
-    page.titled("Alert settings").editing()
+    page.titled("Alert settings").requiring_change()
 }

@@ -2,15 +2,15 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::BackupRecord;
-use wardroom_commands::nouns::backup::schedule::BACKUP_FOLDER;
+use wardroom_commands::nouns::backup::schedule::BACKUP_DIR;
 use wardroom_spec::duration;
 use wardroom_view::members;
 
 use crate::operations::Page;
 use crate::operations::form::{
-    Choice, FieldRef, Form, Hidden, Line, choice, hidden, line, number, path, proposal, word_list,
+    Choice, FieldRef, Form, Hidden, Line, choice, hidden, line, number, path, proposed_line, word_list,
 };
-use crate::operations::page::{args, option};
+use crate::operations::page::{args, option_args};
 
 const RECIPIENT_LENGTH: usize = 62;
 
@@ -29,26 +29,26 @@ pub fn schedule_page(view: &ClusterView) -> Page {
     let schedule = view.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let mut recipients = String::new();
     let mut every = "24h".to_owned();
-    let mut dir = BACKUP_FOLDER;
+    let mut dir = BACKUP_DIR;
     let mut keep = 7;
     if let Some(schedule) = schedule {
         recipients = schedule.recipients.join(" ");
-        every = duration::short(schedule.every_ms);
+        every = duration::format_short(schedule.every_ms);
         dir = &schedule.folder;
         keep = schedule.keep;
     }
 
     let mut form = Form::default();
-    let recipients = word_list("Recipients", &recipients).required().checked(check_recipients);
+    let recipients = word_list("Recipients", &recipients).required().with_rule(check_recipients);
     let recipients = form.add(recipients.hint("age1..., from age-keygen"));
-    let every = form.add(proposal("Every", &every).required().hint("the first backup is written immediately"));
-    let dir = form.add(proposal("Directory", dir).required().hint("on every manager"));
+    let every = form.add(proposed_line("Every", &every).required().hint("the first backup is written immediately"));
+    let dir = form.add(proposed_line("Directory", dir).required().hint("on every manager"));
     let keep = form.add(number("Keep", keep).hint("number of backups to keep"));
 
     let page = Page::new(form, move |form| {
         let mut line = args(["backup", "schedule", "--every", every.text(form), "--folder", dir.text(form)]);
-        line.extend(option("--keep", keep.text(form)));
-        line.extend(recipients.words(form).iter().flat_map(|recipient| option("--recipient", recipient)));
+        line.extend(option_args("--keep", keep.text(form)));
+        line.extend(recipients.words(form).iter().flat_map(|recipient| option_args("--recipient", recipient)));
         line
     });
     page.titled("Backup schedule")

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use wardroom_api::teams::owns;
 use wardroom_api::v1::{AuditRecord, Operator, OperatorRole, Team};
 use wardroom_api::{FormerAccess, SOURCE};
-use wardroom_view::access::Way;
+use wardroom_view::access::AccessReason;
 use wardroom_view::attention::certificates::is_expiring;
-use wardroom_view::attention::{Attention, Check, Checked};
+use wardroom_view::attention::{Check, CheckResult, ClusterFinding};
 use wardroom_view::due::Renewal;
 use wardroom_view::order::Natural;
 use wardroom_view::{access, format, history, members, time};
@@ -35,13 +35,13 @@ pub static PEOPLE: Description = Description {
         teams::gather(model, screen_cache);
         gather_readable(model, screen_cache);
     },
-    groups: Some(ListId::Teams),
-    first_row: first_person,
+    group_list: Some(ListId::Teams),
+    initial_row: first_person,
     follows_records: true,
     needs_older_records: true,
     select: |model, row| {
         row.operator = model.cluster.operators.get(row.key);
-        row.finding = checks::find_line(model, row.key).and_then(Checked::finding);
+        row.finding = checks::find_line(model, row.key).and_then(CheckResult::finding);
     },
     details,
     actions: &[
@@ -69,9 +69,8 @@ const LATEST_RECORDS: usize = 5;
 const BAR_WIDTH: usize = 8;
 
 /// Returns the note about the admins who need no role, and therefore have no row.
-// RENAME: unnamed_admins_note
-pub fn unnamed_admins(model: &Model) -> Text {
-    dim(format!("Also admins: {}.", access::unnamed_admins(&model.cluster)))
+pub fn unnamed_admins_note(model: &Model) -> Text {
+    dim(format!("Also admins: {}.", access::describe_implicit_admins(&model.cluster)))
 }
 
 /// Returns the number of secrets, without configs.
@@ -107,23 +106,25 @@ fn readable_counts(model: &Model, operator: &Operator, totals: &[usize]) -> Vec<
         (OperatorRole::Admin, _) | (OperatorRole::Operator, None) => counts.copy_from_slice(totals),
         (OperatorRole::Operator, Some(index)) => {
             counts[index] = totals[index];
-            candidate_ids.extend(access::services(view, &teams[index]).into_iter().flat_map(access::granted));
+            candidate_ids
+                .extend(access::team_services(view, &teams[index]).into_iter().flat_map(access::granted_secret_ids));
         }
         (OperatorRole::Runner, _) => {
             candidate_ids.extend(model.secrets.matching(&operator.secrets).into_iter().map(String::as_str));
         }
         _ => {}
     }
-    let reach = access::Reach::of(view, operator);
+    let reach = access::OperatorAccess::new(view, operator);
     for secret in candidate_ids.into_iter().filter_map(|id| view.secrets.get(id)) {
-        if !is_config(secret) && matches!(reach.way(secret), Some(Way::Shared(_) | Way::Token)) {
+        if !is_config(secret) && matches!(reach.reason_for(secret), Some(AccessReason::Shared(_) | AccessReason::Token))
+        {
             counts[owner_index(teams, &secret.name)] += 1;
         }
     }
 
     // The totals include the credentials of sources, which only admins can read.
     if operator.role() == OperatorRole::Operator {
-        for credentials in model.secrets.beginning_with(SOURCE).filter_map(|id| view.secrets.get(id)) {
+        for credentials in model.secrets.ids_with_prefix(SOURCE).filter_map(|id| view.secrets.get(id)) {
             let owner = owner_index(teams, &credentials.name);
             let was_counted = team_index.is_none_or(|index| index == owner);
             if was_counted {
@@ -174,13 +175,13 @@ fn is_loading_secrets(model: &Model) -> bool {
 /// Returns the name under which the operator appears as the actor of audit records.
 pub fn actor_name(operator: &Operator) -> String {
     let is_remote_admin = operator.role() == OperatorRole::Admin && operator.unix_user.is_empty();
-    let role = if is_remote_admin { "remote-admin" } else { members::operator_role(operator) };
+    let role = if is_remote_admin { "remote-admin" } else { members::operator_role_label(operator) };
     format!("{role}:{}", operator.name)
 }
 
 /// Returns the audit record of the operator's latest action.
 fn last_record<'a>(model: &'a Model, operator: &Operator) -> Option<&'a AuditRecord> {
-    let sequence = model.screen_cache.audit.last_of_actor.get(&actor_name(operator))?;
+    let sequence = model.screen_cache.audit.last_record_by_actor.get(&actor_name(operator))?;
     let record = model.record(*sequence)?;
     if record.at_ms >= first_added_ms(model, operator) { Some(record) } else { None }
 }
@@ -188,13 +189,13 @@ fn last_record<'a>(model: &'a Model, operator: &Operator) -> Option<&'a AuditRec
 /// Returns when the operator was first added, before any renewal. Earlier audit records with this name belong to a
 /// previous operator.
 fn first_added_ms(model: &Model, operator: &Operator) -> i64 {
-    model.screen_cache.audit.operator_since_ms.get(&operator.name).copied().unwrap_or(operator.created_at_ms)
+    model.screen_cache.audit.operator_added_at_ms.get(&operator.name).copied().unwrap_or(operator.created_at_ms)
 }
 
 /// Whether the operator's certificate or token should be renewed.
 pub fn expires_soon(model: &Model, operator: &Operator) -> bool {
     let (from_ms, until_ms) = members::operator_lifetime(operator);
-    until_ms > 0 && (is_soon(model, until_ms, Renewal::ByPerson) || is_expiring(model.now_ms, from_ms, until_ms))
+    until_ms > 0 && (is_soon(model, until_ms, Renewal::Manual) || is_expiring(model.now_ms, from_ms, until_ms))
 }
 
 /// Shows when the operator's certificate or token expires, as a warning if that is soon.
@@ -211,11 +212,11 @@ fn expiry_cell(model: &Model, operator: &Operator) -> Cell {
 }
 
 /// Returns the name of each removed operator who could read a value that is still current, and the finding about it.
-fn removed_operators(model: &Model) -> impl Iterator<Item = (&str, &Attention)> {
-    let findings = model.screen_cache.checklist.iter().filter_map(Checked::finding);
+fn removed_operators(model: &Model) -> impl Iterator<Item = (&str, &ClusterFinding)> {
+    let findings = model.screen_cache.checklist.iter().filter_map(CheckResult::finding);
     findings
         .filter(|finding| finding.check == Check::FormerOperator)
-        .filter_map(|finding| Some((finding.object()?, finding)))
+        .filter_map(|finding| Some((finding.object_name()?, finding)))
 }
 
 /// Returns the key of the first row that is not the heading of a team.
@@ -265,7 +266,7 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
     Some(operator_cells(model, model.cluster.operators.get(key)?))
 }
 
-fn removed_operator_cells(name: &str, finding: &Attention) -> Vec<Cell> {
+fn removed_operator_cells(name: &str, finding: &ClusterFinding) -> Vec<Cell> {
     let summary = match FormerAccess::parse(&finding.what) {
         Some(access) => format!("could read {}", format::count(access.readable_values, "current value")),
         None => finding.what.clone(),
@@ -279,9 +280,9 @@ fn operator_cells(model: &Model, operator: &Operator) -> Vec<Cell> {
         Some(record) => plain(time::relative(model.now_ms, record.at_ms)).by_age(record.at_ms),
         None => dim("-").into(),
     };
-    let mut cells = cells![plain(&operator.name), plain(members::operator_role(operator)), team];
+    let mut cells = cells![plain(&operator.name), plain(members::operator_role_label(operator)), team];
     cells.extend(readable_cells(model, operator));
-    cells.extend(cells![plain(members::comes_in_with(operator)), last_action, expiry_cell(model, operator)]);
+    cells.extend(cells![plain(members::authentication_method(operator)), last_action, expiry_cell(model, operator)]);
     cells
 }
 
@@ -367,23 +368,23 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let Some(operator) = row.operator else { return checks::finding_details(model, row) };
     let Rights { can, cannot } = rights(model, operator);
     let was_renewed = first_added_ms(model, operator) < operator.created_at_ms;
-    let creator = history::who(&model.cluster, &operator.created_by);
-    let created = format!("{} by {creator}", time::date(operator.created_at_ms));
+    let creator = history::actor_name(&model.cluster, &operator.created_by);
+    let created = format!("{} by {creator}", time::date_and_time(operator.created_at_ms));
 
     let mut properties = vec![("can", plain(can))];
-    if let Some(scope) = teams::Reach::of(model, row) {
+    if let Some(scope) = teams::AccessScope::of_selection(model, row) {
         properties.extend(teams::access_properties(model, scope));
     }
     properties.extend([
         ("cannot", plain(cannot)),
-        ("signs in", plain(format!("with {}", members::comes_in_with(operator)))),
+        ("signs in", plain(format!("with {}", members::authentication_method(operator)))),
         ("claims", plain(required_claims(operator))),
         (if was_renewed { "renewed" } else { "added" }, plain(created)),
         ("expires", expiry_cell(model, operator).text),
     ]);
     properties.extend(labelled("latest", latest_actions(model, operator)));
 
-    let details = Details::new(format!("{}, {}", operator.name, members::operator_role(operator)), properties);
+    let details = Details::new(format!("{}, {}", operator.name, members::operator_role_label(operator)), properties);
     Some(details.with_technical(vec![("sha256", dim(&operator.certificate_fingerprint))]))
 }
 

@@ -37,7 +37,7 @@ pub static TEAMS: Description = Description {
         Binding::change("edit", &[char_key('e')], OperationId::EditTeam)
             .bar("edit")
             .help("change which names the team owns"),
-        Binding::change("own-node", NO_KEY, OperationId::GiveNodeToTeam)
+        Binding::change("own-node", NO_KEY, OperationId::AssignNodeToTeam)
             .menu("assign a node")
             .help("dedicate a drained worker; members may run anything"),
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveTeam)
@@ -61,7 +61,8 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 /// Adds the team's secrets to `owned`, and notes those that none of the team's services reads.
 fn count_owned_secrets(model: &Model, team: &Team, owned: &mut OwnedSecrets) {
     let view = &model.cluster;
-    let granted_ids: BTreeSet<&str> = access::services(view, team).into_iter().flat_map(access::granted).collect();
+    let granted_ids: BTreeSet<&str> =
+        access::team_services(view, team).into_iter().flat_map(access::granted_secret_ids).collect();
     for id in model.secrets.matching(&team.patterns) {
         owned.count += 1;
         if granted_ids.contains(id.as_str()) {
@@ -89,17 +90,18 @@ pub fn find_team<'a>(model: &'a Model, key: &str) -> Option<&'a Team> {
 
 pub fn team_cells(model: &Model, team: &Team) -> Vec<Cell> {
     let secrets = format::count(owned_secret_count(&model.screen_cache, team), "secret");
-    let services = format::count(access::services(&model.cluster, team).len(), "service");
+    let services = format::count(access::team_services(&model.cluster, team).len(), "service");
     let counts = format!("{secrets} and {services}");
     cells![strong(format!("Team {}", team.name)), dim(format!("owns {counts}: {}", team.patterns.join(", ")))]
 }
 
 fn details(model: &Model, team: &Team) -> Details {
     let view = &model.cluster;
-    let members = names_or(&access::members(view, team), "none yet");
-    let nodes = names_or(&access::nodes(view, team), "none: members can run containers only without host access");
+    let members = names_or(&access::team_members(view, team), "none yet");
+    let nodes =
+        names_or(&access::team_hostnames(view, team), "none: members can run containers only without host access");
     let mut properties = vec![("patterns", plain(team.patterns.join(" "))), ("members", members)];
-    properties.extend(access_properties(model, Reach::Team(team)));
+    properties.extend(access_properties(model, AccessScope::Team(team)));
     properties.push(("own nodes", nodes));
     Details::new(format!("Team {}", team.name), properties)
 }
@@ -124,17 +126,15 @@ enum Leaf<'a> {
 
 /// The services and secrets that an operator or a team can read and change.
 #[derive(Clone, Copy)]
-// RENAME: AccessScope
-pub enum Reach<'a> {
+pub enum AccessScope<'a> {
     Everything,
     Team(&'a Team),
 }
 
-impl<'a> Reach<'a> {
+impl<'a> AccessScope<'a> {
     /// Returns the scope of the selected operator or team. Viewers and runners have none, because they cannot change
     /// any service.
-    // RENAME: of_selection
-    pub fn of(model: &'a Model, row: &Selection<'a>) -> Option<Self> {
+    pub fn of_selection(model: &'a Model, row: &Selection<'a>) -> Option<Self> {
         let Some(operator) = row.operator else { return row.team.map(Self::Team) };
         match (operator.role(), access::team_of(&model.cluster, operator)) {
             (OperatorRole::Operator, Some(team)) => Some(Self::Team(team)),
@@ -146,22 +146,21 @@ impl<'a> Reach<'a> {
 
 /// Returns the access tree as a property for the details. It returns nothing on a wide screen, which draws the tree
 /// beside the details.
-pub fn access_properties(model: &Model, scope: Reach<'_>) -> Properties<'static> {
+pub fn access_properties(model: &Model, scope: AccessScope<'_>) -> Properties<'static> {
     if model.size.width >= WIDEST {
         return Vec::new();
     }
     // The other properties need the rest of the screen.
     let max_lines = usize::from(model.size.height / 5).max(4);
-    labelled("access", tree(model, scope, max_lines))
+    labelled("access", access_tree(model, scope, max_lines))
 }
 
 /// Draws the services in the scope, each with its secrets, on at most `max_lines` lines. For a team, the secrets that
 /// none of its services reads follow.
-// RENAME: access_tree
-pub fn tree(model: &Model, scope: Reach<'_>, max_lines: usize) -> Vec<Text> {
+pub fn access_tree(model: &Model, scope: AccessScope<'_>, max_lines: usize) -> Vec<Text> {
     let mut services = match scope {
-        Reach::Everything => model.cluster.services.values().collect(),
-        Reach::Team(team) => access::services(&model.cluster, team),
+        AccessScope::Everything => model.cluster.services.values().collect(),
+        AccessScope::Team(team) => access::team_services(&model.cluster, team),
     };
     services.sort_by_key(|service| Natural(format::service_name(service)));
 
@@ -176,7 +175,7 @@ pub fn tree(model: &Model, scope: Reach<'_>, max_lines: usize) -> Vec<Text> {
         branches.push(branch);
     }
     let omitted_services = services.len() - branches.len();
-    if let Reach::Team(team) = scope
+    if let AccessScope::Team(team) = scope
         && let Some(branch) = unread_branch(model, team)
     {
         branches.push(branch);
@@ -194,7 +193,7 @@ pub fn tree(model: &Model, scope: Reach<'_>, max_lines: usize) -> Vec<Text> {
 
 /// Builds the branch of a service. If its secrets do not fit into `max_lines`, the last line counts the others.
 fn service_branch<'a>(view: &'a ClusterView, service: &'a Service, max_lines: usize) -> Branch<'a> {
-    let secrets = access::granted(service).into_iter().filter_map(|id| view.secrets.get(id));
+    let secrets = access::granted_secret_ids(service).into_iter().filter_map(|id| view.secrets.get(id));
     let mut names: Vec<&str> = secrets.map(|secret| secret.name.as_str()).collect();
     names.sort_by_key(|name| Natural(*name));
 
@@ -222,7 +221,7 @@ fn unread_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
 }
 
 /// Draws the branches with one line for each leaf, aligned in three columns: service, secret and rights.
-fn branch_lines(branches: &[Branch<'_>], scope: Reach<'_>) -> Vec<Text> {
+fn branch_lines(branches: &[Branch<'_>], scope: AccessScope<'_>) -> Vec<Text> {
     let label_width = branches.iter().map(|branch| branch.label.len()).max().unwrap_or(0);
     let name_width = branches.iter().flat_map(|branch| &branch.leaves).map(name_length).max().unwrap_or(0);
     let indent = " ".repeat(label_width + 2);
@@ -259,9 +258,9 @@ fn name_length(leaf: &Leaf<'_>) -> usize {
 }
 
 /// Says what may be done with a secret. A team can only read a secret that it does not own.
-fn rights_text(scope: Reach<'_>, secret_name: &str) -> Text {
+fn rights_text(scope: AccessScope<'_>, secret_name: &str) -> Text {
     match scope {
-        Reach::Team(team) if !owns(&team.patterns, secret_name) => {
+        AccessScope::Team(team) if !owns(&team.patterns, secret_name) => {
             warning(symbol::GOOD) + plain(" read") + dim(", shared by an admin")
         }
         _ => good(symbol::GOOD) + dim(" read and change"),

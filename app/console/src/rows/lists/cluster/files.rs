@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, FileRecordState, Reading, RotationPhase, Secret, ServiceSpec, Task, TaskState};
 use wardroom_view::copies::swarm;
-use wardroom_view::states::{FileCounts, States};
+use wardroom_view::secret_index::{FileCounts, SecretIndex};
 use wardroom_view::{format, members, rotations, secrets};
 
 use crate::theme::{Tint, Tone, symbol};
@@ -52,7 +52,7 @@ impl FileState {
             Self::MustBeErased
         } else if file_record.state() == FileRecordState::Failed {
             Self::Failed
-        } else if !secrets::is_proof(file_record) {
+        } else if !secrets::is_verified_delivery(file_record) {
             Self::Arriving
         } else if has_outdated_version(view, file_record) {
             Self::Old
@@ -66,8 +66,8 @@ impl FileState {
     /// Derives the state of a copy in a synced Docker Swarm from its record.
     pub fn in_swarm(view: &ClusterView, copy: &FileRecord) -> Self {
         // The view of a large cluster may lack the secret, which does not mean that the version is destroyed.
-        let is_destroyed =
-            view.secrets.contains_key(&copy.secret_id) && !secrets::is_encrypted(view, &copy.secret_id, copy.version);
+        let is_destroyed = view.secrets.contains_key(&copy.secret_id)
+            && !secrets::is_value_stored(view, &copy.secret_id, copy.version);
         match swarm::copy_of(copy) {
             Some(swarm_copy) if swarm_copy.revoked || is_destroyed => Self::MustBeErased,
             Some(swarm_copy) if swarm_copy.swarm_id.is_empty() => Self::Arriving,
@@ -100,8 +100,7 @@ impl FileState {
     }
 
     /// Returns the most urgent state among the files, which represents all of them.
-    // RENAME: most_urgent
-    pub fn of_all(files: &[File<'_>]) -> Option<Self> {
+    pub fn most_urgent(files: &[File<'_>]) -> Option<Self> {
         let by_urgency = [
             Self::MustBeErased,
             Self::Failed,
@@ -124,7 +123,7 @@ fn is_being_replaced(view: &ClusterView, file_record: &FileRecord) -> bool {
     rotations::is_running(rotation)
         && rotation.phase() != RotationPhase::RollingBack
         && rotation.from == file_record.version
-        && secrets::is_encrypted(view, &file_record.secret_id, file_record.version)
+        && secrets::is_value_stored(view, &file_record.secret_id, file_record.version)
 }
 
 /// Whether the service of the file's task has pinned the file's version.
@@ -141,7 +140,7 @@ fn service_spec<'a>(view: &'a ClusterView, task: &Task) -> Option<&'a ServiceSpe
 /// Whether a rotation is waiting for the task's program to read the new file, and will restart the task otherwise.
 fn is_monitored(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(rotation) = view.rotation_of_secret(&file_record.secret_id) else { return false };
-    if rotation.to != file_record.version || file_record.told {
+    if rotation.to != file_record.version || file_record.assumed {
         return false;
     }
     let Some(task) = view.tasks.get(&file_record.task_id) else { return false };
@@ -169,19 +168,18 @@ fn is_stopping(view: &ClusterView, file_record: &FileRecord) -> bool {
     file_record.erasure_pending
         && file_record.state() != FileRecordState::Failed
         && is_task_stopping
-        && secrets::is_encrypted(view, &file_record.secret_id, file_record.version)
+        && secrets::is_value_stored(view, &file_record.secret_id, file_record.version)
 }
 
 /// Returns the label for a secret's tasks that are being stopped. During a rotation, they will be started again.
-// RENAME: stopping_label
-pub fn stopping_word(view: &ClusterView, secret_id: &str) -> &'static str {
+pub fn stopping_label(view: &ClusterView, secret_id: &str) -> &'static str {
     if view.rotation_of_secret(secret_id).is_some_and(rotations::is_running) { "restarting" } else { "stopping" }
 }
 
 /// Counts the files of a secret by state. Files of stopping tasks count as waiting, because their erasure is not due
 /// yet.
-pub fn counts(view: &ClusterView, states: &States, secret_id: &str) -> FileCounts {
-    let mut counts = states.files(secret_id);
+pub fn counts(view: &ClusterView, states: &SecretIndex, secret_id: &str) -> FileCounts {
+    let mut counts = states.files_of_secret(secret_id);
     let pending = states.pending_erasures(view, secret_id);
     let stopping_count = pending.filter(|file_record| FileState::of(view, file_record) == FileState::Stopping).count();
     counts.waiting += stopping_count;
@@ -224,12 +222,12 @@ fn collect_files<'a>(view: &'a ClusterView, file_records: impl Iterator<Item = &
 
 /// Returns the files of a secret, including the template files into which its value is inserted.
 pub fn of_secret<'a>(view: &'a ClusterView, secret_id: &'a str) -> Vec<File<'a>> {
-    collect_files(view, view.file_records.of(secret_id).chain(view.insertions.of(secret_id)))
+    collect_files(view, view.file_records.owned_by(secret_id).chain(view.insertions.owned_by(secret_id)))
 }
 
 /// Returns the files of a task, including the values that are inserted into its template files.
 pub fn of_task<'a>(view: &'a ClusterView, task: &Task) -> Vec<File<'a>> {
-    collect_files(view, secrets::file_records_of(view, task).chain(secrets::insertions_of(view, task)))
+    collect_files(view, secrets::file_records_of_task(view, task).chain(secrets::insertions_of_task(view, task)))
 }
 
 /// The files of one secret, grouped by the node that has them.
@@ -247,19 +245,19 @@ impl<'a> Distribution<'a> {
         Self { secret, by_node }
     }
 
-    // RENAME: files_on
-    pub fn on(&self, node_id: &str) -> &[File<'a>] {
+    pub fn files_on(&self, node_id: &str) -> &[File<'a>] {
         self.by_node.get(node_id).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Whether the worker has the secret in memory, or is about to get it.
     pub fn is_on(&self, node_id: &str) -> bool {
-        self.on(node_id).iter().any(File::is_in_memory)
+        self.files_on(node_id).iter().any(File::is_in_memory)
     }
 
     /// Whether the worker has confirmed the erasure of a file, even if the file's task has stopped since.
     pub fn was_erased_on(&self, view: &ClusterView, node_id: &str) -> bool {
-        let mut file_records = view.file_records.of(&self.secret.id).chain(view.insertions.of(&self.secret.id));
+        let mut file_records =
+            view.file_records.owned_by(&self.secret.id).chain(view.insertions.owned_by(&self.secret.id));
         file_records.any(|file_record| file_record.node_id == node_id && file_record.state() == FileRecordState::Erased)
     }
 
@@ -288,7 +286,7 @@ fn sort_verified_first(states: &mut [FileState]) {
 pub fn state_symbols(files: &[File<'_>], max_width: usize) -> Text {
     let mut states = states_in_memory(files);
     if states.len() > max_width
-        && let Some(most_urgent) = FileState::of_all(files)
+        && let Some(most_urgent) = FileState::most_urgent(files)
     {
         let count = format::number(states.iter().filter(|state| **state == most_urgent).count());
         let gap = if count.len() + 2 <= max_width { " " } else { "" };
@@ -314,8 +312,7 @@ pub fn progress_symbols(files: &[File<'_>], max_width: usize) -> Text {
 }
 
 /// Shows the number of files that are in use and the number that must be erased, each after its symbol.
-// RENAME: counts_text
-pub fn counted(counts: FileCounts, is_rotating: bool) -> Text {
+pub fn counts_text(counts: FileCounts, is_rotating: bool) -> Text {
     let in_use_count = counts.verified + counts.waiting;
     let mut text = Text::default();
     if in_use_count > 0 {

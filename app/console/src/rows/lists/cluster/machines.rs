@@ -18,7 +18,7 @@ use crate::rows::{Description, Destination, Row, Table};
 use crate::widgets::{Column, plain};
 
 pub static MACHINES: Description = Description {
-    filters: Some(ListId::Memory),
+    filter_target: Some(ListId::Memory),
     select: |model, row| row.node = find_node(model, row.key),
     details: raft::manager_details,
     open: Destination::node,
@@ -35,7 +35,7 @@ pub static MACHINES: Description = Description {
 };
 
 pub static TASKS: Description = Description {
-    filters: Some(ListId::Memory),
+    filter_target: Some(ListId::Memory),
     select: tasks::select,
     details: tasks::details,
     open: Destination::service,
@@ -52,13 +52,13 @@ pub static TASKS: Description = Description {
 };
 
 fn find_node<'a>(model: &'a Model, key: &str) -> Option<&'a Node> {
-    model.cluster.nodes.get(Machine::of_key(key)?.node_id())
+    model.cluster.nodes.get(Machine::from_key(key)?.node_id())
 }
 
 /// Whether the map shows the node as a worker: it runs tasks, or it no longer does but may still have files.
 fn is_worker(model: &Model, node: &Node) -> bool {
-    let is_gone = node.has_left() || members::is_lost_runner(node);
-    (node.runs_tasks && !is_gone) || model.states.files_of_node(&node.id).sum() > 0
+    let is_gone = node.has_left() || members::is_unreachable_runner(node);
+    (node.runs_tasks && !is_gone) || model.states.files_of_node(&node.id).total() > 0
 }
 
 /// Returns the workers sorted by name, with the runners last. On a screen that has the list of machines, [`workers`]
@@ -93,7 +93,7 @@ fn always_visible_row<'a>(key: impl Into<Cow<'a, str>>, name: &'a str) -> Row<'a
 /// Returns the workers in the list of machines, in the order of that list.
 pub fn workers(model: &Model) -> Vec<&Node> {
     let Some(list) = model.list(ListId::Machines) else { return Vec::new() };
-    let workers = list.keys.iter().filter_map(|key| match Machine::of_key(key)? {
+    let workers = list.keys.iter().filter_map(|key| match Machine::from_key(key)? {
         Machine::Worker(id) => model.cluster.nodes.get(id),
         Machine::Manager(_) => None,
     });
@@ -101,40 +101,39 @@ pub fn workers(model: &Model) -> Vec<&Node> {
 }
 
 pub fn selected(model: &Model) -> Option<Machine<'_>> {
-    Machine::of_key(model.selected(ListId::Machines)?)
+    Machine::from_key(model.selected(ListId::Machines)?)
 }
 
 /// A task on the map. It may have stopped already, and be known only from the record of one of its files.
-// RENAME: MapTask
-pub struct ShownTask<'a> {
+pub struct MapTask<'a> {
     pub id: &'a str,
     pub name: &'a str,
     /// Whether the task has or had the selected secret.
-    // RENAME: is_highlighted
-    pub is_lit: bool,
+    pub is_highlighted: bool,
 }
 
 /// Returns the tasks that the map shows on a worker: active tasks, tasks with files that must be erased, and tasks with
 /// the selected secret, whose files are in `distribution`. The latter come first.
-pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, distribution: Option<&Distribution<'a>>) -> Vec<ShownTask<'a>> {
+pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, distribution: Option<&Distribution<'a>>) -> Vec<MapTask<'a>> {
     let mut tasks_by_id = BTreeMap::new();
     for task in model.cluster.tasks_on_node(node_id).filter(|task| format::is_active(task)) {
-        tasks_by_id.insert(task.id.as_str(), ShownTask { id: &task.id, name: &task.name, is_lit: false });
+        tasks_by_id.insert(task.id.as_str(), MapTask { id: &task.id, name: &task.name, is_highlighted: false });
     }
     if model.states.files_of_node(node_id).erasure_pending > 0 {
-        for file in secrets::file_records_on(&model.cluster, node_id).filter(|file| file.erasure_pending) {
-            tasks_by_id.insert(&file.task_id, ShownTask { id: &file.task_id, name: &file.task_name, is_lit: false });
+        for file in secrets::file_records_of_node(&model.cluster, node_id).filter(|file| file.erasure_pending) {
+            tasks_by_id
+                .insert(&file.task_id, MapTask { id: &file.task_id, name: &file.task_name, is_highlighted: false });
         }
     }
     if let Some(distribution) = distribution {
-        for file in distribution.on(node_id) {
+        for file in distribution.files_on(node_id) {
             let id = file.file_record.task_id.as_str();
-            tasks_by_id.insert(id, ShownTask { id, name: &file.file_record.task_name, is_lit: true });
+            tasks_by_id.insert(id, MapTask { id, name: &file.file_record.task_name, is_highlighted: true });
         }
     }
 
-    let mut tasks: Vec<ShownTask<'_>> = tasks_by_id.into_values().collect();
-    tasks.sort_by_key(|task| (!task.is_lit, Natural(task.name)));
+    let mut tasks: Vec<MapTask<'_>> = tasks_by_id.into_values().collect();
+    tasks.sort_by_key(|task| (!task.is_highlighted, Natural(task.name)));
     tasks
 }
 
@@ -145,7 +144,7 @@ fn tasks_table(model: &Model) -> Table<'_> {
 /// Lists the tasks of the selected worker.
 fn task_rows(model: &Model) -> Vec<Row<'_>> {
     let Some(Machine::Worker(node_id)) = selected(model) else { return Vec::new() };
-    let distribution = memory::followed(model).map(|secret| Distribution::of(&model.cluster, secret));
+    let distribution = memory::highlighted_secret(model).map(|secret| Distribution::of(&model.cluster, secret));
     let tasks = tasks_on(model, node_id, distribution.as_ref());
     tasks.into_iter().map(|task| always_visible_row(task.id, task.name)).collect()
 }

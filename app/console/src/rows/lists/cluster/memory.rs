@@ -6,10 +6,10 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use wardroom_api::v1::{RotationCause, Secret};
-use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_spec::config_name::{CONFIG_PREFIX, display_name};
 use wardroom_view::format;
+use wardroom_view::secret_index::FileCounts;
 use wardroom_view::secrets::{self, SecretState};
-use wardroom_view::states::FileCounts;
 
 use super::{files, overview};
 use crate::model::map::SecretGroup;
@@ -42,7 +42,7 @@ pub static MEMORY: Description = Description {
     keeps_selection: true,
     gather,
     set_rows,
-    first_row: initial_secret,
+    initial_row: initial_secret,
     select: secret::select,
     open,
     fix: |model, _| overview::first_fix(model),
@@ -65,8 +65,8 @@ pub static MEMORY: Description = Description {
         actions::USED_BY,
         actions::WHO_CAN_READ,
         actions::BREAK_NODE,
-        Binding { word: "", is_on_bar: false, help: "open the fix for the first finding", ..actions::FIX },
-        Binding { word: "", is_on_bar: false, help: "mute the first finding", ..actions::MUTE },
+        Binding { label: "", is_on_bar: false, help: "open the fix for the first finding", ..actions::FIX },
+        Binding { label: "", is_on_bar: false, help: "mute the first finding", ..actions::MUTE },
         overview::BACK_UP,
         overview::ALL_CHECKS,
     ],
@@ -74,16 +74,14 @@ pub static MEMORY: Description = Description {
 };
 
 /// Returns the selected secret, whose files the map highlights.
-// RENAME: highlighted_secret
-pub fn followed(model: &Model) -> Option<&Secret> {
+pub fn highlighted_secret(model: &Model) -> Option<&Secret> {
     model.cluster.secrets.get(model.selected(ListId::Memory)?)
 }
 
 /// Counts the secrets and configs that the list omits because no worker has them. It omits none if it is filtered or
 /// sorted, or if no secret is in memory at all.
-// RENAME: omitted_count
-pub fn left_out(model: &Model) -> usize {
-    let in_memory_count = model.secrets.held.len() + model.screen_cache.map.inserted.len();
+pub fn omitted_count(model: &Model) -> usize {
+    let in_memory_count = model.secrets.in_memory_ids.len() + model.screen_cache.map.inserted.len();
     let Some(list) = model.list(ListId::Memory) else { return 0 };
     if in_memory_count == 0 || !is_default_view(model, list) {
         return 0;
@@ -101,24 +99,25 @@ fn secret_name<'a>(model: &'a Model, id: &str) -> &'a str {
 
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     screen_cache.map.inserted = only_in_templates(model);
-    if model.secrets.held.len() > LISTED_MAX {
+    if model.secrets.in_memory_ids.len() > LISTED_MAX {
         screen_cache.map.groups = secret_groups(model);
     }
 }
 
 /// Returns the ids of the secrets that are in memory only inside the files of templates.
 fn only_in_templates(model: &Model) -> BTreeSet<String> {
-    let insertions = model.cluster.insertions.values().filter(|insertion| secrets::is_in_memory(insertion));
+    let insertions = model.cluster.insertions.values().filter(|insertion| secrets::may_be_in_memory(insertion));
     let secret_ids = insertions.map(|insertion| &insertion.secret_id);
-    secret_ids.filter(|id| model.states.files(id).sum() == 0).cloned().collect()
+    secret_ids.filter(|id| model.states.files_of_secret(id).total() == 0).cloned().collect()
 }
 
 /// Groups the secrets in memory, of which there must be at least one, by the first word in which their names differ.
 /// Returns no groups if there would be too many.
 fn secret_groups(model: &Model) -> Vec<SecretGroup> {
-    let ids = &model.secrets.held;
+    let ids = &model.secrets.in_memory_ids;
     // The ids are sorted by name, so all names share the common prefix of the first and the last one.
-    let common_length = format::common_start([secret_name(model, &ids[0]), secret_name(model, &ids[ids.len() - 1])]);
+    let common_length =
+        format::common_prefix_len([secret_name(model, &ids[0]), secret_name(model, &ids[ids.len() - 1])]);
     let mut ranges = Vec::new();
     if !group_by_word(&|index| secret_name(model, &ids[index]), 0..ids.len(), common_length, &mut ranges) {
         return Vec::new();
@@ -127,7 +126,7 @@ fn secret_groups(model: &Model) -> Vec<SecretGroup> {
         prefix: prefix.to_owned(),
         first_id: ids[range.start].clone(),
         count: range.len(),
-        files: ids[range].iter().map(|id| file_counts(model, id)).fold(FileCounts::default(), FileCounts::with),
+        files: ids[range].iter().map(|id| file_counts(model, id)).fold(FileCounts::default(), FileCounts::plus),
     });
     groups.collect()
 }
@@ -168,19 +167,22 @@ fn group_prefix(name: &str, common_length: usize) -> &str {
 /// secrets instead.
 fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let map_cache = &model.screen_cache.map;
-    let is_memory_empty = model.secrets.held.is_empty() && map_cache.inserted.is_empty();
+    let is_memory_empty = model.secrets.in_memory_ids.is_empty() && map_cache.inserted.is_empty();
     if !is_default_view(model, list) || is_memory_empty {
         search::set_rows(model, id, list, max_rows);
         return;
     }
     // A demo that nobody has touched selects each secret that is rotated. Otherwise only the user moves the selection.
     let is_unattended = model.is_demo && !model.has_had_input && model.lesson_state.is_none();
-    if is_unattended && let Some(rotating_id) = model.states.in_state(SecretState::Rolling).first() {
+    if is_unattended && let Some(rotating_id) = model.states.ids_in_state(SecretState::Rotating).first() {
         list.selected = Some(rotating_id.clone());
     }
 
-    let mut keys =
-        if map_cache.groups.is_empty() { Rc::clone(&model.secrets.held) } else { Rc::new(grouped_keys(model)) };
+    let mut keys = if map_cache.groups.is_empty() {
+        Rc::clone(&model.secrets.in_memory_ids)
+    } else {
+        Rc::new(grouped_keys(model))
+    };
     for secret_id in &map_cache.inserted {
         ensure_listed(&mut keys, list, secret_id);
     }
@@ -190,7 +192,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     {
         ensure_listed(&mut keys, list, selected_id);
     }
-    list.searched.clear();
+    list.search_cache.clear();
     list.set_keys(keys, model.cluster.secret_count());
 }
 
@@ -211,12 +213,12 @@ fn ensure_listed(keys: &mut Rc<Vec<String>>, list: &List, secret_id: &String) {
 
 /// Returns the row keys of a grouped list: the secrets that are being rotated or erased, and then the groups.
 fn grouped_keys(model: &Model) -> Vec<String> {
-    let changing_states = [SecretState::Rolling, SecretState::Paused, SecretState::Erasing];
-    let changing_ids = changing_states.into_iter().flat_map(|state| model.states.in_state(state));
+    let changing_states = [SecretState::Rotating, SecretState::Paused, SecretState::Erasing];
+    let changing_ids = changing_states.into_iter().flat_map(|state| model.states.ids_in_state(state));
     let mut keys: Vec<String> = changing_ids.take(ABOVE_GROUPS_MAX).cloned().collect();
     // The map should always have a secret to highlight.
     if keys.is_empty()
-        && let Some(first_id) = model.secrets.held.first()
+        && let Some(first_id) = model.secrets.in_memory_ids.first()
     {
         keys.push(first_id.clone());
     }
@@ -230,13 +232,13 @@ fn grouped_keys(model: &Model) -> Vec<String> {
 /// Chooses the secret that is selected initially: one that an operator is rotating, or else the one with the most
 /// files. Automatic rotations are ignored, because a schedule must not decide which secret a key acts on.
 fn initial_secret(model: &Model) -> Option<String> {
-    let rotating_ids = model.states.in_state(SecretState::Rolling);
+    let rotating_ids = model.states.ids_in_state(SecretState::Rotating);
     if let Some(id) = rotating_ids.iter().find(|id| is_rotated_manually(model, id)) {
         return Some(id.clone());
     }
     // `max_by_key` returns the last maximum, so the reverse order makes the first name win a tie.
-    let candidates = model.secrets.held.iter().take(LISTED_MAX).rev();
-    candidates.max_by_key(|id| model.states.files(id).sum()).cloned()
+    let candidates = model.secrets.in_memory_ids.iter().take(LISTED_MAX).rev();
+    candidates.max_by_key(|id| model.states.files_of_secret(id).total()).cloned()
 }
 
 fn is_rotated_manually(model: &Model, secret_id: &str) -> bool {
@@ -264,19 +266,19 @@ fn file_counts(model: &Model, secret_id: &str) -> FileCounts {
 /// during a rotation.
 fn files_text(model: &Model, secret_id: &str) -> Text {
     let counts = file_counts(model, secret_id);
-    if counts.sum() <= DOTS_MAX {
+    if counts.total() <= DOTS_MAX {
         let dots = files::state_symbols(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
         return if dots.width() == 0 { dim(symbol::NOTHING) } else { dots };
     }
-    let is_rotating = model.states.in_state(SecretState::Rolling).contains(secret_id);
-    if !is_rotating || counts.sum() > EXAMINED_MAX {
-        return files::counted(counts, is_rotating);
+    let is_rotating = model.states.ids_in_state(SecretState::Rotating).contains(secret_id);
+    if !is_rotating || counts.total() > EXAMINED_MAX {
+        return files::counts_text(counts, is_rotating);
     }
 
     // A complete progress bar would be mistaken for one symbol per file, so the files are counted instead.
     let files = files::of_secret(&model.cluster, secret_id);
     let are_all_verified = files.iter().all(|file| file.state == files::FileState::Verified || !file.is_in_memory());
-    if are_all_verified { files::counted(counts, false) } else { files::progress_symbols(&files, PROGRESS_CELLS) }
+    if are_all_verified { files::counts_text(counts, false) } else { files::progress_symbols(&files, PROGRESS_CELLS) }
 }
 
 /// Builds the table of the list. The table lists no rows, because [`set_rows`] provides them.
@@ -290,16 +292,16 @@ fn table(model: &Model) -> Table<'_> {
 }
 
 fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
-    let prefix = SafeText::new(shown(&group.prefix)).cut_middle(PREFIX_MAX);
+    let prefix = SafeText::new(display_name(&group.prefix)).cut_middle(PREFIX_MAX);
     let count = if model.size.width >= WIDE { format!(" {}", format::number(group.count)) } else { String::new() };
     let name = dim(format!("{} ", symbol::INTO)) + plain(prefix) + dim(format!("*{count}"));
-    cells![name, files::counted(group.files, false)]
+    cells![name, files::counts_text(group.files, false)]
 }
 
 fn secret_cells(model: &Model, secret: &Secret) -> Vec<Cell> {
-    let kind = if secret.name.starts_with(CONFIG) { dim(CONFIG) } else { Text::default() };
-    let file_count = model.states.files(&secret.id).sum();
-    cells![kind + plain(shown(&secret.name)), files_text(model, &secret.id).by_number(file_count)]
+    let kind = if secret.name.starts_with(CONFIG_PREFIX) { dim(CONFIG_PREFIX) } else { Text::default() };
+    let file_count = model.states.files_of_secret(&secret.id).total();
+    cells![kind + plain(display_name(&secret.name)), files_text(model, &secret.id).by_number(file_count)]
 }
 
 #[cfg(test)]

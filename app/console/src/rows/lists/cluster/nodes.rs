@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use wardroom_api::v1::{Availability, FileRecord, FileRecordState, Node, NodeState, Reading, Role, Service};
-use wardroom_view::managers::{LAG_NOTED, Manager, managers};
+use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, managers};
 use wardroom_view::order::Natural;
 use wardroom_view::{Backend, Capabilities, format, history, members, secrets, time};
 
@@ -102,7 +102,7 @@ fn node_status(model: &Model, node: &Node) -> Status {
         return Status::new(symbol::BAD, Tone::Bad, "down");
     }
     // The console may lose a manager before the leader marks it as down.
-    if model.cluster.lost_managers.contains_key(&node.id) {
+    if model.cluster.unreachable_managers.contains_key(&node.id) {
         return Status::new(symbol::BAD, Tone::Bad, "unreachable");
     }
     match (node.state(), node.availability()) {
@@ -127,21 +127,22 @@ fn state_cell(model: &Model, node: &Node, manager: Option<&Manager<'_>>) -> Text
     {
         return raft_state(model, manager);
     }
-    if members::is_changing(node) {
-        return status.text() + dim(format!(", {}", members::role_words(node, "becomes")));
+    if members::is_changing_role(node) {
+        return status.text() + dim(format!(", {}", members::role_label(node, "becomes")));
     }
     status.text()
 }
 
 /// Shows a manager's state in Raft, after a symbol for its health.
 fn raft_state(model: &Model, manager: &Manager<'_>) -> Text {
-    if manager.leads() {
+    if manager.is_leader() {
         return accent(symbol::LEADER) + plain(" leader");
     }
     let state = raft::state_text(model, manager);
-    let is_healthy = manager.answers() && !manager.lacks_quorum() && !manager.learns && manager.lag < LAG_NOTED;
+    let is_healthy =
+        manager.is_reachable() && !manager.lacks_quorum() && !manager.is_learner && manager.lag < LAG_WARNING_ENTRIES;
     if is_healthy {
-        good(symbol::GOOD) + plain(format!(" {}", state.string()))
+        good(symbol::GOOD) + plain(format!(" {}", state.to_plain_string()))
     } else {
         warning(symbol::WAITING) + " ".into() + state
     }
@@ -153,7 +154,7 @@ fn certificate_cell(model: &Model, node: &Node) -> Cell {
     let expires_ms = node.certificate_not_after_ms;
     let lifetime_ms = expires_ms.saturating_sub(node.certificate_not_before_ms);
     let is_renewal_overdue = expires_ms.saturating_sub(model.now_ms) < lifetime_ms / 10;
-    let time_left = time::long_left(model.now_ms, expires_ms);
+    let time_left = time::long_remaining(model.now_ms, expires_ms);
     let text = if is_renewal_overdue { warning(format!("{} {time_left}", symbol::WARNING)) } else { dim(time_left) };
     text.by_time(expires_ms)
 }
@@ -166,7 +167,7 @@ pub fn services_by_redundancy<'a>(model: &'a Model, node: &Node) -> (Vec<&'a Ser
     let mut services: Vec<&Service> = ids.into_iter().filter_map(|id| view.services.get(id)).collect();
     services.sort_by_key(|service| Natural(format::service_name(service)));
     services.into_iter().partition(|service| {
-        view.tasks.of(&service.id).any(|task| task.node_id != node.id && members::is_running(view, task))
+        view.tasks.owned_by(&service.id).any(|task| task.node_id != node.id && members::is_task_running(view, task))
     })
 }
 
@@ -179,7 +180,7 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
     let mut starting = Dots { count: 0, symbol: symbol::UNDER_WAY, tone: Tone::Accent };
     let mut healthy = Dots { count: 0, symbol: symbol::GOOD, tone: Tone::Good };
     for task in model.activity.active_tasks(&model.cluster, &node.id) {
-        match tasks::status(model, task).tone {
+        match tasks::task_status(model, task).tone {
             Tone::Warning => troubled.count += 1,
             Tone::Accent => starting.count += 1,
             Tone::Good => healthy.count += 1,
@@ -203,9 +204,9 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
 /// Shows how many files the node has in memory. The bar is scaled to `max_files`, the highest count of any node.
 fn memory_cell(model: &Model, node: &Node, max_files: usize) -> Cell {
     let files = model.states.files_of_node(&node.id);
-    let bar = symbol::ENTRY.repeat((files.sum() * DOTS).div_ceil(max_files.max(DOTS)));
-    let count = format!(" {}", format::number(files.sum()));
-    let text = if files.sum() == 0 {
+    let bar = symbol::ENTRY.repeat((files.total() * DOTS).div_ceil(max_files.max(DOTS)));
+    let count = format!(" {}", format::number(files.total()));
+    let text = if files.total() == 0 {
         if node.runs_tasks { dim("none") } else { Text::default() }
     } else if files.erasure_pending > 0 {
         bad(format!("{} {} to erase", symbol::BAD, format::number(files.erasure_pending)))
@@ -214,7 +215,7 @@ fn memory_cell(model: &Model, node: &Node, max_files: usize) -> Cell {
     } else {
         styled(bar, Tone::FirstTask) + plain(count)
     };
-    text.by_number(files.sum())
+    text.by_number(files.total())
 }
 
 /// Lists the managers, then the workers, then the runners, each sorted by name.
@@ -233,12 +234,12 @@ fn node_rows(model: &Model) -> Vec<Row<'_>> {
 pub fn table(model: &Model) -> Table<'_> {
     let view = &model.cluster;
     let managers = managers(view);
-    let max_files = view.nodes.keys().map(|id| model.states.files_of_node(id).sum()).max().unwrap_or(0);
+    let max_files = view.nodes.keys().map(|id| model.states.files_of_node(id).total()).max().unwrap_or(0);
     let terms = history::leader_terms(view);
     let time_line_width = usize::from(model.size.width.saturating_sub(OTHER_COLUMNS_WIDTH).clamp(16, 80));
     let (columns, cells) = Columns::<Node>::new()
         .with(Column::new("NODE"), |node| plain(&node.hostname))
-        .with(Column::new("ROLE"), |node| plain(members::role_words(node, "becomes")))
+        .with(Column::new("ROLE"), |node| plain(members::role_label(node, "becomes")))
         .with(Column::new("STATE"), move |node| {
             state_cell(model, node, managers.iter().find(|manager| manager.node.id == node.id))
         })
@@ -331,8 +332,10 @@ fn file_state(model: &Model, file: &FileRecord) -> Text {
     match file.state() {
         FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, file.message)),
         FileRecordState::Erased => dim(format!("{} erased {since}", symbol::NOTHING)),
-        _ if secrets::is_proof(file) => good(symbol::GOOD) + plain(format!(" {} {since}", secrets::verified(view))),
-        _ => warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified(view))),
+        _ if secrets::is_verified_delivery(file) => {
+            good(symbol::GOOD) + plain(format!(" {} {since}", secrets::verified_label(view)))
+        }
+        _ => warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified_label(view))),
     }
 }
 
@@ -347,23 +350,28 @@ fn read_cell(model: &Model, file: &FileRecord) -> Cell {
 
 /// Builds the table of the nodes that have joined since the screen was opened.
 pub fn joined_table(model: &Model) -> Table<'_> {
-    let opened_ms = model.history.here().opened_ms;
+    let opened_ms = model.history.current().opened_ms;
     let new_nodes = model.cluster.nodes.values().filter(|node| node.created_at_ms >= opened_ms && !node.runner);
     let (columns, cells) = Columns::<&Node>::new()
         .with(Column::untitled(), |node| plain(&node.hostname))
         .with(Column::untitled(), |node| status_text(model, node))
         .with(Column::untitled(), |node| {
-            let role = members::role_words(node, "and is becoming a");
+            let role = members::role_label(node, "and is becoming a");
             plain(format!("joined at {} as a {role}", time::clock(node.created_at_ms)))
         })
         .split();
-    Table::of(columns, new_nodes.collect(), |node| Row::new(&node.id, &node.hostname).at(node.created_at_ms), cells)
-        .with_empty_message("waiting: each machine appears here as soon as it has joined")
+    Table::from_objects(
+        columns,
+        new_nodes.collect(),
+        |node| Row::new(&node.id, &node.hostname).at(node.created_at_ms),
+        cells,
+    )
+    .with_empty_message("waiting: each machine appears here as soon as it has joined")
 }
 
 /// Returns the command with which a new machine joins the cluster. wardroom's own command prompts for the token.
 pub fn join_command(model: &Model) -> Option<String> {
-    let address = &model.cluster.nodes.get(model.attached.as_ref()?)?.address;
+    let address = &model.cluster.nodes.get(model.connected_manager.as_ref()?)?.address;
     Some(if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm {
         format!("docker swarm join --token TOKEN {address}")
     } else {

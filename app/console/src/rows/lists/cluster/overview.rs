@@ -48,20 +48,19 @@ pub const ALL_CHECKS: Binding =
 /// focus.
 pub fn first_fix(model: &Model) -> Option<String> {
     let finding = model.problems.first()?;
-    if finding.is_sum() || finding.command.is_empty() { None } else { Some(finding.command.clone()) }
+    if finding.is_summary() || finding.command.is_empty() { None } else { Some(finding.command.clone()) }
 }
 
 pub fn attention_table(model: &Model) -> Table<'_> {
-    Table::of(
+    Table::from_objects(
         vec![Column::untitled()],
         model.problems.iter().collect(),
         |finding| Row::new(&finding.name, finding.text()).problem(true),
-        |finding| vec![mark(finding.severity) + " ".into() + plain(finding.text())],
+        |finding| vec![severity_symbol(finding.severity) + " ".into() + plain(finding.text())],
     )
 }
 
-// RENAME: severity_symbol
-pub fn mark(severity: Severity) -> Text {
+pub fn severity_symbol(severity: Severity) -> Text {
     match severity {
         Severity::Failure => bad(symbol::BAD),
         Severity::Warning => warning(symbol::WARNING),

@@ -27,12 +27,12 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
         match record.action.as_str() {
             "node.state" => {
                 let was_down = matches!(record.event(), Some(Event::NodeState { from: "down", .. }));
-                let change = NodeChange { at_ms: record.at_ms, was_so: was_down };
+                let change = NodeChange { at_ms: record.at_ms, was_unavailable: was_down };
                 screen_cache.outages.entry(record.object.clone()).or_default().push(change);
             }
             "node.availability" => {
                 let was_drained = transitions(&record.detail).any(|(from, _)| from == "drain");
-                let change = NodeChange { at_ms: record.at_ms, was_so: was_drained };
+                let change = NodeChange { at_ms: record.at_ms, was_unavailable: was_drained };
                 screen_cache.drains.entry(record.object.clone()).or_default().push(change);
             }
             _ => {}
@@ -109,7 +109,7 @@ pub fn unreachable_since_ms(model: &Model, node: &Node) -> Option<i64> {
     if members::is_down(node) {
         return Some(node.state_since_ms);
     }
-    if !model.cluster.lost_managers.contains_key(&node.id) {
+    if !model.cluster.unreachable_managers.contains_key(&node.id) {
         return None;
     }
     let last_status_ms = model.cluster.managers.get(&node.id)?.at_ms;
@@ -127,7 +127,8 @@ fn state_known_since_ms(model: &Model, node: &Node) -> i64 {
 
 /// Returns the time from which the console has every audit record, without gaps.
 fn complete_records_since_ms(model: &Model) -> i64 {
-    let records_with_gaps = if let OlderRecords::Read(read) = &model.older_records { read.earlier } else { 0 };
+    let records_with_gaps =
+        if let OlderRecords::Read(read) = &model.older_records { read.earlier_change_count } else { 0 };
     match model.records().nth(records_with_gaps) {
         Some(record) => record.at_ms,
         None => model.now_ms,
@@ -144,7 +145,7 @@ fn periods_in_state(is_in_state_now: bool, changes: &[NodeChange], period: Range
         if is_in_state {
             periods.push(change.at_ms..until_ms);
         }
-        is_in_state = change.was_so;
+        is_in_state = change.was_unavailable;
         until_ms = change.at_ms;
     }
     if is_in_state {

@@ -1,6 +1,6 @@
 //! Describes the list of the receivers of alerts, and of the forwarders of audit records.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{Forwarder, Receiver};
 use wardroom_commands::output::columns::receiver::{HEARTBEAT, KIND, NAME, STATE, TO};
 use wardroom_spec::duration;
@@ -12,7 +12,7 @@ use crate::input::{char_key, ctrl};
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
-use crate::rows::details::{Details, when};
+use crate::rows::details::{Details, date_and_age};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, good, plain, warning, wrap};
@@ -67,7 +67,7 @@ fn find_forwarder<'a>(model: &'a Model, key: &str) -> Option<&'a Forwarder> {
 /// Whether the leader has a finding that this forwarder has stopped.
 fn has_stopped(model: &Model, forwarder: &Forwarder) -> bool {
     let Some(monitoring) = &model.cluster.monitoring else { return false };
-    let finding_name = Check::AuditForwarding.about(&forwarder.name).text;
+    let finding_name = Check::AuditForwarding.finding_name(&forwarder.name).text;
     monitoring.findings.iter().any(|finding| finding.name == finding_name)
 }
 
@@ -109,7 +109,7 @@ fn rows(model: &Model) -> Vec<Row<'_>> {
 
 fn row_cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
     if let Some(forwarder) = find_forwarder(model, key) {
-        let state = state_text(has_stopped(model, forwarder), &alerts::progress(&model.cluster, forwarder));
+        let state = state_text(has_stopped(model, forwarder), &alerts::forwarder_status(&model.cluster, forwarder));
         return Some(cells![plain(&forwarder.name), plain("audit forward"), dim("-"), state, dim("-")]);
     }
     let receiver = find_receiver(model, key)?;
@@ -128,7 +128,7 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let Some(monitoring) = &model.cluster.monitoring else {
         return vec![warning("alerts are unavailable until all managers are upgraded")];
     };
-    let delay = duration::short(monitoring.delay_ms);
+    let delay = duration::format_short(monitoring.delay_ms);
     let mut lines = vec![format!("An alert is sent once a finding has persisted for {delay}.")];
     if !monitoring.hours.is_empty() {
         lines.push(format!("Activity outside {} is reported as a finding.", monitoring.hours));
@@ -136,11 +136,11 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
     if !monitoring.networks.is_empty() {
         lines.push(format!("Activity from outside {} is reported as a finding.", monitoring.networks.join(", ")));
     }
-    if !model.read_only() {
+    if !model.is_read_only() {
         lines.push("Press . (dot) to set the alert delay and operators' usual hours and networks.".to_owned());
     }
     for mute in monitoring.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MAX_MUTES) {
-        lines.push(format!("Muted: {}, {}", mute.name, alerts::mute(&model.cluster, mute)));
+        lines.push(format!("Muted: {}, {}", mute.name, alerts::describe_mute(&model.cluster, mute)));
     }
     lines.iter().flat_map(|line| wrap(line, width)).map(dim).collect()
 }
@@ -155,9 +155,9 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 fn forwarder_details(model: &Model, forwarder: &Forwarder) -> Details {
     let advice = "if `wardroom audit forward` has stopped, restart it; if you no longer need it, remove it here";
     let properties = vec![
-        ("state", plain(alerts::progress(&model.cluster, forwarder))),
+        ("state", plain(alerts::forwarder_status(&model.cluster, forwarder))),
         ("last sent", plain(format!("record {}", format::number(forwarder.sequence)))),
-        ("reported", when(model, forwarder.at_ms)),
+        ("reported", date_and_age(model, forwarder.at_ms)),
         ("to do", plain(advice)),
     ];
     Details::new(&forwarder.name, properties)
@@ -166,13 +166,13 @@ fn forwarder_details(model: &Model, forwarder: &Forwarder) -> Details {
 fn receiver_details(model: &Model, receiver: &Receiver) -> Details {
     let properties = vec![
         ("error", warning(&receiver.error)),
-        ("failing since", when(model, receiver.failing_since_ms)),
+        ("failing since", date_and_age(model, receiver.failing_since_ms)),
         ("waiting", plain(message_count(receiver.waiting.into()))),
         ("dropped", warning(message_count(receiver.dropped))),
         ("last delivered", plain(&receiver.delivered)),
-        ("delivered at", when(model, receiver.delivered_at_ms)),
-        ("destination", plain(format!("{} {}", receiver.kind().word(), receiver.target))),
-        ("heartbeat", plain(alerts::heartbeat(receiver))),
+        ("delivered at", date_and_age(model, receiver.delivered_at_ms)),
+        ("destination", plain(format!("{} {}", receiver.kind().label(), receiver.target))),
+        ("heartbeat", plain(alerts::describe_heartbeat(receiver))),
         ("signed", plain(if receiver.signs { "yes, as specified by Standard Webhooks" } else { "" })),
     ];
     Details::new(&receiver.name, properties)

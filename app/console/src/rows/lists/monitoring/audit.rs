@@ -12,7 +12,7 @@ use crate::model::screen_cache::{AuditStep, ScreenCache};
 use crate::model::size::WIDE;
 use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab, group_key};
 use crate::rows::binding::{Action, Binding};
-use crate::rows::details::{Details, Properties, labelled, when};
+use crate::rows::details::{Details, Properties, date_and_age, labelled};
 use crate::rows::{Description, Row, Selection, Table};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, strong, warning};
@@ -59,7 +59,7 @@ const RECORDS_LISTED: usize = 20;
 
 /// Builds the index of the audit records in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    screen_cache.audit = index::AuditIndex::of(model.records());
+    screen_cache.audit = index::AuditIndex::build(model.records());
 }
 
 /// Counts the records of the current view for each bar of the audit chart.
@@ -91,14 +91,13 @@ pub fn record_row(record: &AuditRecord) -> Row<'_> {
 
 /// Describes what was done, without the actor, such as `rotated db_password to v8`.
 pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
-    let sentence = history::sentence(&model.cluster, record);
-    plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.rest.replace("->", symbol::TO))
+    let sentence = history::describe_record(&model.cluster, record);
+    plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.suffix.replace("->", symbol::TO))
 }
 
 /// Describes a record in one line: when it happened, and who did what.
-// RENAME: record_line
-pub fn line(model: &Model, record: &AuditRecord) -> Text {
-    let who = history::who(&model.cluster, &record.actor);
+pub fn record_line(model: &Model, record: &AuditRecord) -> Text {
+    let who = history::actor_name(&model.cluster, &record.actor);
     dim(format!("{:<8}", time::clock_or_day(model.now_ms, record.at_ms)))
         + plain(format!("  {who} "))
         + sentence(model, record)
@@ -110,8 +109,7 @@ pub struct Search {
     terms: Terms,
     words: Filter,
     /// The error of the last term that has an invalid value.
-    // RENAME: error
-    pub mistake: Option<TermError>,
+    pub error: Option<TermError>,
 }
 
 impl Search {
@@ -126,27 +124,27 @@ impl Search {
                 Err(error) => mistake = Some(error),
             }
         }
-        Self { terms, words: Filter::new(&words.join(" ")), mistake }
+        Self { terms, words: Filter::new(&words.join(" ")), error: mistake }
     }
 
     fn matches(&self, model: &Model, record: &AuditRecord) -> bool {
         let view = &model.cluster;
-        if !self.terms.takes(record, |id| Some(view.nodes.get(id)?.hostname.as_str())) {
+        if !self.terms.matches(record, |id| Some(view.nodes.get(id)?.hostname.as_str())) {
             return false;
         }
         if self.words.is_empty() {
             return true;
         }
         let fields = searchable_fields(model, record);
-        self.words.passes(|name, word| fields.has(name, word))
+        self.words.passes(|name, word| fields.matches(name, word))
     }
 }
 
 fn searchable_fields(model: &Model, record: &AuditRecord) -> Fields {
     let view = &model.cluster;
     let mut fields = Fields::default();
-    fields.add("who", history::who(view, &record.actor));
-    fields.add("what", &history::sentence(view, record).text());
+    fields.add("who", history::actor_name(view, &record.actor));
+    fields.add("what", &history::describe_record(view, record).text());
     fields.add("action", &record.action);
     fields.add("outcome", &record.outcome);
     fields.add("from", &record.from);
@@ -181,7 +179,7 @@ fn records_in_view(model: &Model) -> impl Iterator<Item = &AuditRecord> {
 /// Returns the row keys for the records, with one row for each burst. A burst never spans two days.
 fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
     let mut keys = Vec::new();
-    for day in newest_first.chunk_by(|a, b| time::midnight(a.at_ms) == time::midnight(b.at_ms)) {
+    for day in newest_first.chunk_by(|a, b| time::start_of_day(a.at_ms) == time::start_of_day(b.at_ms)) {
         let (automatic, others): (Vec<_>, Vec<_>) =
             day.iter().copied().partition(|record| is_automatic_rotation(record));
         let mut runs: Vec<&[&AuditRecord]> = others.chunk_by(|newer, older| continues_burst(older, newer)).collect();
@@ -257,7 +255,7 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
         _ => model.record_of(key)?,
     };
     let time = dim(time::clock(record.at_ms));
-    let who = plain(history::who(&model.cluster, &record.actor));
+    let who = plain(history::actor_name(&model.cluster, &record.actor));
     let what = outcome_symbol(record) + " ".into() + sentence(model, record);
     let Some(sequences) = burst else { return Some(vec![time, who, what, dim(record_note(model, record))]) };
 
@@ -311,12 +309,12 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let record = row.record?;
-    let who = history::who(&model.cluster, &record.actor);
+    let who = history::actor_name(&model.cluster, &record.actor);
     if let Some(sequences) = burst_sequences(model, row.key) {
         let title = format!("{} by {who}", format::count(sequences.len(), "similar record"));
         return Some(Details::new(title, labelled("", record_lines(model, sequences))));
     }
-    let sentence = history::sentence(&model.cluster, record);
+    let sentence = history::describe_record(&model.cluster, record);
     let title = format!("{who} {} {}", sentence.verb, sentence.object);
     Some(Details::new(title, record_properties(model, record)).with_technical(technical_properties(model, record)))
 }
@@ -331,7 +329,7 @@ fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static>
     let view = &model.cluster;
     let from = if is_remote(record) { format!(" from {}", record.from) } else { String::new() };
     let who = format::with_hostnames(view, &format!("{}{from}", record.actor));
-    let mut properties = vec![("when", when(model, record.at_ms)), ("who", plain(who))];
+    let mut properties = vec![("when", date_and_age(model, record.at_ms)), ("who", plain(who))];
     if record.outcome != "ok" {
         properties.push(("outcome", warning(&record.outcome)));
     }
@@ -369,7 +367,7 @@ fn technical_properties(model: &Model, record: &AuditRecord) -> Properties<'stat
 /// Returns a line for each of the first `RECORDS_LISTED` records, and one that counts the others.
 fn record_lines(model: &Model, sequences: &[u64]) -> Vec<Text> {
     let records = sequences.iter().take(RECORDS_LISTED).filter_map(|sequence| model.record(*sequence));
-    let mut lines: Vec<Text> = records.map(|record| line(model, record)).collect();
+    let mut lines: Vec<Text> = records.map(|record| record_line(model, record)).collect();
     if sequences.len() > RECORDS_LISTED {
         lines.push(dim(format!("and {} more", format::number(sequences.len() - RECORDS_LISTED))));
     }

@@ -9,7 +9,7 @@ use crate::input::char_key;
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
-use crate::rows::details::{Details, when};
+use crate::rows::details::{Details, date_and_age};
 use crate::rows::{Columns, Description, Row, Table};
 use crate::theme::symbol;
 use crate::widgets::text::hint;
@@ -53,8 +53,7 @@ fn row_key(backup: &BackupRecord) -> String {
 }
 
 /// Returns the recorded backups, newest first.
-// RENAME: newest_first
-pub fn all(model: &Model) -> impl Iterator<Item = &BackupRecord> {
+pub fn newest_first(model: &Model) -> impl Iterator<Item = &BackupRecord> {
     let backups: &[BackupRecord] = match &model.cluster.monitoring {
         Some(monitoring) => &monitoring.backups,
         None => &[],
@@ -63,11 +62,15 @@ pub fn all(model: &Model) -> impl Iterator<Item = &BackupRecord> {
 }
 
 fn find_backup<'a>(model: &'a Model, key: &str) -> Option<&'a BackupRecord> {
-    all(model).find(|backup| row_key(backup) == key)
+    newest_first(model).find(|backup| row_key(backup) == key)
 }
 
 fn creator(model: &Model, backup: &BackupRecord) -> String {
-    if backup.scheduled { "the schedule".to_owned() } else { history::who(&model.cluster, &backup.by).to_owned() }
+    if backup.scheduled {
+        "the schedule".to_owned()
+    } else {
+        history::actor_name(&model.cluster, &backup.by).to_owned()
+    }
 }
 
 fn verified_text(model: &Model, backup: &BackupRecord) -> Text {
@@ -85,7 +88,7 @@ fn revoked_values_text(model: &Model, backup: &BackupRecord, format_names: fn(&[
     let mut seen_names = BTreeSet::new();
     let mut names = Vec::new();
     for value in &model.screen_cache.revoked {
-        if value.stored.contains(&backup.index) && seen_names.insert(&value.name) {
+        if value.stored_indexes.contains(&backup.index) && seen_names.insert(&value.name) {
             names.push(value.name.clone());
         }
     }
@@ -96,19 +99,19 @@ fn revoked_values_text(model: &Model, backup: &BackupRecord, format_names: fn(&[
 fn abbreviate_names(names: &[String]) -> String {
     match names {
         [first, others @ ..] if others.len() > 1 => format!("{first} and {} more", format::number(others.len())),
-        _ => copies::list(names),
+        _ => copies::abbreviated_list(names),
     }
 }
 
 fn rows(model: &Model) -> Vec<Row<'_>> {
-    all(model).map(|backup| Row::new(row_key(backup), &backup.file).at(backup.at_ms)).collect()
+    newest_first(model).map(|backup| Row::new(row_key(backup), &backup.file).at(backup.at_ms)).collect()
 }
 
 fn table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<BackupRecord>::new()
         .with(Column::new("CREATED"), |backup| plain(time::day_and_minute(backup.at_ms)).by_time(backup.at_ms))
         .with(Column::new("FILE").optional(1), |backup| {
-            plain(backups::file(backup).rsplit('/').next().unwrap_or_default())
+            plain(backups::destination(backup).rsplit('/').next().unwrap_or_default())
         })
         .with(Column::new("ON").optional(2), |backup| plain(&backup.hostname))
         .with(Column::new("SIZE").right_aligned().optional(4), |backup| {
@@ -126,10 +129,10 @@ fn table(model: &Model) -> Table<'_> {
 fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let schedule = model.cluster.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let mut remarks: Vec<Text> = vec![match schedule {
-        Some(schedule) => accent(symbol::RENEWED) + plain(format!(" {}", backups::schedule(schedule))),
+        Some(schedule) => accent(symbol::RENEWED) + plain(format!(" {}", backups::describe_schedule(schedule))),
         None => hint("no backups are scheduled: press e to set a schedule"),
     }];
-    if let Some(due) = due::of_backups(&model.cluster)
+    if let Some(due) = due::next_backup(&model.cluster)
         && due.at_ms > model.now_ms
     {
         remarks.push(dim(format!("  the next backup is due {}", time::relative(model.now_ms, due.at_ms))));
@@ -146,8 +149,8 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
 fn details(model: &Model, backup: &BackupRecord) -> Details {
     let verify_hint = if backup.verified_at_ms == 0 { "; press v to verify it with its passphrase or key" } else { "" };
     let properties = vec![
-        ("file", plain(backups::place(backup)) + dim(format!(", {}", format::size(backup.bytes)))),
-        ("created", when(model, backup.at_ms) + plain(format!(", by {}", creator(model, backup)))),
+        ("file", plain(backups::location(backup)) + dim(format!(", {}", format::size(backup.bytes)))),
+        ("created", date_and_age(model, backup.at_ms) + plain(format!(", by {}", creator(model, backup)))),
         ("revoked values", revoked_values_text(model, backup, |names| names.join(", "))),
         ("verified", verified_text(model, backup) + dim(verify_hint)),
         ("restore", dim("$ ") + plain("wardroom backup restore FILE") + dim(", on a machine without a cluster")),

@@ -1,13 +1,13 @@
 //! Describes the checklist: the findings, then those that are muted, then the checks that have passed.
 
 use wardroom_view::alerts;
-use wardroom_view::attention::{Attention, Checked, checklist, findings};
+use wardroom_view::attention::{CheckResult, ClusterFinding, all_findings, checklist};
 
 use crate::model::screen_cache::ScreenCache;
 use crate::model::{Model, ScreenId, Tab};
-use crate::rows::details::{Details, Properties, fix_command, when};
+use crate::rows::details::{Details, Properties, date_and_age, fix_command};
 use crate::rows::lists::actions;
-use crate::rows::lists::cluster::overview::mark;
+use crate::rows::lists::cluster::overview::severity_symbol;
 use crate::rows::{Description, Destination, Fold, Row, Selection, Table};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, good, plain};
@@ -15,7 +15,7 @@ use crate::widgets::{Column, Text, dim, good, plain};
 pub static CHECKS: Description = Description {
     tabs: &[Tab::new(1, "Health", ScreenId::Checks).aliases(&["checks", "check"])],
     gather,
-    select: |model, row| row.set_finding(&model.cluster, find_line(model, row.key).and_then(Checked::finding)),
+    select: |model, row| row.set_finding(&model.cluster, find_line(model, row.key).and_then(CheckResult::finding)),
     details: |model, row| details(model, row.key),
     open: Destination::finding,
     actions: &[actions::OPEN, actions::FIX, actions::MUTE],
@@ -27,28 +27,28 @@ const SEVERITY_WIDTH: u16 = 12;
 
 /// Fills the checklist in the screen cache: active findings first, then muted findings, then passed checks.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    screen_cache.checklist = checklist(&model.cluster, findings(&model.cluster, &model.states, model.now_ms));
+    screen_cache.checklist = checklist(&model.cluster, all_findings(&model.cluster, &model.states, model.now_ms));
     screen_cache.checklist.sort_by_key(|line| (has_passed(line), !needs_attention(line)));
 }
 
-fn has_passed(line: &Checked) -> bool {
+fn has_passed(line: &CheckResult) -> bool {
     line.finding().is_none()
 }
 
-fn needs_attention(line: &Checked) -> bool {
-    matches!(line, Checked::Found(finding) if finding.mute.is_none())
+fn needs_attention(line: &CheckResult) -> bool {
+    matches!(line, CheckResult::Failed(finding) if finding.mute.is_none())
 }
 
 /// Returns the name of the check or finding, which is also the key of its row.
-fn line_name(line: &Checked) -> &str {
+fn line_name(line: &CheckResult) -> &str {
     match line {
-        Checked::Met(check) => check.name(),
-        Checked::Found(finding) => &finding.name,
+        CheckResult::Passed(check) => check.name(),
+        CheckResult::Failed(finding) => &finding.name,
     }
 }
 
 /// Finds the line of the checklist that has this row key.
-pub fn find_line<'a>(model: &'a Model, key: &str) -> Option<&'a Checked> {
+pub fn find_line<'a>(model: &'a Model, key: &str) -> Option<&'a CheckResult> {
     model.screen_cache.checklist.iter().find(|line| line_name(line) == key)
 }
 
@@ -62,28 +62,31 @@ pub fn table(model: &Model) -> Table<'_> {
     .folded(Fold { noun: "passed check", is_past: false })
 }
 
-fn line_row(line: &Checked) -> Row<'_> {
+fn line_row(line: &CheckResult) -> Row<'_> {
     Row::new(line_name(line), line_name(line)).problem(needs_attention(line)).foldable(has_passed(line))
 }
 
-fn line_cells(line: &Checked) -> Vec<Text> {
+fn line_cells(line: &CheckResult) -> Vec<Text> {
     match line {
-        Checked::Met(check) => vec![good(symbol::GOOD) + dim(" passed"), plain(check.goal())],
-        Checked::Found(finding) if finding.mute.is_some() => {
+        CheckResult::Passed(check) => vec![good(symbol::GOOD) + dim(" passed"), plain(check.goal())],
+        CheckResult::Failed(finding) if finding.mute.is_some() => {
             vec![dim(format!("{} muted", symbol::NOTHING)), dim(&finding.what)]
         }
-        Checked::Found(finding) => {
-            vec![mark(finding.severity) + plain(format!(" {}", finding.severity.word())), plain(finding.text())]
+        CheckResult::Failed(finding) => {
+            vec![
+                severity_symbol(finding.severity) + plain(format!(" {}", finding.severity.label())),
+                plain(finding.text()),
+            ]
         }
     }
 }
 
 pub fn details(model: &Model, key: &str) -> Option<Details> {
     let details = match find_line(model, key)? {
-        Checked::Met(check) => Details::new("Passed", vec![("check", plain(check.goal()))])
+        CheckResult::Passed(check) => Details::new("Passed", vec![("check", plain(check.goal()))])
             .with_technical(vec![("name", dim(check.name()))]),
         // The row already shows the cause, so only the details page repeats it.
-        Checked::Found(finding) => Details::new("What to do", fix_properties(model, finding))
+        CheckResult::Failed(finding) => Details::new("What to do", fix_properties(model, finding))
             .with_technical([cause_properties(finding), name_properties(finding)].concat()),
     };
     Some(details)
@@ -96,20 +99,20 @@ pub fn finding_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     Some(Details::new("Why this needs attention", properties).with_technical(name_properties(finding)))
 }
 
-fn cause_properties(finding: &Attention) -> Properties<'static> {
+fn cause_properties(finding: &ClusterFinding) -> Properties<'static> {
     vec![("what", plain(&finding.what)), ("why", plain(&finding.why))]
 }
 
 /// Returns the fix of a finding, its start time and its mute.
-fn fix_properties(model: &Model, finding: &Attention) -> Properties<'static> {
-    let mute = finding.mute.as_ref().map(|mute| alerts::mute(&model.cluster, mute));
+fn fix_properties(model: &Model, finding: &ClusterFinding) -> Properties<'static> {
+    let mute = finding.mute.as_ref().map(|mute| alerts::describe_mute(&model.cluster, mute));
     vec![
         ("next step", fix_command(&finding.command)),
-        ("since", when(model, finding.since_ms)),
+        ("since", date_and_age(model, finding.since_ms)),
         ("muted", plain(mute.unwrap_or_default())),
     ]
 }
 
-fn name_properties(finding: &Attention) -> Properties<'static> {
-    vec![("name", dim(format!("{}, {}", finding.name, finding.severity.word())))]
+fn name_properties(finding: &ClusterFinding) -> Properties<'static> {
+    vec![("name", dim(format!("{}, {}", finding.name, finding.severity.label())))]
 }

@@ -3,9 +3,9 @@
 
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::About;
-use wardroom_view::due::{Calendar, Due, Renewal, SOON_MS, calendar_with};
+use wardroom_view::due::{Calendar, DueItem, Renewal, WARNING_PERIOD_MS, calendar_with_dates};
 use wardroom_view::format;
-use wardroom_view::time::{self, DAY};
+use wardroom_view::time::{self, DAY_MS};
 
 use crate::input::char_key;
 use crate::model::size::WIDE;
@@ -21,7 +21,7 @@ pub static DUE: Description = Description {
     tabs: &[Tab::new(1, "Due", ScreenId::Checks).part(ListId::Due)],
     gather: |model, screen_cache| {
         let with_value = model.secrets.iter().filter(|(_, entry)| entry.version > 0);
-        screen_cache.calendar = calendar_with(&model.cluster, with_value.map(|(id, entry)| (id, entry.due)));
+        screen_cache.calendar = calendar_with_dates(&model.cluster, with_value.map(|(id, entry)| (id, entry.due)));
     },
     select,
     details: |model, row| Some(details(model, row.due?, row.secret)),
@@ -43,7 +43,7 @@ pub static DUE: Description = Description {
     ..Description::new(table)
 };
 
-const WEEK_MS: i64 = 7 * DAY;
+const WEEK_MS: i64 = 7 * DAY_MS;
 /// The time line shows a quarter of a year.
 const WEEKS: usize = 13;
 /// The width of a date on the axis, including the gap after it.
@@ -53,10 +53,10 @@ const TEXT_WIDTH: usize = 78;
 
 /// Whether somebody has to renew the item soon. It is false for items that are renewed automatically.
 pub fn is_soon(model: &Model, at_ms: i64, renewal: Renewal) -> bool {
-    renewal == Renewal::ByPerson && at_ms.saturating_sub(model.now_ms) < SOON_MS
+    renewal == Renewal::Manual && at_ms.saturating_sub(model.now_ms) < WARNING_PERIOD_MS
 }
 
-fn find_due<'a>(model: &'a Model, key: &str) -> Option<&'a Due> {
+fn find_due<'a>(model: &'a Model, key: &str) -> Option<&'a DueItem> {
     model.screen_cache.calendar.items.iter().find(|due| due.key == key)
 }
 
@@ -84,7 +84,7 @@ impl TimeLine {
 
     /// Returns the index of the cell for a time. It is 0 for a past time, and may be beyond the end of the time line.
     fn cell_index(self, at_ms: i64) -> usize {
-        let hours = usize::try_from(at_ms.saturating_sub(self.now_ms) / (DAY / 24)).unwrap_or(0);
+        let hours = usize::try_from(at_ms.saturating_sub(self.now_ms) / (DAY_MS / 24)).unwrap_or(0);
         hours.saturating_mul(self.cells_per_week) / (7 * 24)
     }
 
@@ -103,12 +103,12 @@ impl TimeLine {
 
     /// Draws a bar from now to the due date, and then a dot below each later date of the axis. If the due date is
     /// beyond the time line, the bar ends in an arrow.
-    fn bar(self, due: &Due, tone: Tone) -> Text {
+    fn bar(self, due: &DueItem, tone: Tone) -> Text {
         let last_cell = self.width() - 1;
         let due_cell = self.cell_index(due.at_ms);
         let length = due_cell.min(last_cell);
         let bar = match due.renewal {
-            Renewal::ByPerson => styled(symbol::FULL.to_string().repeat(length), tone),
+            Renewal::Manual => styled(symbol::FULL.to_string().repeat(length), tone),
             Renewal::Automatic { .. } => line(symbol::EMPTY.to_string().repeat(length)),
         };
         let tip = if due_cell > last_cell { symbol::RIGHT } else { due_symbol(due.renewal, tone) };
@@ -124,18 +124,18 @@ impl TimeLine {
 fn due_symbol(renewal: Renewal, tone: Tone) -> &'static str {
     match (renewal, tone) {
         (Renewal::Automatic { .. }, _) => symbol::RENEWED,
-        (Renewal::ByPerson, Tone::Bad) => symbol::BAD,
-        (Renewal::ByPerson, Tone::Warning) => symbol::WARNING,
-        (Renewal::ByPerson, _) => symbol::GOOD,
+        (Renewal::Manual, Tone::Bad) => symbol::BAD,
+        (Renewal::Manual, Tone::Warning) => symbol::WARNING,
+        (Renewal::Manual, _) => symbol::GOOD,
     }
 }
 
-fn urgency_tone(model: &Model, due: &Due) -> Tone {
+fn urgency_tone(model: &Model, due: &DueItem) -> Tone {
     match due.renewal {
         Renewal::Automatic { .. } => Tone::Dim,
-        Renewal::ByPerson if due.at_ms <= model.now_ms => Tone::Bad,
-        Renewal::ByPerson if is_soon(model, due.at_ms, due.renewal) => Tone::Warning,
-        Renewal::ByPerson => Tone::Good,
+        Renewal::Manual if due.at_ms <= model.now_ms => Tone::Bad,
+        Renewal::Manual if is_soon(model, due.at_ms, due.renewal) => Tone::Warning,
+        Renewal::Manual => Tone::Good,
     }
 }
 
@@ -143,11 +143,13 @@ pub fn table(model: &Model) -> Table<'_> {
     let time_line = TimeLine::of(model);
     // A narrow screen would cut the description to a few useless letters. The details still show it.
     let shows_description = model.size.width >= WIDE;
-    let (columns, cells) = Columns::<Due>::new()
+    let (columns, cells) = Columns::<DueItem>::new()
         .with(Column::new("NAME"), |due| plain(&due.name))
         .with(Column::new(time_line.axis()), move |due| time_line.bar(due, urgency_tone(model, due)).by_time(due.at_ms))
         .with(Column::new("WHEN"), |due| time_left_text(model, due).by_time(due.at_ms))
-        .with_if(shows_description, Column::new("WHAT").optional(1), |due| dim(due.short_what.unwrap_or(&due.what)))
+        .with_if(shows_description, Column::new("WHAT").optional(1), |due| {
+            dim(due.short_description.unwrap_or(&due.description))
+        })
         .split();
     Table::new(columns, || rows(model), move |key| find_due(model, key).map(&cells))
         .grouped(|key| Some(group_heading(find_due(model, key)?).to_owned()))
@@ -160,7 +162,7 @@ fn rows(model: &Model) -> Vec<Row<'_>> {
 }
 
 /// Says how long it is until the due date. Unlike the bar, the text is not green if there is plenty of time.
-fn time_left_text(model: &Model, due: &Due) -> Text {
+fn time_left_text(model: &Model, due: &DueItem) -> Text {
     let tone = match urgency_tone(model, due) {
         Tone::Good => Tone::Plain,
         tone => tone,
@@ -168,17 +170,16 @@ fn time_left_text(model: &Model, due: &Due) -> Text {
     styled(time::relative(model.now_ms, due.at_ms), tone)
 }
 
-fn group_heading(due: &Due) -> &'static str {
+fn group_heading(due: &DueItem) -> &'static str {
     match due.renewal {
-        Renewal::ByPerson => "Renewed manually",
+        Renewal::Manual => "Renewed manually",
         Renewal::Automatic { .. } => "Renewed automatically",
     }
 }
 
 /// Says how many secrets the list omits, because they are due later or have no date.
-// RENAME: omitted_note
-pub fn left_out(model: &Model) -> Text {
-    let Calendar { later, undated, .. } = model.screen_cache.calendar;
+pub fn omitted_note(model: &Model) -> Text {
+    let Calendar { omitted_secrets: later, undated_secrets: undated, .. } = model.screen_cache.calendar;
     let mut parts = Vec::new();
     if later > 0 {
         parts.push(format!("{} due later", format::count(later, "more secret")));
@@ -191,7 +192,7 @@ pub fn left_out(model: &Model) -> Text {
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     row.due = find_due(model, row.key);
-    if let Some(Due { about: About::Secret(id), .. }) = row.due {
+    if let Some(DueItem { about: About::Secret(id), .. }) = row.due {
         row.secret = model.cluster.secrets.get(id);
     }
     if let Some(id) = row.key.strip_prefix("operator/") {
@@ -202,21 +203,22 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 fn open(_: &Model, row: &Selection<'_>) -> Option<Destination> {
     Some(match row.operator {
         Some(operator) => Destination::Row(ScreenId::People, operator.id.clone()),
-        None => Destination::Screen(ScreenId::about(&row.due?.about)),
+        None => Destination::Screen(ScreenId::for_problem(&row.due?.about)),
     })
 }
 
-fn details(model: &Model, due: &Due, secret: Option<&Secret>) -> Details {
-    let when = format!("{} UTC, {}", time::date(due.at_ms), time::relative(model.now_ms, due.at_ms));
-    let readers = if let About::Secret(id) = &due.about { model.states.readers(id) } else { String::new() };
+fn details(model: &Model, due: &DueItem, secret: Option<&Secret>) -> Details {
+    let when = format!("{} UTC, {}", time::date_and_time(due.at_ms), time::relative(model.now_ms, due.at_ms));
+    let readers =
+        if let About::Secret(id) = &due.about { model.states.granted_service_names(id) } else { String::new() };
     let version = secret.and_then(Secret::current_version);
     let certificate_names = version.map(|version| version.certificate_names.join(", ")).unwrap_or_default();
     let renewal = if due.command.is_empty() { plain("nothing to do") } else { fix_command(&due.command) };
     let properties = vec![
         ("when", plain(when)),
-        (if due.renewal == Renewal::ByPerson { "fix" } else { "renew now" }, renewal),
+        (if due.renewal == Renewal::Manual { "fix" } else { "renew now" }, renewal),
         ("used by", plain(readers)),
         ("valid for", plain(certificate_names)),
     ];
-    Details::new(format!("{}: {}", due.name, due.what), properties)
+    Details::new(format!("{}: {}", due.name, due.description), properties)
 }

@@ -7,7 +7,7 @@ use wardroom_api::v1::{AuditRecord, Secret};
 use wardroom_commands::advice::quoted;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use wardroom_view::access::history::Reader;
-use wardroom_view::exposure::{Exposure, Goal, Holder, Leaked, Step, remains};
+use wardroom_view::exposure::{Exposure, Goal, Holder, LeakedVersion, Step, remains};
 use wardroom_view::{backups, copies, format, service_status, time};
 
 use crate::input::char_key;
@@ -25,8 +25,8 @@ use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
 pub static STEPS: Description = Description {
     gather,
     needs_older_records: true,
-    first_row: first_open_step,
-    follows_first_row: true,
+    initial_row: first_open_step,
+    follows_initial_row: true,
     details: step_details,
     select,
     fix: next_command,
@@ -68,10 +68,10 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     screen_cache.leaked_id = view.secret_named(name).map(|secret| secret.id.clone());
     // With only some of the records, holders would be missing.
-    if model.has_all_records() && has_secret(model, name) {
+    if model.has_all_records() && is_secret_loaded(model, name) {
         let records: Vec<&AuditRecord> = model.records().collect();
-        let leaked = Leaked::find(view, name, *version, &records);
-        screen_cache.exposure = leaked.map(|leaked| Exposure::of(view, &leaked, &records, model.now_ms));
+        let leaked = LeakedVersion::find(view, name, *version, &records);
+        screen_cache.exposure = leaked.map(|leaked| Exposure::analyze(view, &leaked, &records, model.now_ms));
     }
 
     let Some(exposure) = &screen_cache.exposure else { return };
@@ -87,8 +87,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 }
 
 /// Whether the console has loaded the secret with this name, or has loaded all secrets and knows that it is missing.
-// RENAME: is_secret_loaded
-pub fn has_secret(model: &Model, name: &str) -> bool {
+pub fn is_secret_loaded(model: &Model, name: &str) -> bool {
     model.cluster.left_out.all == 0 || model.cluster.secret_named(name).is_some()
 }
 
@@ -111,8 +110,7 @@ enum Exposed<'a> {
 
 /// Returns the period that the time lines cover. It starts with the creation of the value or its first recorded
 /// delivery, whichever is earlier, and ends now.
-// RENAME: exposure_period
-pub fn period(model: &Model) -> Range<i64> {
+pub fn exposure_period(model: &Model) -> Range<i64> {
     let start = model.screen_cache.exposure.as_ref().and_then(earliest_time_ms).unwrap_or(model.now_ms);
     start..model.now_ms.max(start + 1)
 }
@@ -132,8 +130,8 @@ pub fn holders_table(model: &Model) -> Table<'_> {
         Column::new(WHERE.heading).optional(2),
         Column::new(WHEN.heading).right_aligned().optional(3),
     ]);
-    let period = period(model);
-    Table::of(columns, exposed, exposed_row, move |exposed| {
+    let period = exposure_period(model);
+    Table::from_objects(columns, exposed, exposed_row, move |exposed| {
         let track = Track::new(period.clone(), layout.time_line_width());
         layout.keep_visible(exposed_cells(exposed, track))
     })
@@ -142,7 +140,8 @@ pub fn holders_table(model: &Model) -> Table<'_> {
 
 /// Lists the holders of the value, then the operators who could read it, then the backups.
 fn list_exposed(exposure: &Exposure) -> Vec<Exposed<'_>> {
-    let services_to_restart: BTreeSet<&String> = exposure.steps.iter().flat_map(|step| &step.restarts).collect();
+    let services_to_restart: BTreeSet<&String> =
+        exposure.steps.iter().flat_map(|step| &step.services_to_restart).collect();
     let mut exposed = Vec::new();
     for holder in &exposure.holders {
         let needs_restart = holder.is_erased() && services_to_restart.contains(&holder.name);
@@ -157,10 +156,10 @@ fn list_exposed(exposure: &Exposure) -> Vec<Exposed<'_>> {
 
 fn exposed_row<'a>(exposed: &Exposed<'_>) -> Row<'a> {
     match exposed {
-        Exposed::Holder(holder) => Row::new(holder.who(), holder.name.clone()).problem(!holder.is_erased()),
-        Exposed::Running(holder) => Row::new(holder.who(), holder.name.clone()).problem(true),
+        Exposed::Holder(holder) => Row::new(holder.title(), holder.name.clone()).problem(!holder.is_erased()),
+        Exposed::Running(holder) => Row::new(holder.title(), holder.name.clone()).problem(true),
         Exposed::Reader(reader) => {
-            Row::new(format!("reader/{}/{}", reader.name, reader.time.from_ms), reader.name.clone())
+            Row::new(format!("reader/{}/{}", reader.name, reader.span.from_ms), reader.name.clone())
         }
         Exposed::Backups(_) => Row::new("backups", "backups"),
     }
@@ -178,7 +177,7 @@ impl HoldersLayout {
     fn of(model: &Model) -> Self {
         let max_length = usize::from(model.size.width / 4).min(LONG_NAME);
         let has_long_name = match &model.screen_cache.exposure {
-            Some(exposure) => exposure.holders.iter().any(|holder| holder.who().len() > max_length),
+            Some(exposure) => exposure.holders.iter().any(|holder| holder.title().len() > max_length),
             None => false,
         };
         Self { screen_width: model.size.width, has_long_name }
@@ -225,7 +224,7 @@ fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
 
     // The state names the machines that still have the value. If those are all machines, they are not repeated.
     let mut machines = Cell::from_column(&WHERE, holder, &());
-    if holder.state().ends_with(&machines.text.string()) {
+    if holder.describe_state().ends_with(&machines.text.to_plain_string()) {
         machines = Text::default().into();
     }
     vec![
@@ -249,11 +248,11 @@ fn running_holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
 }
 
 fn reader_cells(reader: &Reader, mut track: Track) -> Vec<Cell> {
-    track.fill(reader.time.from_ms..reader.time.until_ms, symbol::BROKEN_RULE, Tone::Dim);
-    let until = reader.time.end_ms().map(|at_ms| format!("until {}", time::day_and_minute(at_ms)));
+    track.fill(reader.span.from_ms..reader.span.until_ms, symbol::BROKEN_RULE, Tone::Dim);
+    let until = reader.span.end_ms().map(|at_ms| format!("until {}", time::day_and_minute(at_ms)));
     cells![
         plain(&reader.name),
-        track.text().by_time(reader.time.from_ms),
+        track.text().by_time(reader.span.from_ms),
         dim(format!("{} could read it", symbol::NOTHING)),
         Text::default(),
         dim(until.unwrap_or_default()),
@@ -283,7 +282,7 @@ pub struct StepRow<'a> {
 impl<'a> From<&'a Step> for StepRow<'a> {
     fn from(step: &'a Step) -> Self {
         let title = step.goal.title(step.is_done).to_owned();
-        let text = step.summary.as_ref().unwrap_or(&step.proof).clone();
+        let text = step.summary.as_ref().unwrap_or(&step.detail).clone();
         Self { key: step.goal.text(), title, text, step: Some(step), remainder: None }
     }
 }
@@ -318,8 +317,7 @@ impl StepRow<'_> {
 }
 
 /// Whether the screen shows the result of a revocation, rather than a leak that nobody has responded to yet.
-// RENAME: shows_revocation_result
-pub fn is_result(model: &Model) -> bool {
+pub fn shows_revocation_result(model: &Model) -> bool {
     model.screen_cache.exposure.as_ref().is_some_and(has_revoked_credential) || was_opened_by_revocation(model)
 }
 
@@ -335,7 +333,7 @@ fn was_opened_by_revocation(model: &Model) -> bool {
 pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     let Some(exposure) = &model.screen_cache.exposure else { return Vec::new() };
     let mut steps: Vec<&Step> = exposure.steps.iter().collect();
-    if is_result(model) {
+    if shows_revocation_result(model) {
         // After a revocation, replacing and delivering the value are listed only while they are open.
         steps.retain(|step| !step.is_done || !matches!(step.goal, Goal::Replaced | Goal::Delivered));
         // Without a current version, there is nothing to deliver.
@@ -357,15 +355,15 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
 
 /// Returns the task of deleting the backups that still contain the value, if there are any.
 fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<Remainder> {
-    let backups = exposure.backups_left();
+    let backups = exposure.remaining_backups();
     if backups.is_empty() {
         return None;
     }
-    let sentence = backups::sentence(&backups).unwrap_or_default();
+    let sentence = backups::describe_backups_with_value(&backups).unwrap_or_default();
     Some(Remainder {
         key: BACKUPS,
         title: format!("Delete {}", format::count(backups.len(), "backup")),
-        summary: remains::end_of_backups(&model.cluster, &backups),
+        summary: remains::describe_backup_retention(&model.cluster, &backups),
         reason: format!("{sentence}. Whoever has the key of such a backup can read the value there."),
         command: "wardroom backup ls".to_owned(),
     })
@@ -402,7 +400,7 @@ fn failed_services_step(model: &Model, exposure: &Exposure) -> Option<Remainder>
     Some(Remainder {
         key: "services",
         title: format!("Check {}", format::count(names.len(), "service")),
-        summary: format!("failing now: {}", copies::list(&names)),
+        summary: format!("failing now: {}", copies::abbreviated_list(&names)),
         reason: format!("{first_name} had the value, and is failing: {reason}"),
         command: format!("wardroom service logs {}", quoted(first_name)),
     })
@@ -425,7 +423,12 @@ pub fn steps_table(model: &Model) -> Table<'_> {
         .with(Column::untitled(), |step| step.symbol() + plain(format!(" {} ", step.title)))
         .with(Column::untitled(), |step| if step.is_done() { dim(&step.text) } else { plain(&step.text) })
         .split();
-    Table::of(columns, step_rows(model), |step| Row::new(step.key, step.title.clone()).problem(!step.is_done()), cells)
+    Table::from_objects(
+        columns,
+        step_rows(model),
+        |step| Row::new(step.key, step.title.clone()).problem(!step.is_done()),
+        cells,
+    )
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
@@ -446,7 +449,7 @@ fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
 
 /// Returns the selected step, but only while the list of steps has the focus.
 fn focused_step(model: &Model) -> Option<&Step> {
-    if model.focused() != ListId::LeakSteps {
+    if model.focused_list() != ListId::LeakSteps {
         return None;
     }
     selected_step(model)?.step
@@ -454,17 +457,16 @@ fn focused_step(model: &Model) -> Option<&Step> {
 
 /// Returns the page that restarts all services of the selected step, if the step has more than one.
 pub fn restart_page(model: &Model) -> Option<Page> {
-    let services = &focused_step(model)?.restarts;
+    let services = &focused_step(model)?.services_to_restart;
     if services.len() <= 1 {
         return None;
     }
     let command_lines = services.iter().map(|service| ["service", "update", "--force", service].map(str::to_owned));
-    Some(Page::of_lines(command_lines.map(Vec::from).collect()))
+    Some(Page::from_lines(command_lines.map(Vec::from).collect()))
 }
 
 /// Returns the SQL statement with which a database admin can do the selected step manually.
-// RENAME: sql_statement
-pub fn statement(model: &Model) -> Option<String> {
+pub fn sql_statement(model: &Model) -> Option<String> {
     let step = focused_step(model)?;
     if step.sql.is_empty() { None } else { Some(step.sql.clone()) }
 }
@@ -473,7 +475,7 @@ fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
     let row = selected_step(model)?;
     let state = if row.is_done() { "done" } else { "open" };
     let explanation = match row.step {
-        Some(step) => &step.proof,
+        Some(step) => &step.detail,
         None => &row.text,
     };
 
@@ -484,7 +486,7 @@ fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
             properties.push(("by hand", plain(&step.sql)));
         }
     } else if row.key == BACKUPS {
-        let backups = model.screen_cache.exposure.as_ref()?.backups_left();
+        let backups = model.screen_cache.exposure.as_ref()?.remaining_backups();
         properties.extend(backups.iter().map(|backup| ("backup", plain(backup.text()))));
     } else if let Some(remainder) = &row.remainder {
         properties.push(("fix", fix_command(&remainder.command)));
@@ -493,14 +495,14 @@ fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
 }
 
 fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let holder = model.screen_cache.exposure.as_ref()?.holders.iter().find(|holder| holder.who() == row.key)?;
+    let holder = model.screen_cache.exposure.as_ref()?.holders.iter().find(|holder| holder.title() == row.key)?;
     let properties = vec![
-        ("when", plain(holder.period())),
-        ("now", plain(holder.state())),
+        ("when", plain(holder.describe_period())),
+        ("now", plain(holder.describe_state())),
         ("machines", name_list(model, &holder.hostnames)),
         ("tasks", name_list(model, &holder.tasks)),
     ];
-    Some(Details::new(holder.who(), properties))
+    Some(Details::new(holder.title(), properties))
 }
 
 /// Joins the names with commas, and replaces node ids in them with hostnames.

@@ -7,8 +7,8 @@ use std::ops::Range;
 use wardroom_view::format;
 use wardroom_view::secrets::SecretState;
 
-use super::secret::{SecretColumn, due_cell, files_cell, status_of};
-use crate::model::list::Prefix;
+use super::secret::{SecretColumn, due_cell, files_cell, secret_status};
+use crate::model::list::PrefixFold;
 use crate::model::secret_order::Entry;
 use crate::model::{List, ListId, Model, group_key, group_name};
 use crate::rows::Cell;
@@ -31,7 +31,7 @@ const STATES_BY_IMPORTANCE: [SecretState; 8] = [
     SecretState::Failed,
     SecretState::Stale,
     SecretState::Paused,
-    SecretState::Rolling,
+    SecretState::Rotating,
     SecretState::Ok,
     SecretState::Unused,
     SecretState::Revoked,
@@ -42,14 +42,14 @@ pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     if model.cluster.secret_count().saturating_sub(model.secrets.config_count()) <= LISTED_MAX {
         return false;
     }
-    let Some(parts) = split_by_prefix(model.secrets.entries(), 0..model.secrets.all.len()) else { return false };
+    let Some(parts) = split_by_prefix(model.secrets.entries(), 0..model.secrets.ids.len()) else { return false };
 
     let selected = list.selected.as_ref().and_then(|id| model.cluster.secrets.get(id));
     let selected_name = selected.map(|secret| secret.name.to_lowercase()).unwrap_or_default();
     let mut builder = RowBuilder { model, list, selected_name, keys: Vec::new() };
     builder.add_parts(parts, 0);
     let keys = builder.keys;
-    list.set_keys(keys, model.secrets.all.len() - model.secrets.config_count());
+    list.set_keys(keys, model.secrets.ids.len() - model.secrets.config_count());
     true
 }
 
@@ -93,7 +93,7 @@ fn split_by_prefix(entries: &[Entry], range: Range<usize>) -> Option<Vec<Part<'_
 /// last one is enough.
 fn common_prefix_length(entries: &[Entry]) -> usize {
     let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return 0 };
-    format::common_start([first.name(), last.name()])
+    format::common_prefix_len([first.name(), last.name()])
 }
 
 /// Returns the name up to and including the first separator after its first `common_length` bytes.
@@ -116,7 +116,7 @@ impl RowBuilder<'_> {
     fn add_parts(&mut self, parts: Vec<Part<'_>>, depth: usize) {
         for part in parts {
             match part {
-                Part::Secret(index) => self.keys.push(self.model.secrets.all[index].clone()),
+                Part::Secret(index) => self.keys.push(self.model.secrets.ids[index].clone()),
                 Part::Fold(prefix, range) => self.add_fold(prefix, range, depth),
             }
         }
@@ -125,7 +125,7 @@ impl RowBuilder<'_> {
     /// Adds the row of a fold and, if the fold is open, the rows inside it.
     fn add_fold(&mut self, prefix: &str, range: Range<usize>, depth: usize) {
         let secrets = &self.model.secrets;
-        let ids = &secrets.all[range.clone()];
+        let ids = &secrets.ids[range.clone()];
         let key = group_key(prefix);
         // Natural order mixes names with `a1_` and `a01_`, so a prefix can occur twice. Only the first run is folded.
         if self.list.prefixes.contains_key(&key) {
@@ -137,7 +137,7 @@ impl RowBuilder<'_> {
             self.list.open_folds.insert(key.clone());
         }
         let is_open = self.list.open_folds.contains(&key);
-        let mut fold = Prefix { depth, is_open, ..summarize_fold(self.model, prefix, range.clone()) };
+        let mut fold = PrefixFold { depth, is_open, ..summarize_fold(self.model, prefix, range.clone()) };
         if !self.list.marked.is_empty() {
             fold.marked = ids.iter().filter(|id| self.list.marked.contains(*id)).cloned().collect();
         }
@@ -155,17 +155,17 @@ impl RowBuilder<'_> {
 }
 
 /// Sums up the states, files and due dates of the secrets in a fold.
-fn summarize_fold(model: &Model, prefix: &str, range: Range<usize>) -> Prefix {
+fn summarize_fold(model: &Model, prefix: &str, range: Range<usize>) -> PrefixFold {
     let entries = &model.secrets.entries()[range.clone()];
     // The row shows all that the names have in common, spelled as in the first name.
     let length = common_prefix_length(entries).max(prefix.len());
-    let first_secret = model.cluster.secrets.get(&model.secrets.all[range.start]);
+    let first_secret = model.cluster.secrets.get(&model.secrets.ids[range.start]);
     let text = first_secret.and_then(|secret| secret.name.get(..length)).unwrap_or(prefix).to_owned();
 
-    let mut fold = Prefix { text, count: entries.len(), ..Prefix::default() };
+    let mut fold = PrefixFold { text, count: entries.len(), ..PrefixFold::default() };
     for entry in entries {
         fold.states[entry.state as usize] += 1;
-        fold.files = fold.files.with(entry.files);
+        fold.files = fold.files.plus(entry.files);
         if let Some((due_ms, _)) = entry.due
             && fold.due.is_none_or(|(earliest_ms, _)| due_ms < earliest_ms)
         {
@@ -176,28 +176,26 @@ fn summarize_fold(model: &Model, prefix: &str, range: Range<usize>) -> Prefix {
 }
 
 /// Returns the folds in the list of secrets, by row key.
-fn folds(model: &Model) -> Option<&BTreeMap<String, Prefix>> {
+fn folds(model: &Model) -> Option<&BTreeMap<String, PrefixFold>> {
     Some(&model.list(ListId::Secrets)?.prefixes)
 }
 
-pub fn find_fold<'a>(model: &'a Model, key: &str) -> Option<&'a Prefix> {
+pub fn find_fold<'a>(model: &'a Model, key: &str) -> Option<&'a PrefixFold> {
     folds(model)?.get(key)
 }
 
 /// Returns the selected row in the list of secrets if it is a fold.
-// RENAME: selected_fold
-pub fn selected(model: &Model) -> Option<&Prefix> {
+pub fn selected_fold(model: &Model) -> Option<&PrefixFold> {
     find_fold(model, model.selected(ListId::Secrets)?)
 }
 
 /// Returns the innermost open fold that contains the name, with its row key.
-// RENAME: enclosing_fold
-pub fn around<'a>(model: &'a Model, name: &str) -> Option<(&'a String, &'a Prefix)> {
+pub fn enclosing_fold<'a>(model: &'a Model, name: &str) -> Option<(&'a String, &'a PrefixFold)> {
     find_open_fold(model, name, usize::MAX)
 }
 
 /// Returns the innermost open fold that contains the name and has a depth below `depth_limit`, with its row key.
-fn find_open_fold<'a>(model: &'a Model, name: &str, depth_limit: usize) -> Option<(&'a String, &'a Prefix)> {
+fn find_open_fold<'a>(model: &'a Model, name: &str, depth_limit: usize) -> Option<(&'a String, &'a PrefixFold)> {
     let list = model.list(ListId::Secrets)?;
     let name = name.to_lowercase();
     // The keys are sorted, so in reverse order a longer prefix comes before the shorter prefixes of the same name.
@@ -210,15 +208,14 @@ fn find_open_fold<'a>(model: &'a Model, name: &str, depth_limit: usize) -> Optio
 }
 
 /// Returns the ids of the secrets in the fold with this row key, or none if the row is not a fold.
-// RENAME: secret_ids_in_fold
-pub fn members<'a>(model: &'a Model, key: &'a str) -> impl Iterator<Item = &'a String> {
+pub fn secret_ids_in_fold<'a>(model: &'a Model, key: &'a str) -> impl Iterator<Item = &'a String> {
     let prefix = group_name(key);
-    prefix.into_iter().flat_map(|prefix| model.secrets.beginning_with(prefix))
+    prefix.into_iter().flat_map(|prefix| model.secrets.ids_with_prefix(prefix))
 }
 
 /// Returns the indentation of a secret's name inside `fold`, or at the top level. It is one level deeper than that of
 /// the folds beside it, so that the name lines up with their names after their arrows.
-pub fn secret_indent(model: &Model, fold: Option<&Prefix>) -> Text {
+pub fn secret_indent(model: &Model, fold: Option<&PrefixFold>) -> Text {
     match fold {
         Some(fold) => indent(fold.depth + 2),
         None if folds(model).is_some_and(|folds| !folds.is_empty()) => indent(1),
@@ -227,7 +224,7 @@ pub fn secret_indent(model: &Model, fold: Option<&Prefix>) -> Text {
 }
 
 /// Splits a name into the fold's prefix and the rest. A long prefix is replaced by an ellipsis.
-pub fn split_name<'a>(name: &'a str, fold: &Prefix) -> (String, &'a str) {
+pub fn split_name<'a>(name: &'a str, fold: &PrefixFold) -> (String, &'a str) {
     let (prefix, suffix) = name.split_at_checked(fold.text.len()).unwrap_or(("", name));
     let short_prefix = if prefix.len() > REPEATED_MAX { symbol::MORE.to_string() } else { prefix.to_owned() };
     (short_prefix, suffix)
@@ -238,8 +235,7 @@ fn indent(depth: usize) -> Text {
 }
 
 /// Returns the size of the fold, such as `244 secrets`, or `244+ secrets` while secrets are still being loaded.
-// RENAME: count_text
-pub fn count(model: &Model, fold: &Prefix) -> String {
+pub fn count_text(model: &Model, fold: &PrefixFold) -> String {
     format!("{}{} secrets", format::number(fold.count), if is_loading(model) { "+" } else { "" })
 }
 
@@ -249,8 +245,7 @@ fn is_loading(model: &Model) -> bool {
 
 /// Says how many of the fold's secrets are in each state, the most important state first. Returns nothing while
 /// secrets are still being loaded, because the counts would be wrong.
-// RENAME: state_counts
-pub fn states(model: &Model, fold: &Prefix) -> Vec<Text> {
+pub fn state_counts(model: &Model, fold: &PrefixFold) -> Vec<Text> {
     if is_loading(model) {
         return Vec::new();
     }
@@ -258,19 +253,19 @@ pub fn states(model: &Model, fold: &Prefix) -> Vec<Text> {
     for state in STATES_BY_IMPORTANCE {
         let count = fold.states[state as usize];
         if count > 0 {
-            texts.push(status_of(state).counted(count));
+            texts.push(secret_status(state).text_with_count(count));
         }
     }
     texts
 }
 
 /// Builds one cell of a fold's row.
-pub fn fold_cell(model: &Model, fold: &Prefix, column: SecretColumn) -> Cell {
+pub fn fold_cell(model: &Model, fold: &PrefixFold, column: SecretColumn) -> Cell {
     match column {
         SecretColumn::Name => fold_name(model, fold).into(),
-        SecretColumn::Version => plain(count(model, fold)).into(),
+        SecretColumn::Version => plain(count_text(model, fold)).into(),
         _ if is_loading(model) => Text::default().into(),
-        SecretColumn::State => states(model, fold).into_iter().next().unwrap_or_default().into(),
+        SecretColumn::State => state_counts(model, fold).into_iter().next().unwrap_or_default().into(),
         SecretColumn::Due => due_cell(model, fold.due),
         SecretColumn::InMemory => files_cell(fold.files),
         _ => Text::default().into(),
@@ -278,7 +273,7 @@ pub fn fold_cell(model: &Model, fold: &Prefix, column: SecretColumn) -> Cell {
 }
 
 /// Shows a fold's prefix as a pattern such as `prod.*`, after an arrow that shows whether the fold is open.
-fn fold_name(model: &Model, fold: &Prefix) -> Text {
+fn fold_name(model: &Model, fold: &PrefixFold) -> Text {
     let arrow = dim(format!("{} ", if fold.is_open { symbol::DOWN } else { symbol::RIGHT }));
     let (outer_prefix, suffix) = match find_open_fold(model, &fold.text, fold.depth) {
         Some((_, outer_fold)) => split_name(&fold.text, outer_fold),

@@ -32,7 +32,7 @@ pub enum Reads {
 
 impl Reads {
     pub fn of(view: &ClusterView, tasks: &[&Task], secret_id: &str) -> Self {
-        let all_files = tasks.iter().flat_map(|task| secrets::file_records_of(view, task));
+        let all_files = tasks.iter().flat_map(|task| secrets::file_records_of_task(view, task));
         let files: Vec<_> = all_files.filter(|file| file.secret_id == secret_id).collect();
         let read_times = files.iter().filter(|file| file.reading() == Reading::Read).map(|file| file.read_at_ms);
         if let Some(at_ms) = read_times.max() {
@@ -69,8 +69,8 @@ pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text
         return vec![dim("no running task")];
     }
 
-    let version = grants::version(secret, grant);
-    let verified_count = grants::verified(view, &tasks, grant, version);
+    let version = grants::effective_version(secret, grant);
+    let verified_count = grants::count_verified_tasks(view, &tasks, grant, version);
     let groups = [
         Dots { count: verified_count, symbol: symbol::GOOD, tone: Tone::Good },
         Dots { count: tasks.len() - verified_count, symbol: symbol::UNDER_WAY, tone: Tone::Accent },

@@ -86,8 +86,7 @@ fn reader_row<'a>(reader: &Reader<'a>) -> Row<'a> {
 }
 
 /// Returns the readers of the secret, sorted by service, file and task.
-// RENAME: find_readers
-pub fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
+pub fn find_readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
     let view = &model.cluster;
     let mut services: Vec<&Service> = view
         .services
@@ -106,8 +105,8 @@ pub fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
                 readers.push(without_task);
             }
             readers.extend(tasks.iter().map(|task| Reader { task: Some(task), ..without_task }));
-            if swarm::syncs(service) {
-                let mut users = swarm::users_of(view, secret_id, format::service_name(service));
+            if swarm::is_sync_service(service) {
+                let mut users = swarm::users_of_secret(view, secret_id, format::service_name(service));
                 users.sort_by_key(|user| (Natural(&user.service.name), user.file_record.version));
                 readers.extend(users.into_iter().map(|user| Reader { in_swarm: Some(user), ..without_task }));
             }
@@ -122,7 +121,7 @@ fn files_heading(readers: &[Reader<'_>]) -> &'static str {
 
 /// Builds the table of a secret's readers. It has a row for each task, unless there are too many files for that.
 pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
-    let readers = readers(model, secret_id);
+    let readers = find_readers(model, secret_id);
     let secret = model.cluster.secrets.get(secret_id);
     if let Some(secret) = secret
         && readers.chunk_by(Reader::has_same_file).count() > FILES_WITH_TASKS
@@ -151,7 +150,7 @@ fn tree_table<'a>(model: &'a Model, readers: &[Reader<'a>]) -> Table<'a> {
         Column::new("READ").optional(2).requires(|cluster| cluster.tracks_reads),
         Column::new("ON ROTATION").optional(3),
     ];
-    Table::of(
+    Table::from_objects(
         columns,
         with_positions(readers),
         |(reader, _)| reader_row(reader),
@@ -175,7 +174,7 @@ fn summary_table<'a>(model: &'a Model, secret: &'a Secret, readers: &[Reader<'a>
         columns.push(Column::new(files_heading(readers)).optional(4));
     }
     let readers_by_file: Vec<Vec<Reader<'a>>> = readers.chunk_by(Reader::has_same_file).map(<[_]>::to_vec).collect();
-    Table::of(
+    Table::from_objects(
         columns,
         readers_by_file,
         |readers| reader_row(&Reader { task: None, in_swarm: None, ..readers[0] }),
@@ -190,7 +189,7 @@ fn summary_cells(model: &Model, secret: &Secret, readers: &[Reader<'_>], shows_f
     let mut cells = vec![strong(name)];
     cells.extend(reader_summary::cells(model, secret, readers));
     cells.resize(1 + reader_summary::MAX_CELLS, Text::default());
-    cells.push(dim(service::on_rotation(service, grant)));
+    cells.push(dim(service::rotation_effect(service, grant)));
     if shows_file {
         cells.push(plain(&grant.target));
     }
@@ -267,10 +266,10 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, position: TreePosition, layo
     cells![
         if position.is_first_of_service { strong(service_name) } else { Text::default() },
         file + branch + task_name(model, task, layout.is_brief),
-        worker(model, task),
+        worker_text(model, task),
         delivery.state + delivery.verification,
-        read(model, reader, task),
-        if position.index == 0 { dim(service::on_rotation(reader.service, grant)) } else { Text::default() },
+        read_cell(model, reader, task),
+        if position.index == 0 { dim(service::rotation_effect(reader.service, grant)) } else { Text::default() },
     ]
 }
 
@@ -318,8 +317,7 @@ pub fn permissions(grant: &Grant) -> String {
 }
 
 /// Shows the hostname of the task's worker, or a dash if the task is not assigned to one.
-// RENAME: worker_text
-pub fn worker(model: &Model, task: &Task) -> Text {
+pub fn worker_text(model: &Model, task: &Task) -> Text {
     plain(if task.node_id.is_empty() { "-" } else { model.cluster.hostname(&task.node_id) })
 }
 
@@ -346,11 +344,11 @@ impl Delivery {
             Some(record) if record.state() == FileRecordState::Failed => {
                 Self::problem(version + bad(format!("{} {}", symbol::BAD, record.message)))
             }
-            Some(record) if record.told && record.erasure_pending => {
+            Some(record) if record.assumed && record.erasure_pending => {
                 Self::problem(version + bad(format!("{} revoked", symbol::BAD)))
             }
-            Some(record) if secrets::is_proof(record) => {
-                let mut verification = plain(format!(" {}", secrets::verified(view)));
+            Some(record) if secrets::is_verified_delivery(record) => {
+                let mut verification = plain(format!(" {}", secrets::verified_label(view)));
                 // A narrow screen needs the space for the time of the read, which matters more.
                 if model.size.width >= WIDE {
                     let verified_at = time::clock_or_day(model.now_ms, record.since_ms);
@@ -359,7 +357,7 @@ impl Delivery {
                 Self { state: version + good(symbol::GOOD), verification }
             }
             _ => {
-                let verification = plain(format!(" {}", secrets::not_verified(view)));
+                let verification = plain(format!(" {}", secrets::not_verified_label(view)));
                 Self { state: version + warning(symbol::WAITING), verification }
             }
         }
@@ -385,8 +383,7 @@ fn version_text(model: &Model, file: &SecretFile) -> Text {
 }
 
 /// Shows whether and when the task's own program has read the file. Shows a dash if that is unknown.
-// RENAME: read_cell
-pub fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
+pub fn read_cell(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
     match reader.file_in(task).and_then(|file| secrets::file_record(&model.cluster, task, file)) {
         Some(record) if record.reading() == Reading::Read => {
             plain(time::clock_or_day(model.now_ms, record.read_at_ms)).by_time(record.read_at_ms)

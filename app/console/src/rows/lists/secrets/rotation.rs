@@ -14,7 +14,7 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, styled};
 
 pub static TASKS: Description = Description {
-    first_row: first_changing_task,
+    initial_row: first_changing_task,
     select: tasks::select,
     details: tasks::details,
     open: Destination::service,
@@ -30,15 +30,12 @@ pub static TASKS: Description = Description {
 
 /// How far a task has got in a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: TaskProgress
-pub enum Symbol {
+pub enum TaskProgress {
     /// The task has the version that every task should get.
-    // RENAME: Updated
-    Has,
+    Updated,
     Changing,
     /// The task still has the version that is being replaced.
-    // RENAME: NotStarted
-    Before,
+    NotStarted,
     Failed,
 }
 
@@ -49,8 +46,7 @@ pub struct Versions {
 }
 
 /// Returns the versions between which the tasks move. During and after a rollback, they are swapped.
-// RENAME: effective_versions
-pub fn versions(rotation: &Rotation) -> Versions {
+pub fn effective_versions(rotation: &Rotation) -> Versions {
     match rotation.phase() {
         RotationPhase::RollingBack | RotationPhase::RolledBack => Versions { to: rotation.from, from: rotation.to },
         _ => Versions { to: rotation.to, from: rotation.from },
@@ -59,8 +55,7 @@ pub fn versions(rotation: &Rotation) -> Versions {
 
 /// Returns the tasks that the rotation changes, each with its progress, sorted by worker. If a task was replaced, only
 /// its latest replacement is included.
-// RENAME: tasks_with_progress
-pub fn symbols<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Symbol)> {
+pub fn tasks_with_progress<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, TaskProgress)> {
     let view = &model.cluster;
     let all_tasks = rotation.services.iter().flat_map(|service| view.tasks_of_service(&service.service_id));
     let mut latest_by_name: BTreeMap<(&str, &str), &Task> = BTreeMap::new();
@@ -71,7 +66,7 @@ pub fn symbols<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Symb
         }
     }
 
-    let mut tasks: Vec<(&Task, Symbol)> =
+    let mut tasks: Vec<(&Task, TaskProgress)> =
         latest_by_name.into_values().map(|task| (task, task_progress(model, rotation, task))).collect();
     tasks.sort_by_cached_key(|(task, _)| (Natural(view.hostname(&task.node_id)), Natural(&task.name)));
     tasks
@@ -94,45 +89,43 @@ fn rotated_file<'a>(rotation: &Rotation, task: &'a Task) -> Option<&'a SecretFil
     task.files.iter().find(|file| file.secret_id == rotation.secret_id)
 }
 
-fn task_progress(model: &Model, rotation: &Rotation, task: &Task) -> Symbol {
+fn task_progress(model: &Model, rotation: &Rotation, task: &Task) -> TaskProgress {
     if !format::is_active(task) {
         // A task that is being replaced keeps its row until its replacement exists.
-        return if task.state() == TaskState::Running { Symbol::Changing } else { Symbol::Failed };
+        return if task.state() == TaskState::Running { TaskProgress::Changing } else { TaskProgress::Failed };
     }
-    let Some(file) = rotated_file(rotation, task) else { return Symbol::Changing };
-    if file.version == versions(rotation).from {
-        return Symbol::Before;
+    let Some(file) = rotated_file(rotation, task) else { return TaskProgress::Changing };
+    if file.version == effective_versions(rotation).from {
+        return TaskProgress::NotStarted;
     }
-    let Some(file_record) = secrets::file_record(&model.cluster, task, file) else { return Symbol::Changing };
+    let Some(file_record) = secrets::file_record(&model.cluster, task, file) else { return TaskProgress::Changing };
     if file_record.state() == FileRecordState::Failed {
-        return Symbol::Failed;
+        return TaskProgress::Failed;
     }
 
     // A sync task may have its own file while the tasks of its Docker Swarm are still being replaced.
     let waits_for_swarm = task.is_syncing() && rotations::is_running(rotation);
-    let runs_with_new_file = secrets::is_proof(file_record) && task.state() == TaskState::Running;
-    if runs_with_new_file && !waits_for_swarm { Symbol::Has } else { Symbol::Changing }
+    let runs_with_new_file = secrets::is_verified_delivery(file_record) && task.state() == TaskState::Running;
+    if runs_with_new_file && !waits_for_swarm { TaskProgress::Updated } else { TaskProgress::Changing }
 }
 
-// RENAME: progress_symbol
-pub fn glyph(progress: Symbol) -> Text {
+pub fn progress_symbol(progress: TaskProgress) -> Text {
     match progress {
-        Symbol::Has => good(symbol::GOOD),
-        Symbol::Changing => accent(symbol::UNDER_WAY),
-        Symbol::Before => dim(symbol::NOTHING),
-        Symbol::Failed => bad(symbol::BAD),
+        TaskProgress::Updated => good(symbol::GOOD),
+        TaskProgress::Changing => accent(symbol::UNDER_WAY),
+        TaskProgress::NotStarted => dim(symbol::NOTHING),
+        TaskProgress::Failed => bad(symbol::BAD),
     }
 }
 
-// RENAME: progress_label
-pub fn sign_label(rotation: &Rotation, progress: Symbol) -> String {
-    let Versions { to, from } = versions(rotation);
+pub fn progress_label(rotation: &Rotation, progress: TaskProgress) -> String {
+    let Versions { to, from } = effective_versions(rotation);
     match progress {
-        Symbol::Has if to < from => format!("back on v{to}"),
-        Symbol::Has => format!("has v{to}"),
-        Symbol::Changing => "changing now".to_owned(),
-        Symbol::Before => format!("still v{from}"),
-        Symbol::Failed => "failed".to_owned(),
+        TaskProgress::Updated if to < from => format!("back on v{to}"),
+        TaskProgress::Updated => format!("has v{to}"),
+        TaskProgress::Changing => "changing now".to_owned(),
+        TaskProgress::NotStarted => format!("still v{from}"),
+        TaskProgress::Failed => "failed".to_owned(),
     }
 }
 
@@ -148,7 +141,7 @@ fn rotation_on_screen(model: &Model) -> Option<&Rotation> {
 struct RotatingTask<'a> {
     rotation: &'a Rotation,
     task: &'a Task,
-    progress: Symbol,
+    progress: TaskProgress,
 }
 
 impl RotatingTask<'_> {
@@ -158,13 +151,13 @@ impl RotatingTask<'_> {
 
     fn state_label(&self) -> String {
         // A later rotation may have replaced the version again.
-        if self.progress == Symbol::Has
+        if self.progress == TaskProgress::Updated
             && let Some(file) = self.file()
-            && file.version != versions(self.rotation).to
+            && file.version != effective_versions(self.rotation).to
         {
             return format!("has v{}", file.version);
         }
-        sign_label(self.rotation, self.progress)
+        progress_label(self.rotation, self.progress)
     }
 }
 
@@ -181,13 +174,13 @@ pub fn table(model: &Model) -> Table<'_> {
             row.file().map(|file| tasks::file_state(model, row.task, file)).unwrap_or_default()
         })
         .with(Column::new("PROGRAM").optional(3), |row| {
-            row.file().map(|file| tasks::file_read(model, row.task, file)).unwrap_or_default()
+            row.file().map(|file| tasks::file_read_state(model, row.task, file)).unwrap_or_default()
         })
         .split();
 
     let rotation = rotation_on_screen(model);
-    let tasks = rotation.map(|rotation| symbols(model, rotation)).unwrap_or_default();
-    let progress_by_id: BTreeMap<&str, Symbol> =
+    let tasks = rotation.map(|rotation| tasks_with_progress(model, rotation)).unwrap_or_default();
+    let progress_by_id: BTreeMap<&str, TaskProgress> =
         tasks.iter().map(|(task, progress)| (task.id.as_str(), *progress)).collect();
     Table::new(
         columns,
@@ -200,21 +193,21 @@ pub fn table(model: &Model) -> Table<'_> {
     .with_empty_message("no task reads it")
 }
 
-fn task_row(task: &Task, progress: Symbol) -> Row<'_> {
-    Row::new(&task.id, &task.name).at(task.state_since_ms).problem(progress == Symbol::Failed)
+fn task_row(task: &Task, progress: TaskProgress) -> Row<'_> {
+    Row::new(&task.id, &task.name).at(task.state_since_ms).problem(progress == TaskProgress::Failed)
 }
 
 /// Draws a bar from the old version to the new one, with the task's symbol at the start, in the middle or at the end.
-fn progress_bar(rotation: &Rotation, progress: Symbol, width: usize) -> Text {
-    let Versions { to, from } = versions(rotation);
+fn progress_bar(rotation: &Rotation, progress: TaskProgress, width: usize) -> Text {
+    let Versions { to, from } = effective_versions(rotation);
     let (filled_width, tone) = match progress {
-        Symbol::Before => (0, Tone::Dim),
-        Symbol::Changing => (width / 2, Tone::Accent),
-        Symbol::Failed => (width / 2, Tone::Bad),
-        Symbol::Has => (width, Tone::Good),
+        TaskProgress::NotStarted => (0, Tone::Dim),
+        TaskProgress::Changing => (width / 2, Tone::Accent),
+        TaskProgress::Failed => (width / 2, Tone::Bad),
+        TaskProgress::Updated => (width, Tone::Good),
     };
     let bar = styled(symbol::FULL.to_string().repeat(filled_width), tone)
-        + glyph(progress)
+        + progress_symbol(progress)
         + line(symbol::EMPTY.to_string().repeat(width - filled_width));
     dim(format!("{} ", version_name(from))) + bar + plain(format!(" {}", version_name(to)))
 }
@@ -225,7 +218,7 @@ fn version_name(version: u32) -> String {
 
 /// Returns the id of the first task that the rotation on the screen is currently changing.
 fn first_changing_task(model: &Model) -> Option<String> {
-    let tasks = symbols(model, rotation_on_screen(model)?);
-    let (task, _) = tasks.into_iter().find(|(_, progress)| *progress == Symbol::Changing)?;
+    let tasks = tasks_with_progress(model, rotation_on_screen(model)?);
+    let (task, _) = tasks.into_iter().find(|(_, progress)| *progress == TaskProgress::Changing)?;
     Some(task.id.clone())
 }

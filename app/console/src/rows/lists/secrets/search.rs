@@ -15,14 +15,13 @@ type IndexedSecret<'a> = (&'a String, &'a Entry);
 
 /// If the list takes its rows from all secrets, returns their ids, sorted by name. The matrix does so only while its
 /// services are not filtered.
-// RENAME: all_secret_ids
-pub fn in_order(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
+pub fn all_secret_ids(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
     let lists_all_secrets = match id {
         ListId::Secrets | ListId::Configs | ListId::Memory | ListId::KeyValues => true,
         ListId::MatrixSecrets => grants::filtered_services(model).is_none(),
         _ => false,
     };
-    if lists_all_secrets { Some(&model.secrets.all) } else { None }
+    if lists_all_secrets { Some(&model.secrets.ids) } else { None }
 }
 
 /// Tests secrets against a filter. A word is searched in the name, labels, source and state of a secret, and in the
@@ -37,7 +36,7 @@ struct Matcher<'a, 'model> {
 
 impl<'a, 'model> Matcher<'a, 'model> {
     fn new(model: &'a Model, table: &'a Table<'model>, filter: &'a Filter) -> Self {
-        let granted_ids = filter.words().map(|(_, word)| (word, granted_to_services_named(model, word))).collect();
+        let granted_ids = filter.patterns().map(|(_, word)| (word, granted_to_services_named(model, word))).collect();
         Self { table, filter, granted_ids }
     }
 
@@ -49,7 +48,7 @@ impl<'a, 'model> Matcher<'a, 'model> {
 
     /// Whether the secret has the word in the named field, or in any of the default fields if `field` is `None`.
     fn has_word(&self, id: &str, entry: &Entry, field: Option<&str>, word: &str) -> bool {
-        if entry.text.has(field, word) {
+        if entry.fields.matches(field, word) {
             return true;
         }
         match field {
@@ -68,7 +67,7 @@ impl<'a, 'model> Matcher<'a, 'model> {
 }
 
 fn state_contains(entry: &Entry, word: &str) -> bool {
-    secret::status_of(entry.state).word.contains(word)
+    secret::secret_status(entry.state).label.contains(word)
 }
 
 /// Returns the ids of the secrets that are granted to a service with the word in its name.
@@ -109,9 +108,9 @@ impl Scope {
 /// Sets the rows of a list of all secrets. The index of the secrets is already sorted by name, so in that order the
 /// search can stop after `max_rows` matches.
 pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
-    let Some(all_ids) = in_order(model, id) else { return filtering::set_rows(model, id, list, max_rows) };
+    let Some(all_ids) = all_secret_ids(model, id) else { return filtering::set_rows(model, id, list, max_rows) };
     let table = lists::table(model, id);
-    list.searched.clear();
+    list.search_cache.clear();
     list.prefixes.clear();
     list.marked.retain(|id| model.cluster.secrets.contains_key(id));
 
@@ -176,7 +175,7 @@ fn sorted_by_column<'a>(
     let secret_column = if id == ListId::Secrets { SecretColumn::ALL.get(column) } else { None };
     let mut keyed_secrets: Vec<(Option<SortKey>, IndexedSecret<'a>)> = Vec::with_capacity(secrets.len());
     for &(id, entry) in secrets {
-        let key = secret_column.and_then(|column| sort_key(*column, entry));
+        let key = secret_column.and_then(|column| sort_key_from_entry(*column, entry));
         keyed_secrets.push((key, (id, entry)));
     }
 
@@ -192,11 +191,10 @@ fn sorted_by_column<'a>(
 }
 
 /// Derives the sort key of a secret's cell from its entry. Returns `None` if the cell has to be built for that.
-// RENAME: sort_key_from_entry
-pub fn sort_key(column: SecretColumn, entry: &Entry) -> Option<SortKey> {
+pub fn sort_key_from_entry(column: SecretColumn, entry: &Entry) -> Option<SortKey> {
     Some(match column {
         SecretColumn::Version => number_key(entry.version.into()),
-        SecretColumn::State => SortKey::label(secret::status_of(entry.state).word),
+        SecretColumn::State => SortKey::label(secret::secret_status(entry.state).label),
         SecretColumn::Origin => match entry.origin {
             Origin::Manual => SortKey::label(secret::MANUAL),
             Origin::Generated => SortKey::label(secret::GENERATED),
@@ -206,7 +204,7 @@ pub fn sort_key(column: SecretColumn, entry: &Entry) -> Option<SortKey> {
             Some((at_ms, _)) => number_key(at_ms),
             None => SortKey::Empty,
         },
-        SecretColumn::InMemory => number_key(i64::try_from(entry.files.sum()).ok()?),
+        SecretColumn::InMemory => number_key(i64::try_from(entry.files.total()).ok()?),
         SecretColumn::Age => number_key(entry.at_ms.saturating_neg()),
         SecretColumn::Size => number_key(entry.size.into()),
         SecretColumn::UsedBy if !entry.is_granted => SortKey::Empty,

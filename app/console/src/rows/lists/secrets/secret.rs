@@ -3,14 +3,14 @@
 use wardroom_api::teams::owns;
 use wardroom_api::v1::schedule::Source;
 use wardroom_api::v1::{Secret, Team};
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::due::{self, Renewal};
-use wardroom_view::secrets::{SecretState, created_at_ms};
-use wardroom_view::states::FileCounts;
+use wardroom_view::secret_index::FileCounts;
+use wardroom_view::secrets::{SecretState, value_created_at_ms};
 use wardroom_view::{format, sources, time};
 
 use crate::input::{char_key, ctrl};
-use crate::model::list::Prefix;
+use crate::model::list::PrefixFold;
 use crate::model::secret_order::Origin;
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
@@ -85,13 +85,12 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     row.secret = model.cluster.secrets.get(row.key);
 }
 
-// RENAME: secret_status
-pub fn status_of(state: SecretState) -> Status {
+pub fn secret_status(state: SecretState) -> Status {
     match state {
         SecretState::Erasing => Status::new(symbol::BAD, Tone::Bad, "copies not erased"),
         SecretState::Failed => Status::new(symbol::WARNING, Tone::Warning, "rolled back"),
         SecretState::Stale => Status::new(symbol::WARNING, Tone::Warning, "too old"),
-        SecretState::Rolling => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
+        SecretState::Rotating => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
         SecretState::Paused => Status::new(symbol::WARNING, Tone::Warning, "paused"),
         SecretState::Unused => Status::new(symbol::WAITING, Tone::Dim, "unused"),
         SecretState::Ok => Status::new(symbol::GOOD, Tone::Good, "in use"),
@@ -162,7 +161,9 @@ pub fn configs_table(model: &Model) -> Table<'_> {
 fn origin_text(secret: &Secret) -> Text {
     let is_failing = !secret.schedule_error.is_empty();
     match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
-        Some(Source::Follow(_)) if is_failing => failing_text(sources::source_of(secret).unwrap_or_default()),
+        Some(Source::Follow(_)) if is_failing => {
+            failing_text(sources::followed_source_name(secret).unwrap_or_default())
+        }
         Some(Source::Follow(follow)) => good(symbol::GOOD) + plain(format!(" {}", follow.from)),
         Some(Source::Hook(name)) if is_failing => failing_text(&format!("hook {name}")),
         Some(Source::Hook(name)) => plain(format!("hook {name}")),
@@ -181,16 +182,16 @@ pub fn due_cell(model: &Model, due: Option<(i64, Renewal)>) -> Cell {
     let remaining_ms = at_ms.saturating_sub(model.now_ms);
     let when = if remaining_ms <= 0 {
         format!("{} ago", time::age(model.now_ms, at_ms))
-    } else if remaining_ms < 2 * time::DAY {
-        format!("in {}", time::span(remaining_ms))
+    } else if remaining_ms < 2 * time::DAY_MS {
+        format!("in {}", time::short_duration(remaining_ms))
     } else {
         // Round to the nearest day, as `time::relative` does.
-        format!("in {}", time::span(remaining_ms.saturating_add(time::DAY / 2)))
+        format!("in {}", time::short_duration(remaining_ms.saturating_add(time::DAY_MS / 2)))
     };
     let text = match renewal {
         Renewal::Automatic { .. } => accent(symbol::RENEWED) + plain(format!(" {when}")),
-        Renewal::ByPerson if remaining_ms < due::SOON_MS => warning(format!("{} {when}", symbol::WARNING)),
-        Renewal::ByPerson => dim(symbol::WAITING) + plain(format!(" {when}")),
+        Renewal::Manual if remaining_ms < due::WARNING_PERIOD_MS => warning(format!("{} {when}", symbol::WARNING)),
+        Renewal::Manual => dim(symbol::WAITING) + plain(format!(" {when}")),
     };
     text.by_time(at_ms)
 }
@@ -206,12 +207,12 @@ pub fn file_dots(files: FileCounts, max_symbols: usize) -> Text {
 }
 
 pub fn files_cell(files: FileCounts) -> Cell {
-    if files.sum() == 0 { dim(symbol::NOTHING).into() } else { file_dots(files, FILE_DOTS).by_number(files.sum()) }
+    if files.total() == 0 { dim(symbol::NOTHING).into() } else { file_dots(files, FILE_DOTS).by_number(files.total()) }
 }
 
 /// Returns the team of the operator who is using this console, if that operator is in one.
 pub fn own_team(model: &Model) -> Option<&Team> {
-    let myself = model.myself()?;
+    let myself = model.current_operator()?;
     model.cluster.teams.as_ref()?.teams.iter().find(|team| team.name == myself.team)
 }
 
@@ -219,20 +220,19 @@ pub fn own_team(model: &Model) -> Option<&Team> {
 pub fn shared_prefix<'a>(model: &Model, name: &'a str) -> Option<&'a str> {
     let separator_index = name.find(['.', '_', '-'])?;
     let prefix = &name[..=separator_index];
-    let is_shared = model.secrets.beginning_with(&prefix.to_lowercase()).nth(1).is_some();
+    let is_shared = model.secrets.ids_with_prefix(&prefix.to_lowercase()).nth(1).is_some();
     if is_shared { Some(prefix) } else { None }
 }
 
 fn name_cell(model: &Model, secret: &Secret) -> Text {
-    let fold = prefixes::around(model, shown(&secret.name)).map(|(_, fold)| fold);
-    prefixes::secret_indent(model, fold) + name_in(model, secret, fold)
+    let fold = prefixes::enclosing_fold(model, display_name(&secret.name)).map(|(_, fold)| fold);
+    prefixes::secret_indent(model, fold) + name_text(model, secret, fold)
 }
 
 /// Shows the name of a secret, which may be inside a fold. For a member of a team, the team's secrets are emphasized.
 /// For others, the prefix of the name is coloured.
-// RENAME: name_text
-pub fn name_in(model: &Model, secret: &Secret, fold: Option<&Prefix>) -> Text {
-    let name = shown(&secret.name);
+pub fn name_text(model: &Model, secret: &Secret, fold: Option<&PrefixFold>) -> Text {
+    let name = display_name(&secret.name);
     let (prefix, suffix) = if let Some(fold) = fold {
         prefixes::split_name(name, fold)
     } else {
@@ -263,12 +263,14 @@ fn secret_cell(model: &Model, secret: &Secret, column: SecretColumn) -> Cell {
         SecretColumn::Name => name_cell(model, secret).into(),
         SecretColumn::Version if secret.current == 0 => plain("-").into(),
         SecretColumn::Version => plain(format!("v{}", secret.current)).by_number(secret.current),
-        SecretColumn::State => status_of(model.states.state(secret, model.now_ms)).text().into(),
-        SecretColumn::Age => plain(time::age(model.now_ms, created_at_ms(secret))).by_age(created_at_ms(secret)),
-        SecretColumn::InMemory => files_cell(model.states.files(&secret.id)),
-        SecretColumn::UsedBy => plain(model.states.readers(&secret.id)).into(),
+        SecretColumn::State => secret_status(model.states.state(secret, model.now_ms)).text().into(),
+        SecretColumn::Age => {
+            plain(time::age(model.now_ms, value_created_at_ms(secret))).by_age(value_created_at_ms(secret))
+        }
+        SecretColumn::InMemory => files_cell(model.states.files_of_secret(&secret.id)),
+        SecretColumn::UsedBy => plain(model.states.granted_service_names(&secret.id)).into(),
         SecretColumn::Origin => origin_text(secret).into(),
-        SecretColumn::Due => due_cell(model, due::of_secret(secret)),
+        SecretColumn::Due => due_cell(model, due::secret_due_date(secret)),
         SecretColumn::Size => match secret.current_version() {
             Some(version) if version.size != 0 => plain(format::size(version.size.into())).by_number(version.size),
             _ => dim("-").into(),

@@ -36,7 +36,7 @@ pub static SOURCES: Description = Description {
         Binding::change("import", &[char_key('i')], OperationId::ImportFromSource)
             .bar("import")
             .help("create a secret for each value under a path"),
-        Binding::change("edit", &[char_key('e')], OperationId::ReplaceLogin)
+        Binding::change("edit", &[char_key('e')], OperationId::ReplaceCredentials)
             .bar("edit")
             .help("change the credentials or the address"),
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveSource)
@@ -78,8 +78,7 @@ fn keep_minimum(minimum: &mut Option<i64>, value: i64) {
 }
 
 /// Returns the ids of the secrets that follow the source.
-// RENAME: follower_ids
-pub fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
+pub fn follower_ids<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
     match model.screen_cache.followers.get(&source.name().to_lowercase()) {
         Some(followers) => &followers.ids,
         None => &[],
@@ -109,7 +108,7 @@ fn next_poll(model: &Model, source: &Source<'_>, every_ms: i64) -> Text {
     }
     let deadline = match source.checks.last().map(|last| last.at_ms.saturating_add(every_ms)) {
         Some(at_ms) if at_ms > model.now_ms => format!("by {}", time::clock_or_day(model.now_ms, at_ms)),
-        _ => format!("within {}", time::long(every_ms)),
+        _ => format!("within {}", time::long_duration(every_ms)),
     };
     plain(deadline) + dim(format!(", {}", time::every(every_ms)))
 }
@@ -127,7 +126,7 @@ fn state_text(model: &Model, source: &Source<'_>) -> Text {
             + plain(format!(" responded {}", time::clock_or_day(model.now_ms, last_check.at_ms)));
     }
     // A manager tests credentials before it stores them, so their creation time is that of the last test.
-    let stored_ms = secrets::created_at_ms(source.credentials);
+    let stored_ms = secrets::value_created_at_ms(source.credentials);
     dim(format!("{} last tested {}", symbol::WAITING, time::clock_or_day(model.now_ms, stored_ms)))
 }
 
@@ -143,23 +142,23 @@ fn table(model: &Model) -> Table<'_> {
         .with(Column::new("KIND").optional(1), |source| plain(kind_name(source.kind())))
         .with(Column::new("ADDRESS").optional(3), |source| {
             if source.address().is_empty() {
-                dim(if source.has_login() { "-" } else { "in the cluster" })
+                dim(if source.needs_credentials() { "-" } else { "in the cluster" })
             } else {
                 plain(source.address())
             }
         })
         .with(Column::new("STATE"), |source| state_text(model, source))
         .with(Column::new("SECRETS").right_aligned(), |source| {
-            let count = followers(model, source).len();
+            let count = follower_ids(model, source).len();
             plain(format::number(count)).by_number(count)
         })
         .with(Column::new("EXPIRES").optional(2), |source| match source.credentials_expire_at_ms() {
             Some(at_ms) => plain(time::relative(model.now_ms, at_ms)).by_time(at_ms),
-            None if source.has_login() => dim("unknown").into(),
+            None if source.needs_credentials() => dim("unknown").into(),
             None => dim("no credentials").into(),
         })
         .split();
-    Table::of(columns, Source::all(&model.cluster), source_row, cells)
+    Table::from_objects(columns, Source::all(&model.cluster), source_row, cells)
         .with_empty_message("no sources yet: press n to add Vault, AWS, Azure, a database or a CA")
 }
 
@@ -205,22 +204,20 @@ fn fetched_new_value(check: &SourceCheck, followers: &[&Secret]) -> bool {
 }
 
 /// Returns the path of the secret's value in its source, or an empty string if the secret follows no source.
-// RENAME: path_in_source
-pub fn path(secret: &Secret) -> &str {
-    let Some(follow) = sources::followed(secret) else { return "" };
+pub fn path_in_source(secret: &Secret) -> &str {
+    let Some(follow) = sources::follow_settings(secret) else { return "" };
     let (_source_name, path) = follow.from.split_once(':').unwrap_or_default();
     path
 }
 
 /// Returns the first `MAX_FOLLOWERS` secrets that follow the source, sorted by name.
 pub fn first_followers<'a>(model: &'a Model, source: &Source<'_>) -> Vec<&'a Secret> {
-    let ids = followers(model, source).iter().take(MAX_FOLLOWERS);
+    let ids = follower_ids(model, source).iter().take(MAX_FOLLOWERS);
     ids.filter_map(|id| model.cluster.secrets.get(id)).collect()
 }
 
 /// Returns the error of the source, or else the first error of one of its secrets. It is empty if nothing fails.
-// RENAME: failure_cause
-pub fn cause<'a>(source: &Source<'a>, followers: &[&'a Secret]) -> &'a str {
+pub fn failure_cause<'a>(source: &Source<'a>, followers: &[&'a Secret]) -> &'a str {
     if let Some(error) = source.error() {
         return error;
     }
@@ -231,25 +228,24 @@ pub fn cause<'a>(source: &Source<'a>, followers: &[&'a Secret]) -> &'a str {
 fn route_line(model: &Model, secret: &Secret) -> Text {
     let arrow = line(format!(" {} ", symbol::TO));
     let version = plain(format!("{} v{}", secret.name, secret.current));
-    let service_names = model.states.readers(&secret.id);
+    let service_names = model.states.granted_service_names(&secret.id);
     let services = if service_names.is_empty() { dim("nobody") } else { plain(service_names) };
     let note = if secret.schedule_error.is_empty() {
-        dim(format!("   changed {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret))))
+        dim(format!("   changed {}", time::clock_or_day(model.now_ms, secrets::value_created_at_ms(secret))))
     } else {
         warning(format!("   {} keeps its last value", symbol::WARNING))
     };
-    plain(path(secret)) + arrow.clone() + version + arrow + services + note
+    plain(path_in_source(secret)) + arrow.clone() + version + arrow + services + note
 }
 
 /// Returns the properties of a source for which its row has no space.
-// RENAME: source_properties
-pub fn facts(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Properties<'static> {
+pub fn source_properties(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Properties<'static> {
     // A single check needs no chart, because the state already describes it.
     let checks = if source.checks.len() == 1 { Text::default() } else { checks_chart(model, source, followers) };
     let stored = match source.credentials.current_version() {
         Some(version) => {
-            let creator = history::who(&model.cluster, &version.created_by);
-            format!("stored on {} by {creator}", time::date(version.created_at_ms))
+            let creator = history::actor_name(&model.cluster, &version.created_by);
+            format!("stored on {} by {creator}", time::date_and_time(version.created_at_ms))
         }
         None => String::new(),
     };
@@ -257,13 +253,13 @@ pub fn facts(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Prope
         ("checks", checks),
         ("address", plain(source.address())),
         ("next to expire", next_to_expire(model, followers)),
-        (if source.has_login() { "credentials" } else { "settings" }, plain(stored)),
+        (if source.needs_credentials() { "credentials" } else { "settings" }, plain(stored)),
     ]
 }
 
 /// Names the secret whose value expires first, and says when.
 fn next_to_expire(model: &Model, followers: &[&Secret]) -> Text {
-    let expiry_dates = followers.iter().filter_map(|secret| Some((secrets::ends_at_ms(secret)?, &secret.name)));
+    let expiry_dates = followers.iter().filter_map(|secret| Some((secrets::expires_at_ms(secret)?, &secret.name)));
     match expiry_dates.min() {
         Some((at_ms, name)) => plain(format!("{name}, {}", time::relative(model.now_ms, at_ms))),
         None => Text::default(),
@@ -271,7 +267,7 @@ fn next_to_expire(model: &Model, followers: &[&Secret]) -> Text {
 }
 
 fn details(model: &Model, source: &Source<'_>) -> Details {
-    let follower_count = followers(model, source).len();
+    let follower_count = follower_ids(model, source).len();
     let listed_secrets = first_followers(model, source);
     let mut secret_lines: Vec<Text> = listed_secrets.iter().map(|secret| route_line(model, secret)).collect();
     if follower_count == 0 {
@@ -282,10 +278,10 @@ fn details(model: &Model, source: &Source<'_>) -> Details {
 
     let mut properties = vec![
         ("state", state_text(model, source)),
-        ("cause", warning(cause(source, &listed_secrets))),
+        ("cause", warning(failure_cause(source, &listed_secrets))),
         ("next sync", next_sync(model, source)),
     ];
-    properties.extend(facts(model, source, &listed_secrets));
+    properties.extend(source_properties(model, source, &listed_secrets));
     properties.extend(labelled("secrets", secret_lines));
     Details::new(source.name(), properties)
 }

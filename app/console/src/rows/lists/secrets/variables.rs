@@ -141,7 +141,7 @@ fn same_value_groups(model: &Model) -> impl Iterator<Item = &Vec<String>> {
     findings
         .unwrap_or_default()
         .iter()
-        .filter(|finding| Check::of(&finding.name) == Some(Check::SameValue))
+        .filter(|finding| Check::from_finding_name(&finding.name) == Some(Check::SameValue))
         .map(|finding| &finding.secret_ids)
 }
 
@@ -164,8 +164,7 @@ fn secrets_with_same_value<'a>(model: &'a Model, secret: &Secret) -> Vec<&'a Sec
     equal_secrets
 }
 
-// RENAME: presence_symbol
-pub fn symbol(presence: Presence) -> Text {
+pub fn presence_symbol(presence: Presence) -> Text {
     match presence {
         Presence::Set => good(symbol::GOOD),
         Presence::Shared => warning("="),
@@ -190,10 +189,11 @@ fn has_problem(environments: &Environments, variable: &str) -> bool {
 }
 
 /// Lists the services that use the variable, in any environment.
-// RENAME: used_by_text
-pub fn readers(model: &Model, variable: &str) -> Text {
-    let names: Vec<String> =
-        secret_ids(model, variable).map(|id| model.states.readers(id)).filter(|names| !names.is_empty()).collect();
+pub fn used_by_text(model: &Model, variable: &str) -> Text {
+    let names: Vec<String> = secret_ids(model, variable)
+        .map(|id| model.states.granted_service_names(id))
+        .filter(|names| !names.is_empty())
+        .collect();
     if names.is_empty() { dim("no service") } else { plain(names.join(", ")) }
 }
 
@@ -218,7 +218,7 @@ fn variable_cells(model: &Model, variable: &str) -> Vec<Text> {
     for environment in &environments.names {
         cells.push(plain(presence_label(environments.presence(variable, environment))));
     }
-    cells.push(readers(model, variable));
+    cells.push(used_by_text(model, variable));
     cells
 }
 
@@ -226,7 +226,7 @@ fn variable_cells(model: &Model, variable: &str) -> Vec<Text> {
 pub fn selected_column(model: &Model) -> usize {
     let Some(list) = model.list(ListId::Variables) else { return 0 };
     let last_column = model.screen_cache.environments.names.len().saturating_sub(1);
-    list.cell.min(last_column)
+    list.selected_cell.min(last_column)
 }
 
 fn selected_environment(model: &Model) -> Option<&String> {
@@ -275,11 +275,11 @@ fn version_summary(model: &Model, secret: &Secret) -> String {
     let Some(version) = secret.current_version() else { return "revoked".to_owned() };
     // Docker does not report the size.
     let size = if version.size == 0 { String::new() } else { format!("{}, ", format::count(version.size, "byte")) };
-    let by_creator = history::by(&model.cluster, &version.created_by);
+    let by_creator = history::by_actor(&model.cluster, &version.created_by);
     format!("v{}, {size}set {}{by_creator}", version.number, time::day_and_minute(version.created_at_ms))
 }
 
 fn used_by_note(model: &Model, secret: &Secret) -> String {
-    let services = model.states.readers(&secret.id);
+    let services = model.states.granted_service_names(&secret.id);
     if services.is_empty() { String::new() } else { format!(", used by {services}") }
 }

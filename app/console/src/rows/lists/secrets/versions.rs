@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use wardroom_api::audit::Event;
 use wardroom_api::v1::{AuditRecord, Rotation, Secret, Version, VersionState};
-use wardroom_view::copies::{self, Erasure};
+use wardroom_view::copies::{self, ErasureStatus};
 use wardroom_view::secrets::{self, SecretState};
 use wardroom_view::{Backend, Capabilities, format, history, rotations, time};
 
@@ -73,7 +73,7 @@ pub fn versions_table<'a>(model: &'a Model, id: &str, width: u16) -> Table<'a> {
         .with(Column::untitled().optional(1).time_line(), move |row| row.time_line(time_line_width))
         .with(Column::untitled(), move |row| row.note(is_brief))
         .split();
-    Table::of(
+    Table::from_objects(
         columns,
         versions,
         |(_, version)| Row::new(version.number.to_string(), &version.name).at(version.created_at_ms),
@@ -174,7 +174,7 @@ struct VersionUsage {
     /// The number of files whose erasure is not confirmed yet.
     pending_erasures: usize,
     /// What remains of the value, if the version is revoked or destroyed.
-    erasure: Erasure,
+    erasure: ErasureStatus,
 }
 
 impl VersionUsage {
@@ -187,8 +187,8 @@ impl VersionUsage {
             _ => None,
         };
         let erasure = match version.state() {
-            VersionState::Revoked | VersionState::Destroyed => Erasure::after_revoke(view, &secret.id, number),
-            _ => Erasure::default(),
+            VersionState::Revoked | VersionState::Destroyed => ErasureStatus::after_revoke(view, &secret.id, number),
+            _ => ErasureStatus::default(),
         };
         Self {
             is_arriving: rotation.is_some_and(|rotation| rotation.to == number),
@@ -277,7 +277,7 @@ impl<'a> VersionRow<'a> {
         match self.usage.pinning_services.as_slice() {
             [service] => plain(format!("{service} pins it")),
             services if is_brief => plain(format!("{} services pin it", format::number(services.len()))),
-            services => plain(format!("{} pin it", copies::list(services))),
+            services => plain(format!("{} pin it", copies::abbreviated_list(services))),
         }
     }
 
@@ -292,7 +292,8 @@ impl<'a> VersionRow<'a> {
 
     /// Says where the value of a revoked version remains.
     fn not_erased_note(&self) -> Text {
-        let Erasure { stored, pending, lost, .. } = &self.usage.erasure;
+        let ErasureStatus { stored_versions: stored, pending_locations: pending, lost_locations: lost, .. } =
+            &self.usage.erasure;
         if !stored.is_empty() {
             bad(format!("value still stored in {}", secrets::version_names(stored.iter().copied())))
         } else if lost.is_empty() {
@@ -309,12 +310,12 @@ impl<'a> VersionRow<'a> {
             && let Some(next) = self.usage.replaced_by
         {
             let is_synced = unconfirmed_copies::is_synced(view, &self.secret.id);
-            let goal = if is_synced { "in the Swarm" } else { secrets::verified(view) };
+            let goal = if is_synced { "in the Swarm" } else { secrets::verified_label(view) };
             return plain(format!("until v{next} is {goal}"));
         }
 
         let created = time::clock_or_day(self.model.now_ms, self.version.created_at_ms);
-        let creator = history::who(view, &self.version.created_by);
+        let creator = history::actor_name(view, &self.version.created_by);
         // Docker reports every size as 0.
         let shows_size = !is_brief && self.version.size != 0;
         let size = if shows_size { format!(", {}", format::size(self.version.size.into())) } else { String::new() };
@@ -328,7 +329,7 @@ impl<'a> VersionRow<'a> {
     /// Says when a version that is no longer used was in use.
     fn retired_note(&self, is_brief: bool) -> Text {
         let view = &self.model.cluster;
-        if self.phase == VersionPhase::Revoked && secrets::is_encrypted(view, &self.secret.id, self.version.number) {
+        if self.phase == VersionPhase::Revoked && secrets::is_value_stored(view, &self.secret.id, self.version.number) {
             return warning("still kept by Docker");
         }
         let created = time::clock_or_day(self.model.now_ms, self.version.created_at_ms);
@@ -339,7 +340,7 @@ impl<'a> VersionRow<'a> {
 
         let retired = time::clock_or_day(self.model.now_ms, self.version.state_since_ms);
         let period = if is_brief { format!("until {retired}") } else { format!("{created} to {retired}") };
-        let offers_rollback = self.phase == VersionPhase::Kept && !is_brief && !self.model.read_only();
+        let offers_rollback = self.phase == VersionPhase::Kept && !is_brief && !self.model.is_read_only();
         if offers_rollback { dim(format!("{period}; b rolls back")) } else { dim(period) }
     }
 }
@@ -356,8 +357,8 @@ struct CopyRow {
 pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
     let view = &model.cluster;
     let mut rows = Vec::new();
-    for copy in view.unconfirmed_copies.of(id) {
-        let description = copies::place(view, copy);
+    for copy in view.unconfirmed_copies.owned_by(id) {
+        let description = copies::location(view, copy);
         let location = if copies::swarm::copy_of(copy).is_some() {
             FileState::in_swarm(view, copy).symbol() + plain(format!(" {description}"))
         } else if copies::is_rendered(copy) {
@@ -367,8 +368,8 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
         };
         rows.push(CopyRow { key: copy.id(), version: format!("v{}", copy.version), since_ms: copy.since_ms, location });
     }
-    for machine in copies::Copies::of(view, id, 0).machines {
-        let location = bad(&machine.place);
+    for machine in copies::Copies::find(view, id, 0).suspect_machines {
+        let location = bad(&machine.location);
         rows.push(CopyRow {
             key: machine.node_id.clone(),
             version: "any".to_owned(),
@@ -382,7 +383,7 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
         .with(Column::untitled(), |copy| dim(time::clock_or_day(model.now_ms, copy.since_ms)))
         .with(Column::untitled(), |copy| copy.location.clone())
         .split();
-    Table::of(columns, rows, |copy| Row::new(copy.key.clone(), ""), cells)
+    Table::from_objects(columns, rows, |copy| Row::new(copy.key.clone(), ""), cells)
 }
 
 fn is_receipt(record: &AuditRecord) -> bool {
@@ -395,7 +396,7 @@ pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
     let names: BTreeSet<String> = secrets.iter().map(|secret| secret.name.clone()).collect();
     let (columns, cells) = Columns::<AuditRecord>::new()
         .with(Column::untitled(), |record| dim(time::clock_or_day(model.now_ms, record.at_ms)))
-        .with(Column::untitled().optional(1), |record| plain(history::who(&model.cluster, &record.actor)))
+        .with(Column::untitled().optional(1), |record| plain(history::actor_name(&model.cluster, &record.actor)))
         .with(Column::untitled(), |record| audit::sentence(model, record))
         .split();
     let empty_message = if !Capabilities::of(&model.cluster).chains_audit_records {
@@ -418,7 +419,7 @@ fn history_rows<'a>(model: &'a Model, secret_names: &BTreeSet<String>) -> Vec<Ro
 }
 
 fn can_be_revoked(model: &Model, row: &Selection<'_>) -> bool {
-    row.secret.is_some_and(|secret| !revoke::is_gone(&model.cluster, secret, row.version.unwrap_or(0)))
+    row.secret.is_some_and(|secret| !revoke::is_version_gone(&model.cluster, secret, row.version.unwrap_or(0)))
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
@@ -426,11 +427,14 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let number = row.version?;
     let version = secret.versions.iter().find(|version| version.number == number)?;
 
-    let creator = history::by(&model.cluster, &version.created_by);
-    let expires =
-        if version.ends_at_ms == 0 { String::new() } else { format!("{} UTC", time::date(version.ends_at_ms)) };
+    let creator = history::by_actor(&model.cluster, &version.created_by);
+    let expires = if version.ends_at_ms == 0 {
+        String::new()
+    } else {
+        format!("{} UTC", time::date_and_time(version.ends_at_ms))
+    };
     let properties = vec![
-        ("created", plain(format!("{}{creator}", time::date(version.created_at_ms)))),
+        ("created", plain(format!("{}{creator}", time::date_and_time(version.created_at_ms)))),
         ("value", plain(storage_note(model, &secret.id, version))),
         ("expires", plain(expires)),
         ("valid for", plain(version.certificate_names.join(", "))),
@@ -443,7 +447,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 
 /// Says whether the managers still store the value of a version.
 fn storage_note(model: &Model, secret_id: &str, version: &Version) -> &'static str {
-    if !secrets::is_encrypted(&model.cluster, secret_id, version.number) {
+    if !secrets::is_value_stored(&model.cluster, secret_id, version.number) {
         return "erased on the managers";
     }
     match Capabilities::of(&model.cluster).backend {
@@ -456,9 +460,10 @@ fn storage_note(model: &Model, secret_id: &str, version: &Version) -> &'static s
 /// Lists the tasks that have a version in memory, and the synced Docker Swarms that have a copy of it.
 fn locations_in_memory(model: &Model, secret_id: &str, version: u32) -> String {
     let view = &model.cluster;
-    let files =
-        view.file_records_of_secret(secret_id).filter(|file| file.version == version && secrets::is_in_memory(file));
-    let unconfirmed = view.unconfirmed_copies.of(secret_id);
+    let files = view
+        .file_records_of_secret(secret_id)
+        .filter(|file| file.version == version && secrets::may_be_in_memory(file));
+    let unconfirmed = view.unconfirmed_copies.owned_by(secret_id);
     let swarm_copies = unconfirmed.filter(|copy| copy.version == version && copies::swarm::copy_of(copy).is_some());
-    copies::places(view, files.chain(swarm_copies)).join(", ")
+    copies::locations(view, files.chain(swarm_copies)).join(", ")
 }

@@ -15,7 +15,9 @@ pub static LOGS: Description = Description {
     details,
     audit_name: |_, _| None,
     actions: &[
-        Binding::new("hold", &[char_key(' ')], Action::Hold).bar("stop scrolling").help("press again to resume"),
+        Binding::new("hold", &[char_key(' ')], Action::PauseScrolling)
+            .bar("stop scrolling")
+            .help("press again to resume"),
         Binding::new("wrap", &[char_key('W')], Action::Wrap).bar("wrap").help("wrap or truncate long lines"),
         Binding::new("right", &[key(Code::Right)], Action::Right).help("scroll long lines to the right"),
         Binding::new("left", &[key(Code::Left)], Action::Left).help("scroll back to the left"),
@@ -37,7 +39,7 @@ pub fn table(model: &Model) -> Table<'_> {
 /// Lists the log lines, oldest first. The key of a row is the number of its line.
 fn rows(model: &Model) -> Vec<Row<'_>> {
     let Some(logs) = &model.logs else { return Vec::new() };
-    logs.numbers().map(|number| Row::new(number.to_string(), "")).collect()
+    logs.line_numbers().map(|number| Row::new(number.to_string(), "")).collect()
 }
 
 fn find_line<'a>(model: &'a Model, key: &str) -> Option<&'a Line> {

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{Grant, OnChange, RotationProgress, Service, Task};
 use wardroom_view::copies::swarm;
 use wardroom_view::order::Natural;
@@ -12,7 +12,7 @@ use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{access, format, grants, members, rotations, secrets, time};
 
 use crate::input::{char_key, ctrl};
-use crate::model::size::{WIDE, WIDEST, left_width};
+use crate::model::size::{WIDE, WIDEST, lists_width};
 use crate::model::{List, ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
@@ -25,11 +25,11 @@ use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, w
 
 pub static SERVICES: Description = Description {
     tabs: &[Tab::new(5, "Services", ScreenId::Services).noun("service").aliases(&["svc", "deploy", "dp"])],
-    groups: Some(ListId::Stacks),
+    group_list: Some(ListId::Stacks),
     gather: stacks::gather,
     needs_older_records: true,
     set_rows,
-    first_row: first_service,
+    initial_row: first_service,
     select: |model, row| row.service = model.cluster.services.get(row.key),
     open: Destination::service,
     actions: &[
@@ -67,7 +67,7 @@ pub static TASKS: Description = Description {
         actions::ROLL_BACK_SERVICE,
     ],
     ..Description::new(|model| {
-        let width = if model.size.width < WIDEST { model.size.width } else { left_width(model.size.width) };
+        let width = if model.size.width < WIDEST { model.size.width } else { lists_width(model.size.width) };
         tasks_table(model, model.screen().object_id(), width)
     })
 };
@@ -124,11 +124,11 @@ pub fn status_text(status: &ServiceStatus) -> Text {
     let (symbol, tone) = match status {
         ServiceStatus::Settled => (symbol::GOOD, Tone::Good),
         ServiceStatus::Done => (symbol::GOOD, Tone::Dim),
-        ServiceStatus::Waiting(wait) if wait.failed_before.is_some() => (symbol::WARNING, Tone::Warning),
+        ServiceStatus::Waiting(wait) if wait.previous_failure.is_some() => (symbol::WARNING, Tone::Warning),
         ServiceStatus::Waiting(_) => (symbol::UNDER_WAY, Tone::Accent),
         _ => (symbol::BAD, Tone::Bad),
     };
-    Status::new(symbol, tone, status.word()).text()
+    Status::new(symbol, tone, status.label()).text()
 }
 
 /// Returns the service's progress in a running rotation, if it takes part in one.
@@ -145,12 +145,12 @@ fn tasks_of<'a, 'b>(all_tasks: &'b TasksByService<'a>, service: &Service) -> &'b
 }
 
 fn status_of(model: &Model, all_tasks: &TasksByService<'_>, service: &Service) -> ServiceStatus {
-    service_status::verdict(&model.cluster, service, tasks_of(all_tasks, service), None, model.now_ms)
+    service_status::evaluate(&model.cluster, service, tasks_of(all_tasks, service), None, model.now_ms)
 }
 
 /// Returns the name of the stack below which the service is listed.
 fn listed_stack<'a>(model: &Model, service: &'a Service) -> Option<&'a str> {
-    let stack = stacks::of_service(service)?;
+    let stack = stacks::stack_name(service)?;
     if model.screen_cache.stacks.contains_key(stack) { Some(stack) } else { None }
 }
 
@@ -173,7 +173,7 @@ fn rows(model: &Model) -> Vec<Row<'_>> {
     let mut rows = Vec::new();
     for (name, stack) in stacks {
         let service_rows = service_rows(model, &all_tasks, stacks::services(model, stack));
-        let has_problem = service_rows.iter().any(|row| row.problem);
+        let has_problem = service_rows.iter().any(|row| row.has_problem);
         rows.push(Row::new(group_key(name), name).problem(has_problem));
         rows.extend(service_rows);
     }
@@ -224,7 +224,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     }
     list.folds = model.screen_cache.stacks.keys().map(|name| (group_key(name), Vec::new())).collect();
 
-    let failed_keys: BTreeSet<_> = rows(model).into_iter().filter(|row| row.problem).map(|row| row.key).collect();
+    let failed_keys: BTreeSet<_> = rows(model).into_iter().filter(|row| row.has_problem).map(|row| row.key).collect();
     let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
     keys.retain(|key| {
         failed_keys.contains(key.as_str())
@@ -298,7 +298,7 @@ impl Replicas {
             Some(spec) if !spec.global => spec.replicas as usize,
             _ => active_tasks.clone().count(),
         };
-        let running = active_tasks.filter(|task| members::is_running(&model.cluster, task)).count();
+        let running = active_tasks.filter(|task| members::is_task_running(&model.cluster, task)).count();
         Self { running, desired }
     }
 
@@ -327,9 +327,9 @@ fn task_symbols(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
 }
 
 fn task_symbol(model: &Model, task: &Task) -> Text {
-    let is_running = members::is_running(&model.cluster, task);
-    let is_unhealthy = is_running && !format::is_well(&task.health);
-    if members::is_unreachable(&model.cluster, task) || is_unhealthy {
+    let is_running = members::is_task_running(&model.cluster, task);
+    let is_unhealthy = is_running && !format::is_health_ok(&task.health);
+    if members::is_task_unreachable(&model.cluster, task) || is_unhealthy {
         warning(symbol::WARNING)
     } else if is_running {
         good(symbol::GOOD)
@@ -343,22 +343,22 @@ fn service_cells(model: &Model, all_tasks: &TasksByService<'_>, service: &Servic
     let status = status_of(model, all_tasks, service);
     let tasks = tasks_of(all_tasks, service);
     let replicas = Replicas::count(model, service, tasks);
-    let stack = stacks::of_service(service);
+    let stack = stacks::stack_name(service);
 
     // Below the row of a stack, names are shown without the stack's prefix.
     let is_below_stack = model.list(ListId::Services).is_some_and(|list| is_tree(model, list));
     let hidden_prefix = if is_below_stack { stack } else { None };
     let mut secret_names: Vec<&str> =
-        spec.grants.iter().map(|grant| stacks::within(hidden_prefix, &grant.secret_name)).collect();
+        spec.grants.iter().map(|grant| stacks::strip_stack_prefix(hidden_prefix, &grant.secret_name)).collect();
     secret_names.dedup();
 
     Some(cells![
-        plain(stacks::within(hidden_prefix, &spec.name)),
+        plain(stacks::strip_stack_prefix(hidden_prefix, &spec.name)),
         (replicas.text(model) + " ".into() + task_symbols(model, tasks, &replicas)).by_number(replicas.running),
         service_state(model, &service.id, &status),
         if secret_names.is_empty() { dim("-") } else { plain(secret_names.join(", ")) },
         if let Some(stack) = stack { plain(stack) } else { dim("-") },
-        dim(format!("{} {}", spec.executor().word(), image(service).unwrap_or_default()).trim_end()),
+        dim(format!("{} {}", spec.executor().label(), image_name(service).unwrap_or_default()).trim_end()),
         dim(time::age(model.now_ms, service.created_at_ms)).by_age(service.created_at_ms),
     ])
 }
@@ -375,8 +375,7 @@ fn service_state(model: &Model, service_id: &str, status: &ServiceStatus) -> Tex
 }
 
 /// Returns the name of the service's container image, if it has one.
-// RENAME: image_name
-pub fn image(service: &Service) -> Option<&str> {
+pub fn image_name(service: &Service) -> Option<&str> {
     let run = service.spec.as_ref()?.run.as_ref()?;
     if run.image.is_empty() { None } else { Some(format::image_name(&run.image)) }
 }
@@ -400,7 +399,7 @@ fn stack_cells(model: &Model, all_tasks: &TasksByService<'_>, name: &str) -> Opt
     };
     let arrow = if list.open_folds.contains(&key) { symbol::DOWN } else { symbol::RIGHT };
     let tasks: Vec<&Task> = services.iter().flat_map(|service| tasks_of(all_tasks, service)).copied().collect();
-    let secret_ids: BTreeSet<&str> = services.iter().copied().flat_map(access::granted).collect();
+    let secret_ids: BTreeSet<&str> = services.iter().copied().flat_map(access::granted_secret_ids).collect();
     let mut counts = format::count(secret_ids.len(), "secret");
     if model.size.width >= WIDE {
         counts = format!("{counts} in {}", format::count(services.len(), "service"));
@@ -440,7 +439,7 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
         .with(Column::new("SECRET"), |(_, grant)| strong(&grant.secret_name))
         .with(Column::new(files_heading(grants.iter())), |(_, grant)| plain(&grant.target))
         .with(Column::new("IN MEMORY"), |(service, grant)| in_memory_cell(model, service, grant))
-        .with(Column::new("ROTATION").optional(1), |(service, grant)| plain(on_rotation(service, grant)))
+        .with(Column::new("ROTATION").optional(1), |(service, grant)| plain(rotation_effect(service, grant)))
         .with(Column::new("MODE").optional(2), |(_, grant)| dim(readers::permissions(grant)))
         .split();
     Table::new(columns, move || grant_rows(model, service), move |key| Some(cells(&find_grant(model, key)?)))
@@ -452,18 +451,21 @@ fn grant_rows<'a>(model: &Model, service: Option<&'a Service>) -> Vec<Row<'a>> {
     let mut rows = Vec::new();
     for grant in grants_of(service) {
         let key = format!("{}/{}", service.id, grant.target);
-        rows.push(Row::new(key, &grant.secret_name).problem(!secrets::is_mounted(&model.cluster, service, grant)));
+        rows.push(Row::new(key, &grant.secret_name).problem(!secrets::is_grant_delivered(
+            &model.cluster,
+            service,
+            grant,
+        )));
     }
     rows
 }
 
 /// Describes what happens to the service's tasks when the granted secret gets a new value.
-// RENAME: rotation_effect
-pub fn on_rotation(service: &Service, grant: &Grant) -> String {
+pub fn rotation_effect(service: &Service, grant: &Grant) -> String {
     if grant.pinned > 0 {
         return format!("pinned to v{}", grant.pinned);
     }
-    if swarm::syncs(service) {
+    if swarm::is_sync_service(service) {
         return "Docker replaces tasks".to_owned();
     }
     match grant.on_change() {
@@ -478,10 +480,11 @@ pub fn on_rotation(service: &Service, grant: &Grant) -> String {
 /// Shows how many tasks of the service have verified the version that the grant refers to.
 fn in_memory_cell(model: &Model, service: &Service, grant: &Grant) -> Cell {
     let view = &model.cluster;
-    let version = view.secrets.get(&grant.secret_id).map(|secret| grants::version(secret, grant)).unwrap_or_default();
-    let task_index = grants::Tasks::of(view, |id| id == service.id);
+    let version =
+        view.secrets.get(&grant.secret_id).map(|secret| grants::effective_version(secret, grant)).unwrap_or_default();
+    let task_index = grants::ActiveTasks::collect(view, |id| id == service.id);
     let tasks = task_index.of_service(&service.id);
-    let verified_count = grants::verified(view, tasks, grant, version);
+    let verified_count = grants::count_verified_tasks(view, tasks, grant, version);
 
     let summary = format!("v{version} in {verified_count} of {}", format::count(tasks.len(), "task"));
     let pinned = if grant.pinned == 0 { "" } else { ", pinned" };

@@ -1,7 +1,7 @@
 //! Describes the stacks, whose rows head the groups of the list of services.
 
 use wardroom_api::v1::Service;
-use wardroom_spec::compose::NAMESPACE;
+use wardroom_spec::compose::NAMESPACE_LABEL;
 use wardroom_view::format;
 use wardroom_view::order::Natural;
 
@@ -43,14 +43,12 @@ pub static STACKS: Description = Description {
 };
 
 /// Returns the name of the stack that the service belongs to.
-// RENAME: stack_name
-pub fn of_service(service: &Service) -> Option<&str> {
-    Some(service.spec.as_ref()?.labels.get(NAMESPACE)?)
+pub fn stack_name(service: &Service) -> Option<&str> {
+    Some(service.spec.as_ref()?.labels.get(NAMESPACE_LABEL)?)
 }
 
 /// Removes the prefix `STACK_` from a name, if the name has it.
-// RENAME: strip_stack_prefix
-pub fn within<'a>(stack: Option<&str>, name: &'a str) -> &'a str {
+pub fn strip_stack_prefix<'a>(stack: Option<&str>, name: &'a str) -> &'a str {
     if let Some(stack) = stack
         && let Some(after_stack) = name.strip_prefix(stack)
         && let Some(short_name) = after_stack.strip_prefix('_')
@@ -63,7 +61,7 @@ pub fn within<'a>(stack: Option<&str>, name: &'a str) -> &'a str {
 /// Collects the services and secrets of each stack in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for service in model.cluster.services.values() {
-        let Some(stack) = of_service(service) else { continue };
+        let Some(stack) = stack_name(service) else { continue };
         screen_cache.stacks.entry(stack.to_owned()).or_default().services.push(service.id.clone());
     }
     for (id, entry) in model.secrets.iter() {

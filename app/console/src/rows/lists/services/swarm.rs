@@ -3,7 +3,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, Service, Task};
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::swarm::{self, SwarmUser};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, members};
@@ -12,8 +12,7 @@ use crate::rows::lists::cluster::files::FileState;
 use crate::widgets::{Column, Text, accent, bad, dim, plain, warning};
 
 /// Returns the state and the version of a copy, such as `□ v4`.
-// RENAME: version_text
-pub fn version(view: &ClusterView, copy: &FileRecord) -> Text {
+pub fn version_text(view: &ClusterView, copy: &FileRecord) -> Text {
     FileState::in_swarm(view, copy).symbol() + plain(format!(" v{}", copy.version))
 }
 
@@ -31,17 +30,16 @@ pub fn caveat(view: &ClusterView, user: &SwarmUser<'_>) -> Text {
 
 /// Returns the running task of a sync service. It reports the state of the Swarm, so without it the reports are stale.
 pub fn running_task<'a>(view: &'a ClusterView, service: &'a Service) -> Option<&'a Task> {
-    view.tasks_of_service(&service.id).find(|task| format::is_active(task) && members::is_running(view, task))
+    view.tasks_of_service(&service.id).find(|task| format::is_active(task) && members::is_task_running(view, task))
 }
 
 /// Whether the task belongs to a service that syncs secrets into a Docker Swarm.
 pub fn is_sync_task(view: &ClusterView, task: &Task) -> bool {
-    view.services.get(&task.service_id).is_some_and(swarm::syncs)
+    view.services.get(&task.service_id).is_some_and(swarm::is_sync_service)
 }
 
 /// Returns the error of a sync task, or else its latest message.
-// RENAME: sync_task_state
-pub fn task_state(task: &Task) -> Text {
+pub fn sync_task_state(task: &Task) -> Text {
     if !task.error.is_empty() {
         warning(&task.error)
     } else if task.is_syncing() {
@@ -75,9 +73,9 @@ pub fn rows<'a>(view: &ClusterView, users: impl Iterator<Item = SwarmUser<'a>>) 
 fn user_cells(view: &ClusterView, user: &SwarmUser<'_>) -> Vec<Text> {
     vec![
         plain(&user.service.name),
-        plain(shown(&user.file_record.secret_name)),
-        version(view, user.file_record),
-        plain(user.tasks()),
+        plain(display_name(&user.file_record.secret_name)),
+        version_text(view, user.file_record),
+        plain(user.describe_tasks()),
         caveat(view, user),
     ]
 }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{FileRecord, FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
@@ -13,11 +13,11 @@ use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
 use crate::rows::details::{Details, Properties};
 use crate::rows::lists::actions;
-use crate::rows::lists::services::swarm::{is_sync_task, task_state};
+use crate::rows::lists::services::swarm::{is_sync_task, sync_task_state};
 use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Selection, Status, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Column, Text, bad, bar, dim, good, line, names, plain, spark, strong, to_u16, warning};
+use crate::widgets::{Column, Text, bad, bar, dim, good, line, names, plain, sparkline, strong, to_u16, warning};
 
 pub static TASKS: Description = Description {
     select,
@@ -71,7 +71,7 @@ fn build_table<'a>(
         .with(Column::new("TASK"), move |task| {
             plain(names::shortened(&format::with_hostnames(view, &task.name), name_width.into()))
         })
-        .with(Column::new("STATE"), |task| status(model, task).text())
+        .with(Column::new("STATE"), |task| task_status(model, task).text())
         .with(Column::new("WORKER").optional(1), |task| {
             plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) })
         })
@@ -140,7 +140,7 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
     let stopped_at_ms = if format::is_active(task) { None } else { Some(task.state_since_ms) };
     let mut track = Track::new(period.clone(), width.into());
     if stopped_at_ms.is_none_or(|at_ms| at_ms >= period.start) {
-        track.span(task.created_at_ms, stopped_at_ms, status(model, task).tone);
+        track.span(task.created_at_ms, stopped_at_ms, task_status(model, task).tone);
     }
 
     // If the worker is down, the task is known to have run only until then.
@@ -155,7 +155,7 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
 
     for file in &task.files {
         if let Some(file_record) = secrets::file_record(&model.cluster, task, file)
-            && secrets::is_proof(file_record)
+            && secrets::is_verified_delivery(file_record)
         {
             track.mark(file_record.since_ms, symbol::GOOD, Tone::Accent);
         }
@@ -166,14 +166,13 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
     track.text()
 }
 
-// RENAME: task_status
-pub fn status(model: &Model, task: &Task) -> Status {
-    if members::is_unreachable(&model.cluster, task) {
+pub fn task_status(model: &Model, task: &Task) -> Status {
+    if members::is_task_unreachable(&model.cluster, task) {
         return Status::new(symbol::WARNING, Tone::Warning, "node down");
     }
-    let label = task.state().word();
+    let label = task.state().label();
     match task.state() {
-        TaskState::Running if format::is_well(&task.health) => Status::new(symbol::GOOD, Tone::Good, label),
+        TaskState::Running if format::is_health_ok(&task.health) => Status::new(symbol::GOOD, Tone::Good, label),
         TaskState::Running => Status::new(symbol::WARNING, Tone::Warning, label),
         TaskState::Failed | TaskState::Rejected => Status::new(symbol::BAD, Tone::Bad, label),
         _ if format::is_active(task) => Status::new(symbol::UNDER_WAY, Tone::Accent, label),
@@ -201,10 +200,10 @@ fn files_cell(model: &Model, task: &Task) -> Cell {
     let verified_count = verified_file_count(model, task);
     let text = if task.files.is_empty() || !format::is_active(task) {
         Text::default()
-    } else if members::is_unreachable(view, task) {
+    } else if members::is_task_unreachable(view, task) {
         dim("unknown")
     } else if verified_count == task.files.len() {
-        dim(format!("{} ", secrets::verified(view))) + file_dots(model, task)
+        dim(format!("{} ", secrets::verified_label(view))) + file_dots(model, task)
     } else {
         plain(format!("{verified_count} of {} ", task.files.len())) + file_dots(model, task)
     };
@@ -218,7 +217,7 @@ fn state_reason(model: &Model, task: &Task) -> Text {
     } else if task.state() != TaskState::Running {
         dim(&task.message)
     } else if is_sync_task(&model.cluster, task) {
-        task_state(task)
+        sync_task_state(task)
     } else {
         // The message of an ordinary running task only says that it has started.
         Text::default()
@@ -227,9 +226,8 @@ fn state_reason(model: &Model, task: &Task) -> Text {
 
 /// Charts how often an event happened to a service or node in the last hour, with one bar for every five minutes.
 /// Shows a dash if it never happened.
-// RENAME: last_hour_cell
-pub fn last_hour(model: &Model, id: &str, event: Event) -> Cell {
-    let counts_per_minute = model.activity.of(id, event);
+pub fn last_hour_cell(model: &Model, id: &str, event: Event) -> Cell {
+    let counts_per_minute = model.activity.counts_per_minute(id, event);
     let total = sum_known(counts_per_minute).unwrap_or(0);
     if total == 0 {
         return dim("-").into();
@@ -246,7 +244,7 @@ fn sum_known(counts: &[Option<u32>]) -> Option<u32> {
 /// Draws a bar for each count. Unknown counts at the start are drawn as dots.
 pub fn event_bars(counts: &[Option<u32>], event: Event) -> Text {
     let unknown_count = counts.iter().take_while(|count| count.is_none()).count();
-    line(symbol::NOTHING.repeat(unknown_count)) + spark(&counts[unknown_count..], event.tone())
+    line(symbol::NOTHING.repeat(unknown_count)) + sparkline(&counts[unknown_count..], event.tone())
 }
 
 /// Describes the state of a task's file, as its worker has last reported it.
@@ -256,8 +254,10 @@ pub fn file_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
         Some(record) if record.erasure_pending => bad(format!("{} to be erased", symbol::BAD)),
         Some(record) if record.state() == FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, record.message)),
         Some(record) if record.state() == FileRecordState::Erased => dim(format!("{} erased", symbol::NOTHING)),
-        Some(record) if secrets::is_proof(record) => verified_file_state(model, task, record),
-        _ if format::is_active(task) => warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified(view))),
+        Some(record) if secrets::is_verified_delivery(record) => verified_file_state(model, task, record),
+        _ if format::is_active(task) => {
+            warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified_label(view)))
+        }
         _ => Text::default(),
     }
 }
@@ -265,8 +265,9 @@ pub fn file_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
 /// Says when a file was verified. It uses the past tense if the task is unreachable, because the report may be stale.
 fn verified_file_state(model: &Model, task: &Task, file_record: &FileRecord) -> Text {
     let view = &model.cluster;
-    let verified = format!("{} {}", secrets::verified(view), time::clock_or_day(model.now_ms, file_record.since_ms));
-    if members::is_unreachable(view, task) {
+    let verified =
+        format!("{} {}", secrets::verified_label(view), time::clock_or_day(model.now_ms, file_record.since_ms));
+    if members::is_task_unreachable(view, task) {
         dim(format!("{} was {verified}", symbol::WAITING))
     } else {
         good(symbol::GOOD) + plain(format!(" {verified}"))
@@ -274,8 +275,7 @@ fn verified_file_state(model: &Model, task: &Task, file_record: &FileRecord) -> 
 }
 
 /// Says whether and when the task's program has read a file. The text is empty if that is unknown.
-// RENAME: file_read_state
-pub fn file_read(model: &Model, task: &Task, file: &SecretFile) -> Text {
+pub fn file_read_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
     let Some(file_record) = secrets::file_record(&model.cluster, task, file) else { return Text::default() };
     match file_record.reading() {
         Reading::Read => dim(format!("read {}", time::clock_or_day(model.now_ms, file_record.read_at_ms))),
@@ -298,8 +298,7 @@ pub fn rotation_state(rotation: &Rotation) -> Status {
 
 /// Returns the note for a rotation that changes no task. It uses the past tense once the rotation has ended, because
 /// tasks that were started later may use the secret.
-// RENAME: no_tasks_note
-pub fn without_tasks(rotation: &Rotation) -> &'static str {
+pub fn no_tasks_note(rotation: &Rotation) -> &'static str {
     if rotations::is_running(rotation) { "no task reads it" } else { "no task was using it" }
 }
 
@@ -329,7 +328,7 @@ pub fn rotations_table(model: &Model) -> Table<'_> {
         .with(Column::new("TO"), |rotation| plain(format!("v{}", rotation.to)).by_number(rotation.to))
         .with(Column::new("STATE"), |rotation| rotation_state(rotation).text())
         .with(Column::new("UPDATED"), updated_tasks_cell)
-        .with(Column::new("BY").optional(2), |rotation| plain(history::who(&model.cluster, &rotation.actor)))
+        .with(Column::new("BY").optional(2), |rotation| plain(history::actor_name(&model.cluster, &rotation.actor)))
         .with(Column::new("STARTED").optional(1), |rotation| {
             dim(time::clock_or_day(model.now_ms, rotation.started_at_ms)).by_time(rotation.started_at_ms)
         })
@@ -344,9 +343,9 @@ pub fn rotations_table(model: &Model) -> Table<'_> {
 
 /// Draws a bar that shows how many of the rotation's tasks have the new version.
 fn updated_tasks_cell(rotation: &Rotation) -> Cell {
-    let count = rotations::count(rotation);
+    let count = rotations::task_counts(rotation);
     if count.tasks == 0 {
-        return dim(without_tasks(rotation)).into();
+        return dim(no_tasks_note(rotation)).into();
     }
     let bar = bar(count.verified, count.tasks, BAR_WIDTH, rotation_state(rotation).tone);
     let numbers = plain(format!("  {} of {}", count.verified, format::count(count.tasks, "task")));
@@ -366,25 +365,28 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 
 fn task_properties(model: &Model, task: &Task) -> Properties<'static> {
     let view = &model.cluster;
-    let state = task.state().word();
+    let state = task.state().label();
     let reason = match format::task_problem(task) {
         Some(problem) => warning(problem),
         None => plain(&task.message),
     };
     let pid = if task.pid == 0 { String::new() } else { format!(", process {}", task.pid) };
     let mut properties = vec![
-        ("state", plain(format!("{state} since {}", time::date(task.state_since_ms)))),
+        ("state", plain(format!("{state} since {}", time::date_and_time(task.state_since_ms)))),
         ("why", reason),
         ("worker", plain(format!("{}{pid}", view.hostname(&task.node_id)))),
         ("health", plain(&task.health)),
         ("id", plain(&task.id)),
     ];
     for file in &task.files {
-        let label =
-            if secrets::is_verified(view, task, file) { secrets::verified(view) } else { secrets::not_verified(view) };
+        let label = if secrets::is_verified(view, task, file) {
+            secrets::verified_label(view)
+        } else {
+            secrets::not_verified_label(view)
+        };
         properties.push(("file", plain(format!("{} v{} as {}: {label}", file.secret_name, file.version, file.target))));
     }
-    if let Some(path) = secrets::service_path(view, task) {
+    if let Some(path) = secrets::service_directory(view, task) {
         properties.push(("path", plain(path)));
     }
     properties.push(("directory", plain(&task.secrets_dir)));

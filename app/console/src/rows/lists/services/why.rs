@@ -8,7 +8,7 @@ use wardroom_view::why::{self, Link, Step, StepResult, TaskChain, Why};
 use crate::input::char_key;
 use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId};
-use crate::operations::Pair;
+use crate::operations::GrantCell;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::swarm::is_sync_task;
@@ -36,8 +36,7 @@ pub struct Chain<'a> {
     /// The key of the row, `PAIR/TASK_ID/FILE`. The task id is empty if the chain has no wardroom task.
     pub key: String,
     /// The index in the screen's list of service and secret pairs.
-    // RENAME: pair_index
-    pub pair: usize,
+    pub pair_index: usize,
     pub service: &'a str,
     pub secret: &'a str,
     /// The name of the task, or of the service if there is no task.
@@ -57,12 +56,12 @@ impl Chain<'_> {
     /// Returns the step that needs attention: one that fails, else one that is waiting, else one whose program uses an
     /// old value.
     pub fn problem(&self) -> Option<&Link> {
-        for result in [StepResult::No, StepResult::NotYet] {
-            if let Some(link) = self.links.iter().find(|link| link.holds == result) {
+        for result in [StepResult::Failed, StepResult::Waiting] {
+            if let Some(link) = self.links.iter().find(|link| link.result == result) {
                 return Some(link);
             }
         }
-        self.links.iter().copied().find(|link| link.uses_old())
+        self.links.iter().copied().find(|link| link.uses_earlier_version())
     }
 
     pub fn is_unverified(&self, link: &Link) -> bool {
@@ -79,8 +78,8 @@ impl Chain<'_> {
 /// Traces each service and secret pair of the screen, and stores the results in the screen cache.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let ScreenId::Why { pairs, task } = model.screen() else { return };
-    for Pair { service_id, secret_id } in pairs {
-        screen_cache.whys.push(why::why(&model.cluster, service_id, secret_id, task.as_deref()));
+    for GrantCell { service_id, secret_id } in pairs {
+        screen_cache.whys.push(why::explain(&model.cluster, service_id, secret_id, task.as_deref()));
     }
 }
 
@@ -101,7 +100,7 @@ fn service_chain<'a>(model: &'a Model, pair: usize, why: &'a Why) -> Chain<'a> {
     Chain {
         view: &model.cluster,
         key: format!("{pair}//"),
-        pair,
+        pair_index: pair,
         unverified_from: None,
         service: &why.service,
         secret: &why.secret,
@@ -115,7 +114,7 @@ fn task_chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: &'a TaskCha
     let view = &model.cluster;
     let is_swarm_service = task.task_id.is_empty();
     let key = if is_swarm_service {
-        format!("{pair}//{}/{}", task.target, task.task)
+        format!("{pair}//{}/{}", task.target, task.task_name)
     } else {
         format!("{pair}/{}/{}", task.task_id, task.target)
     };
@@ -127,15 +126,15 @@ fn task_chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: &'a TaskCha
         None
     };
     // The service has two steps for each grant: the grant itself, then its version.
-    let service_links = &why.links[task.grant..task.grant + 2];
+    let service_links = &why.links[task.grant_link_index..task.grant_link_index + 2];
     Chain {
         view,
         key,
-        pair,
+        pair_index: pair,
         unverified_from,
         service: &why.service,
         secret: &why.secret,
-        name: format::with_hostnames(view, &task.task),
+        name: format::with_hostnames(view, &task.task_name),
         links: service_links.iter().chain(&task.links).collect(),
     }
 }
@@ -163,7 +162,7 @@ pub fn table(model: &Model) -> Table<'_> {
 
     // If every grant is fine, this column is the same in all rows, and may be dropped to make space for long names.
     let mut grant_column = Column::new("MAY READ");
-    if whys.iter().all(|why| why.links.iter().all(|link| link.holds == StepResult::Yes)) {
+    if whys.iter().all(|why| why.links.iter().all(|link| link.result == StepResult::Passed)) {
         grant_column = grant_column.optional(1);
     }
     let columns = vec![
@@ -198,7 +197,8 @@ fn chain_cells(chain: &Chain<'_>, shows_secret: bool) -> Vec<Text> {
     let mut cells = vec![plain(&chain.name) + secret];
     for steps in STEPS_BY_COLUMN {
         let mut links = chain.links.iter().filter(|link| steps.contains(&link.step));
-        if let Some(broken) = links.clone().find(|link| matches!(link.holds, StepResult::No | StepResult::NotYet)) {
+        if let Some(broken) = links.clone().find(|link| matches!(link.result, StepResult::Failed | StepResult::Waiting))
+        {
             cells.push(link_cell(chain, broken));
             break;
         }
@@ -210,15 +210,15 @@ fn chain_cells(chain: &Chain<'_>, shows_secret: bool) -> Vec<Text> {
 
 /// Shows a step with the symbol for its result. A step with a problem has its full text, and others their short text.
 fn link_cell(chain: &Chain<'_>, link: &Link) -> Text {
-    match link.holds {
-        StepResult::No => bad(format!("{} {}", symbol::BAD, chain.text(link))),
-        StepResult::NotYet => warning(format!("{} {}", symbol::WAITING, chain.text(link))),
-        _ if link.uses_old() => warning(format!("{} {}", symbol::WARNING, chain.text(link))),
-        _ if chain.is_unverified(link) => accent(symbol::UNVERIFIED) + plain(format!(" {}", link.short)),
-        StepResult::Open if matches!(link.step, Step::File | Step::Read) => {
-            dim(format!("{} {}", symbol::NOTHING, link.short))
+    match link.result {
+        StepResult::Failed => bad(format!("{} {}", symbol::BAD, chain.text(link))),
+        StepResult::Waiting => warning(format!("{} {}", symbol::WAITING, chain.text(link))),
+        _ if link.uses_earlier_version() => warning(format!("{} {}", symbol::WARNING, chain.text(link))),
+        _ if chain.is_unverified(link) => accent(symbol::UNVERIFIED) + plain(format!(" {}", link.short_text)),
+        StepResult::Inconclusive if matches!(link.step, Step::File | Step::Read) => {
+            dim(format!("{} {}", symbol::NOTHING, link.short_text))
         }
-        _ => good(symbol::GOOD) + plain(format!(" {}", link.short)),
+        _ => good(symbol::GOOD) + plain(format!(" {}", link.short_text)),
     }
 }
 

@@ -32,14 +32,13 @@ pub static CERTIFICATES: Description = Description {
 };
 
 /// Finds the certificate, or the group of certificates, that has this row key.
-// RENAME: find_certificate
-pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Certificate> {
+pub fn find_certificate<'a>(model: &'a Model, key: &str) -> Option<&'a Certificate> {
     model.screen_cache.keys.certificates.iter().find(|certificate| certificate.key == key)
 }
 
 /// Whether the check has a finding about the object with this name.
 pub(super) fn is_reported(model: &Model, check: Check, name: &str) -> bool {
-    model.problems.iter().any(|finding| finding.check == check && finding.object() == Some(name))
+    model.problems.iter().any(|finding| finding.check == check && finding.object_name() == Some(name))
 }
 
 /// Lists the root, then the certificates that need attention, then the groups of the other certificates.
@@ -53,7 +52,7 @@ fn list_certificates(model: &Model) -> Vec<Certificate> {
         }
         // Operators are grouped by expiry day. Nodes renew their certificates themselves, so their dates do not matter.
         let expiry_day = match certificate.kind {
-            CertificateKind::Person | CertificateKind::Runner => time::midnight(certificate.expires_ms),
+            CertificateKind::Person | CertificateKind::Runner => time::start_of_day(certificate.expires_ms),
             _ => 0,
         };
         groups.entry((certificate.kind, expiry_day)).or_default().push(certificate);
@@ -118,7 +117,7 @@ fn find_problem(model: &Model, name: &str, issuer: &str, expires_soon: bool) -> 
         Some(CertificateProblem::Expiring)
     } else if is_reported(model, Check::FutureCertificate, name) {
         Some(CertificateProblem::NotValidYet)
-    } else if members::is_under_older_root(&model.cluster, issuer) {
+    } else if members::is_old_root(&model.cluster, issuer) {
         Some(CertificateProblem::OlderRoot)
     } else {
         None
@@ -138,7 +137,7 @@ fn merge_group(group: Vec<Certificate>) -> Option<Certificate> {
     let (key, name) = match first.kind {
         CertificateKind::Manager => ("managers".to_owned(), format::count(names.len(), "manager")),
         CertificateKind::Worker => ("workers".to_owned(), format::count(names.len(), "worker")),
-        _ if names.len() == 2 => (format!("with/{}", first.key), copies::list(&names)),
+        _ if names.len() == 2 => (format!("with/{}", first.key), copies::abbreviated_list(&names)),
         _ => (format!("with/{}", first.key), format!("{} and {} more", names[0], format::number(names.len() - 1))),
     };
     Some(Certificate { key, name, holders, ..first })
@@ -175,7 +174,7 @@ fn table(model: &Model) -> Table<'_> {
     Table::new(
         columns,
         || model.screen_cache.keys.certificates.iter().map(certificate_row).collect(),
-        move |key| of_key(model, key).map(&cells),
+        move |key| find_certificate(model, key).map(&cells),
     )
 }
 
@@ -188,7 +187,7 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     if let Some(operator) = row.operator {
         return Some(Destination::Row(ScreenId::People, operator.id.clone()));
     }
-    let certificate = of_key(model, row.key)?;
+    let certificate = find_certificate(model, row.key)?;
     let holder_id = certificate.holders.first()?.clone();
     Some(match certificate.kind {
         CertificateKind::Person | CertificateKind::Runner => Destination::Row(ScreenId::People, holder_id),
@@ -202,7 +201,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     if row.operator.is_some() {
         return people::details(model, row);
     }
-    let certificate = of_key(model, row.key)?;
+    let certificate = find_certificate(model, row.key)?;
     let mut properties = Vec::new();
     if certificate.kind == CertificateKind::Root {
         properties.push(("certificate", expiry_text(model, certificate.expires_ms)));
@@ -222,7 +221,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 /// Says when a certificate expires. A time of 0 means that there is no expiry date, or that it is not reported.
 fn expiry_text(model: &Model, expires_ms: i64) -> Text {
     if expires_ms != 0 {
-        plain(format!("expires {} UTC, {}", time::date(expires_ms), time::relative(model.now_ms, expires_ms)))
+        plain(format!("expires {} UTC, {}", time::date_and_time(expires_ms), time::relative(model.now_ms, expires_ms)))
     } else if Capabilities::of(&model.cluster).reports_certificate_expiry {
         dim("no expiry")
     } else {

@@ -23,42 +23,42 @@ const BAR_WIDTH: usize = 12;
 fn table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<&KeyChange>::new()
         .with(Column::new("TIME"), |change| dim(time::clock_or_day(model.now_ms, change.at_ms)).by_time(change.at_ms))
-        .with(Column::new("CHANGE"), |change| plain(&change.what))
+        .with(Column::new("CHANGE"), |change| plain(&change.description))
         .with(Column::new("DONE"), |change| progress_cell(change))
         .with(Column::new("PENDING").optional(1), |change| first_pending_node(change))
         .split();
     let changes = model.screen_cache.keys.changes.iter().collect();
-    Table::of(columns, changes, |change| change_row(change), cells).with_empty_message("none recently")
+    Table::from_objects(columns, changes, |change| change_row(change), cells).with_empty_message("none recently")
 }
 
 fn change_row(change: &KeyChange) -> Row<'_> {
-    Row::new(&change.key, &change.what).at(change.at_ms).problem(!change.is_done())
+    Row::new(&change.key, &change.description).at(change.at_ms).problem(!change.is_done())
 }
 
 fn progress_cell(change: &KeyChange) -> Cell {
-    let (done, total) = change.share();
+    let (done, total) = change.done_and_total();
     let tone = if change.is_done() { Tone::Good } else { Tone::Accent };
     (bar(done, total, BAR_WIDTH, tone) + plain(format!("  {done} of {total}"))).by_number(done)
 }
 
 /// Shows the progress of the first node that has not applied the change yet.
 fn first_pending_node(change: &KeyChange) -> Text {
-    match change.parts.iter().find(|node| !node.is_done()) {
+    match change.nodes.iter().find(|node| !node.is_done()) {
         Some(node) => dim(progress_line(node)),
         None => Text::default(),
     }
 }
 
 fn progress_line(node: &NodeProgress) -> String {
-    format!("{}: {}", node.name, node.words)
+    format!("{}: {}", node.hostname, node.status_text)
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let change = key_changes::with_key(&model.cluster, row.key)?;
+    let change = key_changes::find_by_key(&model.cluster, row.key)?;
     let mut properties = Vec::new();
-    for node in &change.parts {
+    for node in &change.nodes {
         let line = progress_line(node);
         properties.push(("", if node.is_done() { plain(line) } else { warning(line) }));
     }
-    Some(Details::new(&change.what, properties))
+    Some(Details::new(&change.description, properties))
 }

@@ -14,7 +14,7 @@ use crate::model::key_cache::{Item, Opens, Theft};
 use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
-use crate::rows::details::{Details, when};
+use crate::rows::details::{Details, date_and_age};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::raft;
 use crate::rows::{Description, Destination, Row, Selection, Table};
@@ -23,8 +23,8 @@ use crate::widgets::{Column, plain};
 
 pub static KEYS: Description = Description {
     tabs: &[Tab::new(3, "Keys", ScreenId::Keys)],
-    across: Some(ListId::KeyValues),
-    filters: Some(ListId::KeyValues),
+    horizontal_list: Some(ListId::KeyValues),
+    filter_target: Some(ListId::KeyValues),
     gather,
     select,
     details,
@@ -102,7 +102,7 @@ impl Alert {
 
     pub fn text(&self) -> String {
         match self {
-            Self::Replacing(step) => format!("changing its key, step {step} of {}", keys::STEPS.len()),
+            Self::Replacing(step) => format!("changing its key, step {step} of {}", keys::DEK_ROTATION_STEPS.len()),
             Self::Warning(text) | Self::Failure(text) => text.clone(),
         }
     }
@@ -124,8 +124,7 @@ impl Layer {
     }
 
     /// Whether the stolen item lets a thief decrypt what this key protects.
-    // RENAME: is_exposed_by
-    pub fn is_opened_by(&self, theft: &Theft) -> bool {
+    pub fn is_exposed_by(&self, theft: &Theft) -> bool {
         let is_master_or_inside = self.key == MASTER || self.key == VERSION;
         match (&theft.item, theft.opens) {
             (Item::UnlockKey, _) => self.key == UNLOCK,
@@ -148,7 +147,7 @@ pub fn all(model: &Model) -> Vec<Layer> {
         return layers;
     }
     layers.extend(keys::of_managers(&model.cluster).iter().map(|manager| disk_key(model, manager)));
-    layers.extend([master_key(model), version_key(values::chosen(model))]);
+    layers.extend([master_key(model), version_key(values::selected_secret(model))]);
     layers
 }
 
@@ -170,7 +169,7 @@ fn unlock_key_warning(view: &ClusterView, protection: &Protection) -> Option<Str
     match protection {
         Protection::Off => Some("autolock is off: disks are readable".to_owned()),
         _ if !keys::is_unlock_key_active(view) => Some("the new key is not confirmed yet".to_owned()),
-        Protection::NotAppliedOn(names) => Some(format!("not in use on {}", copies::list(names))),
+        Protection::NotAppliedOn(names) => Some(format!("not in use on {}", copies::abbreviated_list(names))),
         Protection::Unconfirmed | Protection::Unknown | Protection::Full => None,
     }
 }
@@ -178,7 +177,7 @@ fn unlock_key_warning(view: &ClusterView, protection: &Protection) -> Option<Str
 /// Says where the unlock key is stored.
 fn unlock_key_note(model: &Model, protection: &Protection) -> String {
     let view = &model.cluster;
-    if !keys::autolock(view) {
+    if !keys::is_autolock_on(view) {
         let has_key = Capabilities::of(view).always_has_unlock_key;
         return if has_key { "unencrypted on disk".to_owned() } else { "none".to_owned() };
     }
@@ -199,45 +198,45 @@ fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
         note: disk_key_age(model, manager),
         bytes: encrypted_bytes(manager),
         alert: disk_alert(model, manager),
-        is_broken: manager.unreachable,
+        is_broken: manager.is_unreachable,
         ..Layer::new(row_key, format!("Disk key of {hostname}"), Tone::FirstTask, "encrypts log and snapshots")
     }
 }
 
 /// Says how old the manager's disk key is. The text is empty if that is unknown.
 fn disk_key_age(model: &Model, manager: &ManagerKeyInfo<'_>) -> String {
-    let since_ms = manager.dek_since_ms();
+    let since_ms = manager.dek_created_at_ms();
     if since_ms == 0 {
         return String::new();
     }
     let age_ms = model.now_ms.saturating_sub(since_ms);
-    if age_ms < JUST_CREATED_MS { "just created".to_owned() } else { format!("{} old", time::long(age_ms)) }
+    if age_ms < JUST_CREATED_MS { "just created".to_owned() } else { format!("{} old", time::long_duration(age_ms)) }
 }
 
 /// Returns the size of the manager's log and snapshots, if it has reported any.
 fn encrypted_bytes(manager: &ManagerKeyInfo<'_>) -> Option<u64> {
-    let key_uses = &manager.live()?.uses;
+    let key_uses = &manager.live_status()?.uses;
     let bytes: u64 = key_uses.iter().map(|key_use| key_use.log_bytes.saturating_add(key_use.snapshot_bytes)).sum();
     if bytes == 0 { None } else { Some(bytes) }
 }
 
 /// Returns the most important thing that is wrong with a manager's disk key, or is happening to it.
 fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
-    if let Some(error) = manager.trouble() {
+    if let Some(error) = manager.problem() {
         return Some(Alert::Failure(error.to_owned()));
     }
-    if let Some(pending) = manager.pending() {
+    if let Some(pending) = manager.dek_rotation_status() {
         return Some(Alert::Replacing(keys::step_number(&pending.step)));
     }
 
     let has_old_unlock_key = manager.outdated_unlock_key(&model.cluster).is_some();
-    let warning = if manager.unreachable && has_old_unlock_key {
+    let warning = if manager.is_unreachable && has_old_unlock_key {
         "unreachable; old unlock key"
-    } else if manager.unreachable {
+    } else if manager.is_unreachable {
         "unreachable"
     } else if has_old_unlock_key {
         "still needs an old unlock key"
-    } else if !manager.is_known() {
+    } else if !manager.has_reported() {
         "no report yet"
     } else if manager.dek_due_ms() > 0 && manager.dek_due_ms() <= model.now_ms {
         "due for rotation"
@@ -313,14 +312,14 @@ fn layer_row<'a>(layer: Layer) -> Row<'a> {
 /// Selects the secret of the version key, or the manager of a disk key.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     if row.key == VERSION {
-        row.secret = values::chosen(model);
+        row.secret = values::selected_secret(model);
     } else if let Some(id) = row.key.strip_prefix(DISK) {
         row.node = model.cluster.nodes.get(id);
     }
 }
 
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
-    if row.key == UNLOCK && !model.read_only() {
+    if row.key == UNLOCK && !model.is_read_only() {
         Some(Destination::UnlockKey)
     } else if row.secret.is_some() {
         Destination::secret(model, row)
@@ -349,7 +348,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 }
 
 fn unlock_key_details(model: &Model) -> Details {
-    let autolock = if keys::autolock(&model.cluster) {
+    let autolock = if keys::is_autolock_on(&model.cluster) {
         "on: a manager that restarts waits until somebody enters the key"
     } else {
         "off: each manager's disk holds the key to its own data"
@@ -359,8 +358,8 @@ fn unlock_key_details(model: &Model) -> Details {
         let epoch = keys::unlock_epoch(&model.cluster);
         properties.extend([
             ("generation", plain(format!("{epoch}; increases with each rotation of this key"))),
-            ("created", when(model, cluster_keys.unlock_key_since_ms)),
-            ("confirmed", when(model, cluster_keys.unlock_key_kept_at_ms)),
+            ("created", date_and_age(model, cluster_keys.unlock_key_since_ms)),
+            ("confirmed", date_and_age(model, cluster_keys.unlock_key_kept_at_ms)),
         ]);
     }
     Details::new("Unlock key", properties)

@@ -1,8 +1,8 @@
 //! Describes the list of the things that a thief could take, each with the secrets that it exposes.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{OperatorRole, Secret};
-use wardroom_view::access::Reach;
+use wardroom_view::access::OperatorAccess;
 use wardroom_view::{format, secrets};
 
 use super::{AUTOLOCK, theft};
@@ -58,7 +58,7 @@ fn row_key(item: &Item) -> &str {
         Item::Backup => "backup",
         Item::BackupAndKey => "backup-and-key",
         Item::Worker(id) | Item::Operator(id) => id,
-        Item::JoinToken(role) => role.word(),
+        Item::JoinToken(role) => role.label(),
     }
 }
 
@@ -77,23 +77,24 @@ pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
         (_, Opens::Nothing | Opens::Unknown) => false,
         (_, Opens::Everything) => true,
         (Item::Worker(id), _) => {
-            let mut files = view.file_records.of(&secret.id).chain(view.insertions.of(&secret.id));
-            files.any(|file| file.node_id == *id && file.version == secret.current && secrets::is_in_memory(file))
+            let mut files = view.file_records.owned_by(&secret.id).chain(view.insertions.owned_by(&secret.id));
+            files.any(|file| file.node_id == *id && file.version == secret.current && secrets::may_be_in_memory(file))
         }
-        (Item::Operator(id), _) => {
-            view.operators.get(id).is_some_and(|operator| Reach::of(view, operator).way(secret).is_some())
-        }
+        (Item::Operator(id), _) => view
+            .operators
+            .get(id)
+            .is_some_and(|operator| OperatorAccess::new(view, operator).reason_for(secret).is_some()),
         (Item::JoinToken(_), _) => view.services_granted(&secret.id).next().is_some(),
         // The remaining item is a backup with its key. If no backup is on record, it may contain any value.
-        _ => theft::newest_backup(view).is_none_or(|backup| secrets::created_at_ms(secret) <= backup.at_ms),
+        _ => theft::newest_backup(view).is_none_or(|backup| secrets::value_created_at_ms(secret) <= backup.at_ms),
     }
 }
 
 /// Returns the first command of the theft's fix, which `f` opens. Only admins can run these commands, so others get
 /// `None`.
 pub fn first_step<'a>(model: &Model, theft: &'a Theft) -> Option<&'a str> {
-    let is_admin = model.myself().is_none_or(|myself| myself.role() == OperatorRole::Admin);
-    if is_admin && !model.read_only() { theft.fix.command.as_deref() } else { None }
+    let is_admin = model.current_operator().is_none_or(|myself| myself.role() == OperatorRole::Admin);
+    if is_admin && !model.is_read_only() { theft.fix.command.as_deref() } else { None }
 }
 
 fn exposure_tone(opens: Opens) -> Tone {
@@ -192,13 +193,13 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     Some(match &find_theft(model, row.key)?.item {
-        Item::UnlockKey if model.read_only() => return None,
+        Item::UnlockKey if model.is_read_only() => return None,
         Item::UnlockKey => Destination::UnlockKey,
         Item::Disk | Item::DiskAndKey => Destination::Screen(ScreenId::Raft),
         Item::Backup | Item::BackupAndKey => Destination::Screen(ScreenId::Backups),
         Item::Worker(id) => Destination::Screen(ScreenId::Node(id.clone())),
         Item::Operator(id) => Destination::Row(ScreenId::People, id.clone()),
-        Item::JoinToken(role) => Destination::Row(ScreenId::Join, role.word().to_owned()),
+        Item::JoinToken(role) => Destination::Row(ScreenId::Join, role.label().to_owned()),
     })
 }
 

@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::{BackupRecord, Node, Operator, OperatorRole, Role, Secret, Team};
-use wardroom_api::{CONFIG, ClusterView, Word};
+use wardroom_api::{CONFIG, ClusterView, Labeled};
 use wardroom_commands::advice::quoted;
-use wardroom_view::access::{self, Reach};
+use wardroom_view::access::{self, OperatorAccess};
 use wardroom_view::order::Natural;
 use wardroom_view::{Capabilities, copies, keys, members, secrets, time};
 
@@ -37,19 +37,19 @@ pub enum Protection {
 
 impl Protection {
     pub fn of(view: &ClusterView) -> Self {
-        if !keys::autolock(view) {
+        if !keys::is_autolock_on(view) {
             return Self::Off;
         }
         if !Capabilities::of(view).reports_disk_keys {
             return Self::Full;
         }
         let managers = keys::of_managers(view);
-        let unprotected = managers.iter().filter(|manager| manager.is_known() && !manager.locks());
+        let unprotected = managers.iter().filter(|manager| manager.has_reported() && !manager.needs_unlock_key());
         let hostnames: Vec<String> = unprotected.map(|manager| manager.node.hostname.clone()).collect();
         if !hostnames.is_empty() {
             return if keys::is_unlock_key_active(view) { Self::NotAppliedOn(hostnames) } else { Self::Unconfirmed };
         }
-        if managers.iter().all(keys::ManagerKeyInfo::is_known) { Self::Full } else { Self::Unknown }
+        if managers.iter().all(keys::ManagerKeyInfo::has_reported) { Self::Full } else { Self::Unknown }
     }
 
     /// Whether a disk is known to be readable without the unlock key.
@@ -94,7 +94,7 @@ pub fn possible_thefts(model: &Model, secrets_in_backup: Option<usize>) -> Vec<T
     let view = &model.cluster;
     let capabilities = Capabilities::of(view);
     let mut thefts = vec![disk_theft(&Protection::of(view))];
-    if keys::autolock(view) || capabilities.always_has_unlock_key {
+    if keys::is_autolock_on(view) || capabilities.always_has_unlock_key {
         thefts.extend([unlock_key_theft(view), disk_and_key_theft(view)]);
     }
     if capabilities.has_backups {
@@ -120,7 +120,10 @@ fn disk_theft(protection: &Protection) -> Theft {
         ),
         Protection::NotAppliedOn(names) => (
             Opens::Everything,
-            format!("Autolock is not in effect on {} yet, so the key is still on the disk.", copies::list(names)),
+            format!(
+                "Autolock is not in effect on {} yet, so the key is still on the disk.",
+                copies::abbreviated_list(names)
+            ),
             Fix::beforehand("Check that every manager is running.", "wardroom raft status"),
         ),
         Protection::Unknown => (
@@ -144,7 +147,7 @@ fn disk_theft(protection: &Protection) -> Theft {
 fn unlock_key_theft(view: &ClusterView) -> Theft {
     let reason =
         "The unlock key and its shares are useless without a manager's disk or a copy of that disk.".to_owned();
-    let fix = if keys::autolock(view) {
+    let fix = if keys::is_autolock_on(view) {
         Fix::afterwards("Rotate the unlock key. The old key can still decrypt older disk copies.", ROTATE_UNLOCK_KEY)
     } else {
         Fix::advice("Nothing, because the key is not in use while autolock is off.")
@@ -154,7 +157,7 @@ fn unlock_key_theft(view: &ClusterView) -> Theft {
 
 fn disk_and_key_theft(view: &ClusterView) -> Theft {
     let reason = "The unlock key decrypts the disk, which holds every stored version of every secret.".to_owned();
-    let fix = if keys::autolock(view) {
+    let fix = if keys::is_autolock_on(view) {
         Fix::afterwards(
             "Rotate the unlock key, remove the manager, then rotate the root CA and every secret.",
             ROTATE_UNLOCK_KEY,
@@ -213,15 +216,15 @@ fn join_token_theft(view: &ClusterView, role: Role, now_ms: i64) -> Theft {
     } else {
         Fix::afterwards(
             "Rotate the token, and remove any nodes that you do not recognize.",
-            format!("wardroom swarm join-token --rotate {}", role.word()),
+            format!("wardroom swarm join-token --rotate {}", role.label()),
         )
     };
-    let name = format!("the {} token", role.word());
+    let name = format!("the {} token", role.label());
     Theft { item: Item::JoinToken(role), name, opens, reason: reason.to_owned(), fix }
 }
 
 fn granted_secret_count(view: &ClusterView) -> usize {
-    let granted_ids: BTreeSet<&str> = view.services.values().flat_map(access::granted).collect();
+    let granted_ids: BTreeSet<&str> = view.services.values().flat_map(access::granted_secret_ids).collect();
     granted_ids.into_iter().filter_map(|id| view.secrets.get(id)).filter(|secret| is_worth_stealing(secret)).count()
 }
 
@@ -245,7 +248,7 @@ fn worker_thefts(view: &ClusterView) -> Vec<Theft> {
 fn workers_with_secret_names(view: &ClusterView) -> Vec<(&Node, Vec<&str>)> {
     let mut names_by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for file_record in view.file_records.values().chain(view.insertions.values()) {
-        if secrets::is_in_memory(file_record) && !file_record.secret_name.starts_with(CONFIG) {
+        if secrets::may_be_in_memory(file_record) && !file_record.secret_name.starts_with(CONFIG) {
             names_by_node.entry(&file_record.node_id).or_default().push(&file_record.secret_name);
         }
     }
@@ -265,7 +268,7 @@ fn worker_theft(node: &Node, secret_names: &[&str]) -> Theft {
     let reason = if names.is_empty() {
         "This node holds no secrets now, but will receive those of any task placed on it.".to_owned()
     } else {
-        format!("Root on this node can read the secrets of the node's tasks: {}.", copies::list(&names))
+        format!("Root on this node can read the secrets of the node's tasks: {}.", copies::abbreviated_list(&names))
     };
     let command = format!("wardroom node rm --force {}", quoted(node_reference(node)));
     Theft {
@@ -341,17 +344,21 @@ fn runner_exposure(model: &Model, runner: &Operator) -> (Opens, String) {
         return (Opens::Nothing, "The cluster refuses all runners.".to_owned());
     }
     if runner.identity.is_some() {
-        let reason = format!("The token is not enough by itself. Only {} can use it.", members::comes_in_with(runner));
+        let reason =
+            format!("The token is not enough by itself. Only {} can use it.", members::authentication_method(runner));
         return (Opens::Nothing, reason);
     }
-    let reason =
-        format!("Anyone with this token can read only the secrets that match {}.", copies::list(&runner.secrets));
+    let reason = format!(
+        "Anyone with this token can read only the secrets that match {}.",
+        copies::abbreviated_list(&runner.secrets)
+    );
     (Opens::Exactly(readable_count(model, runner, &runner.secrets, BTreeSet::new())), reason)
 }
 
 /// Counts the secrets that a member can read: those that the team owns, and those granted to its services.
 fn member_secret_count(model: &Model, member: &Operator, team: &Team) -> usize {
-    let granted_ids = access::services(&model.cluster, team).into_iter().flat_map(access::granted).collect();
+    let granted_ids =
+        access::team_services(&model.cluster, team).into_iter().flat_map(access::granted_secret_ids).collect();
     readable_count(model, member, &team.patterns, granted_ids)
 }
 
@@ -361,9 +368,9 @@ fn readable_count(model: &Model, operator: &Operator, patterns: &[String], grant
     let prefixes: Vec<String> =
         patterns.iter().map(|pattern| pattern.split('*').next().unwrap_or_default().to_lowercase()).collect();
     let mut candidate_ids = granted_ids;
-    candidate_ids.extend(prefixes.iter().flat_map(|prefix| model.secrets.beginning_with(prefix)).map(String::as_str));
+    candidate_ids.extend(prefixes.iter().flat_map(|prefix| model.secrets.ids_with_prefix(prefix)).map(String::as_str));
 
-    let reach = Reach::of(&model.cluster, operator);
+    let reach = OperatorAccess::new(&model.cluster, operator);
     let candidates = candidate_ids.into_iter().filter_map(|id| model.cluster.secrets.get(id));
-    candidates.filter(|secret| is_worth_stealing(secret) && reach.way(secret).is_some()).count()
+    candidates.filter(|secret| is_worth_stealing(secret) && reach.reason_for(secret).is_some()).count()
 }

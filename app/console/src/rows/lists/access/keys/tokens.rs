@@ -2,7 +2,7 @@
 //! root CA.
 
 use wardroom_api::v1::{JoinTokenInfo, Role};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_view::attention::Check;
 use wardroom_view::{Capabilities, format, members, time};
 
@@ -18,7 +18,7 @@ use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, plain, warning};
 
 pub static TOKENS: Description = Description {
-    select: |_, row| row.token_role = Some(Role::of_word(row.key).unwrap_or(Role::Worker)),
+    select: |_, row| row.token_role = Some(Role::from_label(row.key).unwrap_or(Role::Worker)),
     details,
     fix: |model, _| if *model.screen() == ScreenId::Join { nodes::join_command(model) } else { None },
     actions: &[
@@ -31,9 +31,8 @@ pub static TOKENS: Description = Description {
 };
 
 /// Finds the join token that has this row key, which is the name of its role.
-// RENAME: find_token
-pub fn of_key<'a>(view: &'a ClusterView, key: &str) -> Option<&'a JoinTokenInfo> {
-    members::join_token(view, Role::of_word(key)?)
+pub fn find_token<'a>(view: &'a ClusterView, key: &str) -> Option<&'a JoinTokenInfo> {
+    members::join_token(view, Role::from_label(key)?)
 }
 
 /// Whether no machine can join with the token any more. A limit of 0 means that there is no limit.
@@ -45,7 +44,7 @@ pub fn is_spent(token: &JoinTokenInfo, now_ms: i64) -> bool {
 
 /// Whether there is a finding about the token.
 pub fn needs_rotation(model: &Model, token: &JoinTokenInfo) -> bool {
-    is_reported(model, Check::JoinToken, token.role().word())
+    is_reported(model, Check::JoinToken, token.role().label())
 }
 
 /// Returns the note beside a token: that it needs rotation, or else how often it was used.
@@ -70,19 +69,19 @@ fn format_uses(token: &JoinTokenInfo) -> String {
 }
 
 fn token_row<'a>(model: &Model, token: &JoinTokenInfo) -> Row<'a> {
-    let role = token.role().word();
+    let role = token.role().label();
     Row::new(role, role).problem(needs_rotation(model, token))
 }
 
 fn table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<&JoinTokenInfo>::new()
-        .with(Column::new("FOR"), |token| plain(format!("{}s", token.role().word())))
+        .with(Column::new("FOR"), |token| plain(format!("{}s", token.role().label())))
         .with(Column::new("CREATED"), |token| {
             plain(time::clock_or_day(model.now_ms, token.created_at_ms)).by_time(token.created_at_ms)
         })
         .with(Column::new("EXPIRES"), |token| match token.expires_at_ms {
             0 => plain("never").into(),
-            at_ms => plain(time::left(model.now_ms, at_ms)).by_time(at_ms),
+            at_ms => plain(time::short_remaining(model.now_ms, at_ms)).by_time(at_ms),
         })
         .with(Column::new("USED"), |token| {
             let is_counted = Capabilities::of(&model.cluster).tracks_join_tokens;
@@ -90,7 +89,7 @@ fn table(model: &Model) -> Table<'_> {
         })
         .split();
     let tokens = [Role::Worker, Role::Manager].into_iter().filter_map(|role| members::join_token(&model.cluster, role));
-    Table::of(columns, tokens.collect(), |token| token_row(model, token), cells)
+    Table::from_objects(columns, tokens.collect(), |token| token_row(model, token), cells)
 }
 
 fn details(_: &Model, row: &Selection<'_>) -> Option<Details> {
@@ -99,5 +98,5 @@ fn details(_: &Model, row: &Selection<'_>) -> Option<Details> {
         Role::Manager => "Anyone with this token can add a manager, which gets every secret.",
         _ => "Anyone with this token can add workers, which get their tasks' secrets.",
     };
-    Some(Details::new(format!("Join token for {}s", role.word()), vec![("", plain(text))]))
+    Some(Details::new(format!("Join token for {}s", role.label()), vec![("", plain(text))]))
 }

@@ -9,7 +9,7 @@ use crate::rows::{Description, Table};
 use crate::widgets::{Column, plain};
 
 pub static VALUES: Description =
-    Description { keeps_selection: true, is_part: false, set_rows, ..Description::new(table) };
+    Description { keeps_selection: true, is_focusable: false, set_rows, ..Description::new(table) };
 
 /// How many secrets at the top of the list are considered for the initial selection.
 const CANDIDATES: usize = 50;
@@ -17,8 +17,7 @@ const CANDIDATES: usize = 50;
 const LISTED_MAX: usize = 1_000;
 
 /// Returns the secret whose keys the screen shows.
-// RENAME: selected_secret
-pub fn chosen(model: &Model) -> Option<&Secret> {
+pub fn selected_secret(model: &Model) -> Option<&Secret> {
     model.cluster.secrets.get(model.selected(ListId::KeyValues)?)
 }
 
@@ -32,8 +31,8 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
         search::set_rows(model, id, list, max_rows);
         return;
     }
-    let in_memory = model.secrets.iter().filter(|(_, entry)| !entry.is_config && entry.is_held);
-    let others = model.secrets.iter().filter(|(_, entry)| !entry.is_config && !entry.is_held);
+    let in_memory = model.secrets.iter().filter(|(_, entry)| !entry.is_config && entry.is_in_memory);
+    let others = model.secrets.iter().filter(|(_, entry)| !entry.is_config && !entry.is_in_memory);
     let mut keys: Vec<String> = in_memory.chain(others).take(LISTED_MAX).map(|(id, _)| id.clone()).collect();
 
     // A secret that the user has found with a filter stays selected, even if it is beyond the limit.
@@ -48,10 +47,10 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     if let Some(index) = keys.iter().take(CANDIDATES).position(|id| is_in_use_and_rotated(model, id)) {
         keys[..=index].rotate_right(1);
     }
-    list.set_keys(keys, model.secrets.all.len() - model.secrets.config_count());
+    list.set_keys(keys, model.secrets.ids.len() - model.secrets.config_count());
 }
 
 fn is_in_use_and_rotated(model: &Model, secret_id: &str) -> bool {
-    let has_files = model.states.files(secret_id).sum() > 0;
+    let has_files = model.states.files_of_secret(secret_id).total() > 0;
     has_files && model.cluster.secrets.get(secret_id).is_some_and(|secret| secret.versions.len() > 1)
 }

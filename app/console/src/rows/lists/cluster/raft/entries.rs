@@ -17,7 +17,7 @@ use crate::widgets::{Column, Text, dim, good, plain, warning};
 const ENTRIES_MAX: usize = 500;
 
 pub static CHANGES: Description = Description {
-    across: Some(ListId::Changes),
+    horizontal_list: Some(ListId::Changes),
     keeps_selection: true,
     follows_records: true,
     gather,
@@ -31,7 +31,7 @@ pub static CHANGES: Description = Description {
 /// Lets the selection follow the newest change, until the user selects another entry.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let newest = newest_change(model);
-    let is_following = match selected(model) {
+    let is_following = match selected_index(model) {
         Some(index) => index == newest || Some(index) == model.screen_cache.followed_entry,
         None => true,
     };
@@ -71,8 +71,7 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 }
 
 /// Returns the index of the selected entry.
-// RENAME: selected_index
-pub fn selected(model: &Model) -> Option<u64> {
+pub fn selected_index(model: &Model) -> Option<u64> {
     model.selected(ListId::Changes)?.parse().ok()
 }
 
@@ -86,13 +85,12 @@ pub fn records(model: &Model, index: u64) -> Vec<&AuditRecord> {
 
 /// Describes who did what, such as `ada rotated db_password to v8`.
 pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
-    plain(format!("{} ", history::who(&model.cluster, &record.actor))) + audit::sentence(model, record)
+    plain(format!("{} ", history::actor_name(&model.cluster, &record.actor))) + audit::sentence(model, record)
 }
 
 /// Describes an entry that has no audit record. Little is known about it, because managers do not report the content of
 /// their logs.
-// RENAME: describe_without_record
-pub fn without_record(model: &Model, logs: &Logs<'_>, index: u64) -> Text {
+pub fn describe_without_record(model: &Model, logs: &Logs<'_>, index: u64) -> Text {
     let is_too_old = !model.has_all_records() && model.records().next().is_some_and(|oldest| index < oldest.index);
     if index > logs.committed {
         warning("not committed, so it has changed nothing")
@@ -126,7 +124,7 @@ fn table(model: &Model) -> Table<'_> {
 /// Builds the cells of an entry. Its time and description come from its first audit record.
 fn entry_cells(model: &Model, logs: &Logs<'_>, index: u64) -> Vec<Cell> {
     let (time, description) = match records(model, index).as_slice() {
-        [] => (Text::default().into(), without_record(model, logs, index)),
+        [] => (Text::default().into(), describe_without_record(model, logs, index)),
         [first, others @ ..] => {
             let time = dim(time::clock_or_day(model.now_ms, first.at_ms)).by_time(first.at_ms);
             let more = if others.is_empty() { String::new() } else { format!(", and {} more", others.len()) };

@@ -125,8 +125,7 @@ impl<'a> Logs<'a> {
     }
 
     /// Counts the entries that the manager will drop. They are always at the end of its log.
-    // RENAME: abandoned_count
-    pub fn abandoned(&self, log: &Log<'_>) -> usize {
+    pub fn abandoned_count(&self, log: &Log<'_>) -> usize {
         let indexes = (1..=log.last_index().unwrap_or(0)).rev();
         indexes.take_while(|index| self.slot(log, *index) == Slot::Abandoned).count()
     }

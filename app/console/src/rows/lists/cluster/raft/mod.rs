@@ -5,7 +5,7 @@ pub mod logs;
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::LogStatus;
-use wardroom_view::managers::{LAG_NOTED, Manager, Quorum, managers};
+use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, Quorum, managers};
 use wardroom_view::{Capabilities, format, keys, members, time};
 
 use crate::input::{Code, key};
@@ -21,8 +21,8 @@ pub use entries::CHANGES;
 use logs::{Log, Logs};
 
 pub static MANAGERS: Description = Description {
-    across: Some(ListId::Changes),
-    first_row: |model| Some(model.cluster.leader()?.node_id.clone()),
+    horizontal_list: Some(ListId::Changes),
+    initial_row: |model| Some(model.cluster.leader()?.node_id.clone()),
     select: |model, row| row.node = model.cluster.nodes.get(row.key),
     details: manager_details,
     open: Destination::node,
@@ -54,14 +54,17 @@ fn has_log(model: &Model, _: &Selection<'_>) -> bool {
 }
 
 /// Shows the manager's hostname after a symbol for its state.
-// RENAME: manager_name
-pub fn name(manager: &Manager<'_>) -> Text {
+pub fn manager_name(manager: &Manager<'_>) -> Text {
     let hostname = &manager.node.hostname;
-    if manager.leads() {
+    if manager.is_leader() {
         accent(symbol::LEADER) + " ".into() + strong(hostname)
-    } else if manager.lost.is_some() {
+    } else if manager.unreachable_reason.is_some() {
         bad(symbol::BAD) + " ".into() + strong(hostname)
-    } else if manager.lag >= LAG_NOTED || manager.status.is_none() || manager.learns || manager.lacks_quorum() {
+    } else if manager.lag >= LAG_WARNING_ENTRIES
+        || manager.status.is_none()
+        || manager.is_learner
+        || manager.lacks_quorum()
+    {
         warning(symbol::WAITING) + " ".into() + plain(hostname)
     } else {
         good(symbol::GOOD) + " ".into() + plain(hostname)
@@ -70,7 +73,7 @@ pub fn name(manager: &Manager<'_>) -> Text {
 
 /// Describes the manager's role in the Raft group, or how far it is behind the leader.
 pub fn state_text(model: &Model, manager: &Manager<'_>) -> Text {
-    if manager.lost.is_some() {
+    if manager.unreachable_reason.is_some() {
         return bad("unreachable");
     }
     let Some(status) = manager.status else { return dim("no status yet") };
@@ -78,11 +81,11 @@ pub fn state_text(model: &Model, manager: &Manager<'_>) -> Text {
     let has_term = status.term != 0;
     if manager.lacks_quorum() {
         warning("no quorum")
-    } else if manager.leads() {
+    } else if manager.is_leader() {
         if has_term { dim(format!("leader, term {}", status.term)) } else { dim("leads") }
-    } else if manager.learns {
+    } else if manager.is_learner {
         accent("copying the log")
-    } else if manager.lag >= LAG_NOTED {
+    } else if manager.lag >= LAG_WARNING_ENTRIES {
         warning(format!("{} behind", manager.lag))
     } else if manager.lag > 0 && lacks_entries(model, manager) {
         dim(format!("{} behind", manager.lag))
@@ -113,11 +116,11 @@ pub struct LogPosition {
 pub fn log_position(model: &Model, manager: &Manager<'_>) -> LogPosition {
     let logs = Logs::of(&model.cluster);
     let stored = logs.all.iter().find(|log| log.manager.node.id == manager.node.id).and_then(Log::last_index);
-    let tone = if manager.leads() {
+    let tone = if manager.is_leader() {
         Tone::Accent
-    } else if manager.lost.is_some() {
+    } else if manager.unreachable_reason.is_some() {
         Tone::Bad
-    } else if manager.lag >= LAG_NOTED {
+    } else if manager.lag >= LAG_WARNING_ENTRIES {
         Tone::Warning
     } else {
         Tone::Good
@@ -126,21 +129,20 @@ pub fn log_position(model: &Model, manager: &Manager<'_>) -> LogPosition {
 }
 
 /// Formats a duration in milliseconds with one decimal, such as `0.2 ms`.
-// RENAME: format_sync_time
-pub fn sync_time(microseconds: u64) -> String {
+pub fn format_sync_time(microseconds: u64) -> String {
     let tenths = microseconds.saturating_add(50) / 100;
     format!("{}.{} ms", tenths / 10, tenths % 10)
 }
 
 /// Returns the statistics of the manager's disk. An unreachable manager has none, because its last report is stale.
 pub fn disk_status<'a>(manager: &Manager<'a>) -> Option<&'a LogStatus> {
-    if manager.answers() { manager.status?.log.as_ref() } else { None }
+    if manager.is_reachable() { manager.status?.log.as_ref() } else { None }
 }
 
 /// Shows how long the manager's disk takes to sync, and the size of its log. It sorts by the last reported sync time.
 fn disk_cell(manager: &Manager<'_>) -> Cell {
     let text = match disk_status(manager) {
-        Some(log) => plain(format!("{} to sync, {}", sync_time(log.fsync_p50_us), format::size(log.bytes))),
+        Some(log) => plain(format!("{} to sync, {}", format_sync_time(log.fsync_p50_us), format::size(log.bytes))),
         None => dim("unknown"),
     };
     let sync_us = match manager.status.and_then(|status| status.log.as_ref()) {
@@ -160,19 +162,20 @@ fn stored_cell(model: &Model, manager: &Manager<'_>) -> Cell {
 }
 
 fn manager_row<'a>(manager: &Manager<'a>) -> Row<'a> {
-    Row::new(&manager.node.id, &manager.node.hostname).problem(!manager.answers() || manager.lag >= LAG_NOTED)
+    Row::new(&manager.node.id, &manager.node.hostname)
+        .problem(!manager.is_reachable() || manager.lag >= LAG_WARNING_ENTRIES)
 }
 
 pub fn managers_table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<Manager<'_>>::new()
-        .with(Column::new("MANAGER"), name)
+        .with(Column::new("MANAGER"), manager_name)
         .with(Column::new("STATE"), |manager| state_text(model, manager))
         .with(Column::new("STORED").optional(1).requires(|cluster| cluster.reports_raft_log), |manager| {
             stored_cell(model, manager)
         })
         .with(Column::new("DISK").optional(2).requires(|cluster| cluster.reports_raft_log), disk_cell)
         .split();
-    Table::of(columns, managers(&model.cluster), manager_row, cells)
+    Table::from_objects(columns, managers(&model.cluster), manager_row, cells)
 }
 
 /// Returns the details of the selected node if it is a manager.
@@ -188,15 +191,15 @@ fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'stati
     let node = manager.node;
     let mut properties = vec![
         ("state", state_text(model, manager)),
-        ("why", manager.lost.map(bad).unwrap_or_default()),
+        ("why", manager.unreachable_reason.map(bad).unwrap_or_default()),
         ("address", plain(&node.address)),
         ("version", plain(&node.version)),
     ];
     if capabilities.reports_certificate_expiry {
-        let time_left = time::long_left(model.now_ms, node.certificate_not_after_ms);
+        let time_left = time::long_remaining(model.now_ms, node.certificate_not_after_ms);
         properties.push(("certificate", plain(format!("{time_left} left"))));
     }
-    if members::is_under_older_root(view, &node.certificate_issuer) {
+    if members::is_old_root(view, &node.certificate_issuer) {
         properties.push(("root", warning("an older one")));
     }
     if let Some(status) = manager.status
@@ -205,15 +208,15 @@ fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'stati
         properties.extend([
             ("log", plain(format!("entries {} to {}", status.first_index, status.last_index))),
             ("log size", plain(format::size(log.bytes))),
-            ("disk sync", plain(format!("median {}", sync_time(log.fsync_p50_us)))),
-            ("slow syncs", plain(format!("99% within {}", sync_time(log.fsync_p99_us)))),
+            ("disk sync", plain(format!("median {}", format_sync_time(log.fsync_p50_us)))),
+            ("slow syncs", plain(format!("99% within {}", format_sync_time(log.fsync_p99_us)))),
             ("snapshot", plain(format!("up to entry {}", status.snapshot_index))),
         ]);
     }
     if capabilities.reports_disk_keys
         && let Some(key_info) = keys::of_manager(view, &node.id)
     {
-        let since = time::clock_or_day(model.now_ms, key_info.dek_since_ms());
+        let since = time::clock_or_day(model.now_ms, key_info.dek_created_at_ms());
         properties.push(("disk key", plain(format!("generation {} since {since}", key_info.dek_epoch()))));
     }
     properties
@@ -222,15 +225,15 @@ fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'stati
 /// Says how many managers may fail before the cluster cannot be changed.
 pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
-    let Quorum { answering, members, stalled, .. } = quorum;
+    let Quorum { reachable: answering, voters: members, stalled, .. } = quorum;
     let has_working_majority = answering.saturating_sub(stalled) * 2 > members;
-    if !quorum.holds() && has_working_majority {
+    if !quorum.is_met() && has_working_majority {
         return warning(format!("{} changes wait until a leader is elected", symbol::WARNING));
     }
-    if !quorum.holds() {
+    if !quorum.is_met() {
         return bad(format!("{} {answering} of {members} managers reachable: nothing can be changed", symbol::BAD));
     }
-    match quorum.tolerates() {
+    match quorum.tolerated_failures() {
         0 if members == 1 => dim("only one manager: if it fails, changes stop"),
         0 if answering < members => warning(format!("{} one more failure blocks all changes", symbol::WARNING)),
         0 => dim("cannot lose any manager"),

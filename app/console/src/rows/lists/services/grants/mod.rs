@@ -7,14 +7,14 @@ use std::rc::Rc;
 
 use wardroom_api::CONFIG;
 use wardroom_api::v1::{Secret, Service};
-use wardroom_spec::compose::NAMESPACE;
+use wardroom_spec::compose::NAMESPACE_LABEL;
 use wardroom_view::access::history;
 use wardroom_view::order::Natural;
 use wardroom_view::{Capabilities, format, secrets};
 
 use crate::input::{Code, char_key, key};
 use crate::model::screen_cache::{GrantIndex, ScreenCache};
-use crate::model::{FOLD, Fields, Filter, Folded, List, ListId, Model, ScreenId, Tab, group_key, group_name};
+use crate::model::{Fields, Filter, Folded, List, ListId, Model, OLDER_ROWS_KEY, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, Properties};
@@ -33,9 +33,9 @@ const GROUP_MIN: usize = 3;
 
 pub static SERVICES: Description = Description {
     tabs: &[Tab::new(5, "Grants", ScreenId::Grants).aliases(&["access", "matrix"])],
-    is_part: false,
+    is_focusable: false,
     keeps_selection: true,
-    first_row: first_granted_service,
+    initial_row: first_granted_service,
     select,
     open: Destination::service,
     actions: ACTIONS,
@@ -46,7 +46,7 @@ pub static SECRETS: Description = Description {
     gather,
     set_rows,
     details,
-    across: Some(ListId::Matrix),
+    horizontal_list: Some(ListId::Matrix),
     select,
     open: Destination::service,
     actions: ACTIONS,
@@ -89,7 +89,7 @@ pub fn services_table(model: &Model) -> Table<'_> {
 fn service_rows(model: &Model) -> Vec<Row<'_>> {
     let mut services: Vec<&Service> = model.cluster.services.values().collect();
     services.sort_by_cached_key(|service| {
-        (stacks::of_service(service).map(Natural), Natural(format::service_name(service)))
+        (stacks::stack_name(service).map(Natural), Natural(format::service_name(service)))
     });
     services.into_iter().map(service::service_row).collect()
 }
@@ -113,7 +113,7 @@ fn passes_filter(service: &Service, filter: &Filter) -> bool {
     if let Some(spec) = &service.spec {
         fields.add_labels(&spec.labels);
     }
-    filter.passes(|name, word| fields.has(name, word))
+    filter.passes(|name, word| fields.matches(name, word))
 }
 
 /// Returns the list of the matrix's services if it has a filter.
@@ -123,8 +123,7 @@ pub fn filtered_services(model: &Model) -> Option<&List> {
 }
 
 /// Whether the matrix is in its default state: the secrets are in their default order, and neither axis is filtered.
-// RENAME: is_default_view
-pub fn is_complete(model: &Model, secrets: &List) -> bool {
+pub fn is_default_view(model: &Model, secrets: &List) -> bool {
     secrets.filter.is_empty() && secrets.sort.is_none() && !model.problems_only && filtered_services(model).is_none()
 }
 
@@ -165,7 +164,7 @@ fn group_by_prefix(model: &Model, index: &mut GrantIndex) {
 /// the name begins with that, and otherwise the first word of the name.
 fn name_prefix(secret: &Secret) -> Option<&str> {
     let name = &secret.name;
-    let separator_index = match secret.labels.get(NAMESPACE) {
+    let separator_index = match secret.labels.get(NAMESPACE_LABEL) {
         Some(stack) if name.starts_with(&format!("{stack}_")) => stack.len(),
         _ => name.find(['.', '_', '-', '/'])?,
     };
@@ -205,8 +204,7 @@ fn first_granted_service(model: &Model) -> Option<String> {
 
 /// Returns the column of the selected row's grant that is nearest to the selected column. Returns `None` if all
 /// services are visible, because then the selection should keep its column.
-// RENAME: nearest_grant_column
-pub fn grant_to_follow(model: &Model) -> Option<usize> {
+pub fn nearest_grant_column(model: &Model) -> Option<usize> {
     let services = model.list(ListId::Matrix)?;
     let selected_column = services.position()?;
     // Before the first frame the viewport is empty, so it cannot tell which services are visible.
@@ -222,8 +220,7 @@ pub fn grant_to_follow(model: &Model) -> Option<usize> {
 }
 
 /// Returns the column of the next or the previous grant in the selected row. The search wraps around at the ends.
-// RENAME: adjacent_grant_column
-pub fn other_grant(model: &Model, is_next: bool) -> Option<usize> {
+pub fn adjacent_grant_column(model: &Model, is_next: bool) -> Option<usize> {
     let services = model.list(ListId::Matrix)?;
     let granted_ids = granted_service_ids(model);
     let selected_column = services.position()?;
@@ -235,10 +232,10 @@ pub fn other_grant(model: &Model, is_next: bool) -> Option<usize> {
 /// Sets the rows of the matrix. Granted secrets come first, unless the user has chosen another order.
 fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     list.folds.clear();
-    if is_complete(model, list) {
+    if is_default_view(model, list) {
         let mut keys = granted_keys(model, list);
         keys.extend(ungranted_keys(model, list));
-        list.set_keys(keys, model.secrets.all.len());
+        list.set_keys(keys, model.secrets.ids.len());
         return;
     }
 
@@ -282,17 +279,17 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
 /// are folded too. The selected secret and those with a staged change are always listed.
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
-    let ungranted_count = model.secrets.all.len().saturating_sub(index.services.len());
+    let ungranted_count = model.secrets.ids.len().saturating_sub(index.services.len());
     let has_fold = ungranted_count > 0 && !index.groups.is_empty();
     let mut keys = Vec::new();
     if has_fold {
-        list.folded = Some(Folded { count: ungranted_count, newest_ms: 0 });
-        keys.push(FOLD.to_owned());
+        list.older_rows = Some(Folded { count: ungranted_count, newest_ms: 0 });
+        keys.push(OLDER_ROWS_KEY.to_owned());
     }
 
     let mut ids: BTreeSet<&String> = BTreeSet::new();
-    if !has_fold || list.unfolded {
-        ids.extend(model.secrets.all.iter().filter(|id| !index.services.contains_key(*id)).take(UNGRANTED_MAX));
+    if !has_fold || list.shows_older_rows {
+        ids.extend(model.secrets.ids.iter().filter(|id| !index.services.contains_key(*id)).take(UNGRANTED_MAX));
     }
     let always_listed = model.staged.keys().map(|pair| &pair.secret_id).chain(&list.selected);
     ids.extend(always_listed.filter(|id| !index.services.contains_key(*id)));
@@ -304,7 +301,7 @@ fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
 pub fn secrets_table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<Secret>::new()
         .with(Column::new("SECRET"), |secret| plain(&secret.name))
-        .with(Column::new("SERVICE"), |secret| plain(model.states.readers(&secret.id)))
+        .with(Column::new("SERVICE"), |secret| plain(model.states.granted_service_names(&secret.id)))
         .split();
     Table::new(columns, || secret_rows(model), move |id| model.cluster.secrets.get(id).map(&cells)).sorted_by_name()
 }
@@ -315,7 +312,7 @@ fn secret_rows(model: &Model) -> Vec<Row<'_>> {
     let Some(service_list) = filtered_services(model) else { return Vec::new() };
     // The service list is rebuilt after this list, so its keys may be outdated. Its filter is applied again here.
     let table = services_table(model);
-    let matching_rows = table.rows().into_iter().filter(|row| service_list.passes(&table.text(row)));
+    let matching_rows = table.rows().into_iter().filter(|row| service_list.passes(&table.searchable_fields(row)));
     let service_ids: BTreeSet<String> = matching_rows.map(|row| row.key.into_owned()).collect();
 
     let services = service_ids.iter().filter_map(|id| model.cluster.services.get(id));
@@ -330,7 +327,7 @@ fn secret_rows(model: &Model) -> Vec<Row<'_>> {
 
 fn secret_row<'a>(model: &Model, secret: &'a Secret) -> Row<'a> {
     Row::new(&secret.id, &secret.name)
-        .at(secrets::created_at_ms(secret))
+        .at(secrets::value_created_at_ms(secret))
         .problem(model.states.state(secret, model.now_ms).is_problem())
         .labels(Some(&secret.labels))
 }
@@ -352,13 +349,13 @@ pub fn selected_pair(model: &Model) -> Option<(&Service, &Secret)> {
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let view = &model.cluster;
     let secret = row.secret?;
-    let readers = readers::readers(model, &secret.id);
-    let people = people::of(model, secret);
+    let readers = readers::find_readers(model, &secret.id);
+    let people = people::with_access_to(model, secret);
 
     let mut properties: Properties<'_> = readers.chunk_by(Reader::has_same_file).flat_map(file_properties).collect();
     properties.extend(people.iter().map(|person| (person.name.as_str(), person.reason.clone())));
     if Capabilities::of(view).keeps_access_history
-        && let Some(gap) = history::gap(view, secret.created_at_ms)
+        && let Some(gap) = history::incomplete_history_warning(view, secret.created_at_ms)
     {
         properties.push(("", dim(gap)));
     }
@@ -369,11 +366,13 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 fn file_properties<'a>(readers: &[Reader<'a>]) -> Properties<'a> {
     let Reader { service, grant, .. } = readers[0];
     let tasks = format::count(readers.iter().filter(|reader| reader.task.is_some()).count(), "task");
-    let settings = format!("{}; on rotation: {}", readers::permissions(grant), service::on_rotation(service, grant));
+    let settings =
+        format!("{}; on rotation: {}", readers::permissions(grant), service::rotation_effect(service, grant));
     let mut properties =
         vec![(format::service_name(service), plain(format!("{} in {tasks}; {settings}", grant.target)))];
     for user in readers.iter().filter_map(|reader| reader.in_swarm) {
-        let text = format!("v{} in the Docker Swarm, {}; not verified", user.file_record.version, user.tasks());
+        let text =
+            format!("v{} in the Docker Swarm, {}; not verified", user.file_record.version, user.describe_tasks());
         properties.push((user.service.name.as_str(), plain(text)));
     }
     properties

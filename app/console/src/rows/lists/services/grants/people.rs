@@ -1,9 +1,9 @@
 //! Lists the people and runners who can read a secret, and those who could read it earlier.
 
-use wardroom_api::Word;
+use wardroom_api::Labeled;
 use wardroom_api::v1::{Operator, OperatorRole, Secret, VersionState};
-use wardroom_view::access::history::{self, Span};
-use wardroom_view::access::{self, Way};
+use wardroom_view::access::history::{self, TimeSpan};
+use wardroom_view::access::{self, AccessReason};
 use wardroom_view::{Capabilities, time};
 
 use crate::model::Model;
@@ -29,8 +29,7 @@ pub enum Kind {
 }
 
 /// Lists who can read the secret: people first, then runners, then local admins, then those who have lost access.
-// RENAME: with_access_to
-pub fn of(model: &Model, secret: &Secret) -> Vec<Person> {
+pub fn with_access_to(model: &Model, secret: &Secret) -> Vec<Person> {
     let view = &model.cluster;
     if !Capabilities::of(view).has_operators {
         return vec![local_person("root", "and everyone who can use Docker on a manager")];
@@ -38,10 +37,10 @@ pub fn of(model: &Model, secret: &Secret) -> Vec<Person> {
     let mut readers = access::readers(view, secret);
     readers.sort_by_key(|(operator, _)| operator.role() == OperatorRole::Runner);
     let mut people: Vec<Person> = readers.iter().map(|(operator, way)| operator_person(operator, way)).collect();
-    people.push(local_person("local admins", access::unnamed_admins(view)));
-    for reader in history::readers(view, secret, Span::since(secret.created_at_ms), model.now_ms) {
+    people.push(local_person("local admins", access::describe_implicit_admins(view)));
+    for reader in history::readers_during(view, secret, TimeSpan::since(secret.created_at_ms), model.now_ms) {
         if reader.is_former {
-            let reason = former_access_note(model, secret, reader.time.until_ms);
+            let reason = former_access_note(model, secret, reader.span.until_ms);
             people.push(Person { name: reader.name, reason, kind: Kind::Former });
         }
     }
@@ -52,22 +51,22 @@ fn local_person(name: &str, reason: &str) -> Person {
     Person { name: name.to_owned(), reason: dim(reason), kind: Kind::Local }
 }
 
-fn operator_person(operator: &Operator, way: &Way<'_>) -> Person {
+fn operator_person(operator: &Operator, way: &AccessReason<'_>) -> Person {
     let kind = if operator.role() == OperatorRole::Runner { Kind::Runner } else { Kind::Named };
     Person { name: operator.name.clone(), reason: dim(access_reason(operator, way)), kind }
 }
 
 /// Explains why the operator can read a secret.
-fn access_reason(operator: &Operator, way: &Way<'_>) -> String {
+fn access_reason(operator: &Operator, way: &AccessReason<'_>) -> String {
     match way {
-        Way::Role(OperatorRole::Admin) => "an admin".to_owned(),
-        Way::Role(role) => format!("{}, not limited by a team", role.word()),
-        Way::Team(team) => format!("in team {team}, which owns it"),
-        Way::Shared(services) if services.len() > 2 => {
+        AccessReason::Role(OperatorRole::Admin) => "an admin".to_owned(),
+        AccessReason::Role(role) => format!("{}, not limited by a team", role.label()),
+        AccessReason::Team(team) => format!("in team {team}, which owns it"),
+        AccessReason::Shared(services) if services.len() > 2 => {
             format!("in team {}, through {} services", operator.team, services.len())
         }
-        Way::Shared(services) => format!("in team {}, through {}", operator.team, services.join(", ")),
-        Way::Token => format!("a runner for {}", operator.secrets.join(" ")),
+        AccessReason::Shared(services) => format!("in team {}, through {}", operator.team, services.join(", ")),
+        AccessReason::Token => format!("a runner for {}", operator.secrets.join(" ")),
     }
 }
 

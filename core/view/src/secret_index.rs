@@ -30,25 +30,23 @@ impl FileCounts {
     fn single(file_record: &FileRecord, is_still_needed: bool) -> Self {
         if file_record.erasure_pending && !is_still_needed {
             Self { erasure_pending: 1, ..Self::default() }
-        } else if secrets::is_proof(file_record) {
+        } else if secrets::is_verified_delivery(file_record) {
             Self { verified: 1, ..Self::default() }
         } else {
             Self { waiting: 1, ..Self::default() }
         }
     }
 
-    // RENAME: total
-    pub fn sum(self) -> usize {
+    pub fn total(self) -> usize {
         self.verified + self.waiting + self.erasure_pending
     }
 
     fn are_all_verified(self) -> bool {
-        self.verified == self.sum()
+        self.verified == self.total()
     }
 
     #[must_use]
-    // RENAME: plus
-    pub fn with(self, other: Self) -> Self {
+    pub fn plus(self, other: Self) -> Self {
         Self {
             verified: self.verified + other.verified,
             waiting: self.waiting + other.waiting,
@@ -57,8 +55,7 @@ impl FileCounts {
     }
 
     #[must_use]
-    // RENAME: minus
-    pub fn without(self, other: Self) -> Self {
+    pub fn minus(self, other: Self) -> Self {
         Self {
             verified: self.verified - other.verified,
             waiting: self.waiting - other.waiting,
@@ -68,7 +65,7 @@ impl FileCounts {
 
     /// Subtracts `old` from these counts and adds `new`.
     fn replace(&mut self, old: Self, new: Self) {
-        *self = self.with(new).without(old);
+        *self = self.plus(new).minus(old);
     }
 }
 
@@ -96,20 +93,17 @@ enum Operation {
 
 /// An index of the states of all secrets, and of the files that workers have.
 #[derive(Debug, Default)]
-// RENAME: SecretIndex
-pub struct States {
+pub struct SecretIndex {
     /// The entry of each secret that other objects refer to, by secret id.
     entries: BTreeMap<String, SecretEntry>,
     /// The files of all secrets, by node id.
     files_by_node: BTreeMap<String, FileCounts>,
     /// The files of all secrets on all nodes.
-    // RENAME: total_files
-    pub all: FileCounts,
+    pub total_files: FileCounts,
     /// The ids of the secrets in each state.
     by_state: BTreeMap<SecretState, BTreeSet<String>>,
     /// The ids of the secrets that have a file which is not verified.
-    // RENAME: with_unverified_files
-    pub unproved: BTreeSet<String>,
+    pub with_unverified_files: BTreeSet<String>,
     /// The ids of the secrets that still have a value which a rotation should have erased.
     pub(crate) with_old_value: BTreeSet<String>,
     /// The ids of the secrets whose scheduled rotation failed to start.
@@ -125,14 +119,12 @@ pub struct States {
     /// The ids of the secrets that messages have affected since the last [`Self::refresh`].
     changed_secrets: BTreeSet<String>,
     /// The ids of the secrets that a message has added to the view. The caller clears this set.
-    // RENAME: added_secrets
-    pub new: BTreeSet<String>,
+    pub added_secrets: BTreeSet<String>,
 }
 
-impl States {
+impl SecretIndex {
     /// Builds the index from all objects of the view.
-    // RENAME: build
-    pub fn of(view: &ClusterView, now_ms: i64) -> Self {
+    pub fn build(view: &ClusterView, now_ms: i64) -> Self {
         let mut index = Self::default();
         for service in view.services.values() {
             index.update_grants(service, Operation::Add);
@@ -157,8 +149,7 @@ impl States {
 
     /// Applies a watch message to the view, and updates the index for the objects that the message changes. Returns
     /// false if the view ignored the message. Call [`Self::refresh`] afterwards to update the secrets' states.
-    // RENAME: apply_message
-    pub fn take(&mut self, view: &mut ClusterView, message: WatchMessage, now_ms: i64) -> bool {
+    pub fn apply_message(&mut self, view: &mut ClusterView, message: WatchMessage, now_ms: i64) -> bool {
         let changes: &[Change] = match &message.body {
             Some(watch_message::Body::Changes(changes)) => &changes.changes,
             _ => &[],
@@ -168,9 +159,9 @@ impl States {
 
         // Each changed object is removed from the index in its old form, and added again in its new form.
         self.update_objects(view, &changed_objects, Operation::Remove);
-        let was_applied = view.take(message);
+        let was_applied = view.apply_owned(message);
         if is_snapshot {
-            *self = Self::of(view, now_ms);
+            *self = Self::build(view, now_ms);
         } else {
             self.update_objects(view, &changed_objects, Operation::Add);
         }
@@ -185,7 +176,7 @@ impl States {
                     self.changed_secrets.insert(id.clone());
                     // Removal comes before the message is applied, so a secret that is missing at that point is new.
                     if operation == Operation::Remove && !view.secrets.contains_key(id) {
-                        self.new.insert(id.clone());
+                        self.added_secrets.insert(id.clone());
                     }
                 }
                 Kind::Service => {
@@ -251,7 +242,7 @@ impl States {
         let entry = self.entries.entry(secret_id.clone()).or_default();
         let were_all_verified = entry.files.are_all_verified();
 
-        self.all.replace(old, new);
+        self.total_files.replace(old, new);
         match self.files_by_node.get_mut(node_id) {
             Some(counts) => counts.replace(old, new),
             None => {
@@ -264,13 +255,13 @@ impl States {
             Some((_, counts)) => counts.replace(old, new),
             None => entry.files_by_node.push((node_id.clone(), new)),
         }
-        if new.sum() == 0 {
-            entry.files_by_node.retain(|(_, counts)| counts.sum() > 0);
+        if new.total() == 0 {
+            entry.files_by_node.retain(|(_, counts)| counts.total() > 0);
         }
 
         let are_all_verified = entry.files.are_all_verified();
         if are_all_verified != were_all_verified {
-            set_membership(&mut self.unproved, secret_id, !are_all_verified);
+            set_membership(&mut self.with_unverified_files, secret_id, !are_all_verified);
         }
     }
 
@@ -329,10 +320,10 @@ impl States {
         if !secret.schedule_error.is_empty() {
             self.with_schedule_error.insert(id.clone());
         }
-        if !credentials::unfinished(secret).is_empty() {
+        if !credentials::pending_withdrawals(secret).is_empty() {
             self.with_pending_withdrawal.insert(id.clone());
         }
-        if let Some(at_ms) = secrets::ends_at_ms(secret) {
+        if let Some(at_ms) = secrets::expires_at_ms(secret) {
             self.expiry_by_secret.insert(id.clone(), at_ms);
             self.expiries.insert((at_ms, id.clone()));
         }
@@ -389,8 +380,7 @@ impl States {
     }
 
     /// The ids of the secrets that had this state at the last [`Self::refresh`].
-    // RENAME: ids_in_state
-    pub fn in_state(&self, state: SecretState) -> &BTreeSet<String> {
+    pub fn ids_in_state(&self, state: SecretState) -> &BTreeSet<String> {
         static EMPTY: BTreeSet<String> = BTreeSet::new();
         self.by_state.get(&state).unwrap_or(&EMPTY)
     }
@@ -401,21 +391,18 @@ impl States {
     }
 
     /// Lists the services that are granted the secret, such as `api, web`. Empty if there are none.
-    // RENAME: granted_service_names
-    pub fn readers(&self, secret_id: &str) -> String {
+    pub fn granted_service_names(&self, secret_id: &str) -> String {
         let Some(entry) = self.entries.get(secret_id) else { return String::new() };
         entry.service_names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
     }
 
     /// Counts the files of one secret on all nodes.
-    // RENAME: files_of_secret
-    pub fn files(&self, secret_id: &str) -> FileCounts {
+    pub fn files_of_secret(&self, secret_id: &str) -> FileCounts {
         self.entries.get(secret_id).map(|entry| entry.files).unwrap_or_default()
     }
 
     /// Counts the files of one secret on one node.
-    // RENAME: files_of_secret_on_node
-    pub fn files_on(&self, secret_id: &str, node_id: &str) -> FileCounts {
+    pub fn files_of_secret_on_node(&self, secret_id: &str, node_id: &str) -> FileCounts {
         let Some(entry) = self.entries.get(secret_id) else { return FileCounts::default() };
         match entry.files_by_node.iter().find(|(id, _)| id == node_id) {
             Some((_, counts)) => *counts,
@@ -429,10 +416,9 @@ impl States {
     }
 
     /// Counts the files on the nodes that are not ready. This is what those nodes reported last, so it may be outdated.
-    // RENAME: files_on_unreachable_nodes
-    pub fn unreachable(&self, view: &ClusterView) -> FileCounts {
+    pub fn files_on_unreachable_nodes(&self, view: &ClusterView) -> FileCounts {
         let unreachable_nodes = view.nodes.values().filter(|node| node.state() != NodeState::Ready);
-        unreachable_nodes.fold(FileCounts::default(), |total, node| total.with(self.files_of_node(&node.id)))
+        unreachable_nodes.fold(FileCounts::default(), |total, node| total.plus(self.files_of_node(&node.id)))
     }
 
     /// The files of a secret that should be erased, but whose erasure the workers have not confirmed. Files that a
@@ -467,7 +453,7 @@ fn state_during_rotation(rotation: &Rotation) -> Option<SecretState> {
     if !rotations::is_running(rotation) {
         return None;
     }
-    Some(if rotation.paused { SecretState::Paused } else { SecretState::Rolling })
+    Some(if rotation.paused { SecretState::Paused } else { SecretState::Rotating })
 }
 
 /// The earliest time at which one of the old values that the `unerased` rotations left behind is overdue for erasure.
@@ -485,7 +471,7 @@ fn first_overdue_erasure_ms(view: &ClusterView, secret_id: &str, unerased: &[&Ro
 /// has finished or is rolling back, or if the old version was revoked.
 fn version_still_needed(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
     let is_moving_forward = rotations::is_running(rotation) && rotation.phase() != RotationPhase::RollingBack;
-    if is_moving_forward && secrets::is_encrypted(view, &rotation.secret_id, rotation.from) {
+    if is_moving_forward && secrets::is_value_stored(view, &rotation.secret_id, rotation.from) {
         Some(rotation.from)
     } else {
         None
@@ -558,7 +544,7 @@ mod tests {
     #[test]
     fn what_follows_the_changes_is_the_same_as_what_is_counted_anew() {
         let mut view = ClusterView::default();
-        let mut states = States::default();
+        let mut states = SecretIndex::default();
         let mut number = 1_u64;
         for step in 1..3_000_u64 {
             number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -566,19 +552,27 @@ mod tests {
             let changes = (0..=number % 3).map(|part| change((number >> 33) + part * 7)).collect();
             let body = Some(watch_message::Body::Changes(Changes { changes }));
             let now_ms = i64::try_from(step / 100).unwrap_or(0);
-            states.take(&mut view, WatchMessage { index: step, body }, now_ms);
+            states.apply_message(&mut view, WatchMessage { index: step, body }, now_ms);
             states.refresh(&view, now_ms);
-            let rebuilt = States::of(&view, now_ms);
+            let rebuilt = SecretIndex::build(&view, now_ms);
             states.by_state.retain(|_, ids| !ids.is_empty());
-            states.files_by_node.retain(|_, counts| counts.sum() > 0);
+            states.files_by_node.retain(|_, counts| counts.total() > 0);
             assert_eq!(
                 (&states.by_state, &states.files_by_node),
                 (&rebuilt.by_state, &rebuilt.files_by_node),
                 "{step}"
             );
-            assert_eq!((&states.unproved, states.all), (&rebuilt.unproved, rebuilt.all), "{step}");
+            assert_eq!(
+                (&states.with_unverified_files, states.total_files),
+                (&rebuilt.with_unverified_files, rebuilt.total_files),
+                "{step}"
+            );
             for id in view.secrets.keys() {
-                assert_eq!((states.files(id), states.readers(id)), (rebuilt.files(id), rebuilt.readers(id)), "{step}");
+                assert_eq!(
+                    (states.files_of_secret(id), states.granted_service_names(id)),
+                    (rebuilt.files_of_secret(id), rebuilt.granted_service_names(id)),
+                    "{step}"
+                );
             }
         }
     }

@@ -9,28 +9,26 @@ use crate::v1::{
 
 /// A table of labels, each with the protobuf number of its value. If a label or a number occurs twice, lookups return
 /// its first row, so later rows act as aliases.
-// RENAME: LabelTable
-pub type Words = &'static [(&'static str, i32)];
+pub type LabelTable = &'static [(&'static str, i32)];
 
 /// An enum of the API whose values have labels.
-pub trait Word: Copy + Into<i32> + TryFrom<i32> {
-    const WORDS: Words;
+pub trait Labeled: Copy + Into<i32> + TryFrom<i32> {
+    const LABELS: LabelTable;
 
     /// Returns the label of this value.
-    fn word(self) -> &'static str {
-        word_of(Self::WORDS, self.into())
+    fn label(self) -> &'static str {
+        label_of_number(Self::LABELS, self.into())
     }
 
     /// Returns the value that has this label, or `None` if there is no such label.
-    fn of_word(text: &str) -> Option<Self> {
-        let number = value_of(Self::WORDS, text)?;
+    fn from_label(text: &str) -> Option<Self> {
+        let number = number_of_label(Self::LABELS, text)?;
         Self::try_from(number).ok()
     }
 }
 
 /// Returns the label for the protobuf number of a value. A number that only newer managers know is labeled `unknown`.
-// RENAME: label_of_number
-pub fn word_of(table: Words, number: i32) -> &'static str {
+pub fn label_of_number(table: LabelTable, number: i32) -> &'static str {
     match table.iter().find(|(_, row_number)| *row_number == number) {
         Some((label, _)) => label,
         None => "unknown",
@@ -38,16 +36,15 @@ pub fn word_of(table: Words, number: i32) -> &'static str {
 }
 
 /// Returns the protobuf number of the value that has this label.
-// RENAME: number_of_label
-pub fn value_of(table: Words, label: &str) -> Option<i32> {
+pub fn number_of_label(table: LabelTable, label: &str) -> Option<i32> {
     table.iter().find(|(row_label, _)| *row_label == label).map(|(_, number)| *number)
 }
 
-/// Implements [`Word`]. Each row is `Enum: "label" = Variant, ...;`.
+/// Implements [`Labeled`]. Each row is `Enum: "label" = Variant, ...;`.
 macro_rules! labels {
     ($($kind:ident: $($label:literal = $value:ident),+;)+) => {$(
-        impl Word for $kind {
-            const WORDS: Words = &[$(($label, Self::$value as i32)),+];
+        impl Labeled for $kind {
+            const LABELS: LabelTable = &[$(($label, Self::$value as i32)),+];
         }
     )+};
 }
@@ -109,11 +106,11 @@ mod tests {
 
     use super::*;
 
-    fn check<T: Word + Debug>() {
+    fn check<T: Labeled + Debug>() {
         let values: Vec<T> = (1..1_000).filter_map(|number| T::try_from(number).ok()).collect();
         assert!(values.len() > 1);
         for value in values {
-            let same = T::of_word(value.word()).map(Into::into);
+            let same = T::from_label(value.label()).map(Into::into);
             assert_eq!(same, Some(value.into()), "{value:?} has no word of its own");
         }
     }
@@ -140,9 +137,9 @@ mod tests {
         check::<RotationCause>();
         check::<PlanAction>();
         check::<CheckLevel>();
-        assert_eq!(TaskState::of_word("allocated"), Some(TaskState::New));
-        assert_eq!(Role::of_word("boss"), None);
-        assert_eq!(word_of(Role::WORDS, 99), "unknown");
-        assert_eq!(FailureAction::Unspecified.word(), "pause");
+        assert_eq!(TaskState::from_label("allocated"), Some(TaskState::New));
+        assert_eq!(Role::from_label("boss"), None);
+        assert_eq!(label_of_number(Role::LABELS, 99), "unknown");
+        assert_eq!(FailureAction::Unspecified.label(), "pause");
     }
 }
