@@ -25,7 +25,8 @@ pub struct CertificateInfo {
     /// The key id of the root that issued the certificate, in hex; see [`crate::Root::key_id`]. For a root, this is its
     /// own key id. It is empty if the certificate does not identify its issuer's key.
     pub issuer: String,
-    /// The index of the replicated state from which the issuer read the holder's role, or 0 if that is not recorded.
+    /// The Raft index at which the issuing manager looked up the holder's role, or 0 if the certificate does not record
+    /// it.
     pub state_index: u64,
 }
 
@@ -74,8 +75,8 @@ impl RootInfo {
     }
 }
 
-/// Returns the key id of the first root in the PEM text, in hex. The certificates that this root has issued have it as
-/// their [`CertificateInfo::issuer`].
+/// Returns the key id of the first root certificate in the PEM text, in hex. Each certificate that this root has issued
+/// has the same id in [`CertificateInfo::issuer`].
 pub fn root_key_id(root_pem: &str) -> Result<String, IdentityError> {
     let der = CertificateDer::from_pem_slice(root_pem.as_bytes()).map_err(|_| IdentityError::Malformed)?;
     Ok(RootInfo::from_der(&der)?.key_id)

@@ -1,5 +1,5 @@
-//! Holds this node's certificate and key, which can be replaced while connections stay open. New ones are used from the
-//! next handshake on.
+//! Holds this node's TLS certificate and private key. They can be replaced at any time: open connections stay open, and
+//! later handshakes use the new ones.
 
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -63,7 +63,8 @@ impl Credentials {
             _ => CredentialError::Certificate(IdentityError::Malformed),
         })?;
 
-        // Verify the chain for the time when it became valid, so that an expired certificate passes.
+        // Verify the chain as of the moment when it became valid, instead of now, so that an expired certificate is
+        // accepted too.
         let valid_from = unix_time(chain_valid_from_ms(&chain)?);
         trust.check_client(certificate, intermediates, valid_from).map_err(|_| CredentialError::OtherRoot)?;
 
@@ -72,8 +73,11 @@ impl Credentials {
         Ok(Self { identity, info, key_fingerprint, certified: pair_with_key(chain, key)? })
     }
 
-    /// Returns the chain that this node sends as a server. The roots are appended, oldest first, so that a joining
-    /// machine finds the root that its token pins.
+    /// Returns the certificate chain that this node sends as a server, with the cluster's root certificates appended,
+    /// oldest first.
+    ///
+    /// A joining machine needs the roots. Its join token contains only the hash of a root, so it has to find the
+    /// certificate itself in this chain.
     fn with_roots(&self, roots: &Roots) -> Arc<CertifiedKey> {
         let roots = roots.certificates.iter().rev().cloned();
         let chain = self.certified.cert.iter().cloned().chain(roots).collect();
@@ -117,7 +121,8 @@ pub(crate) fn unix_time(at_ms: i64) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(at_ms).unwrap_or(0)))
 }
 
-/// The current credentials, which TLS asks for at each handshake.
+/// This node's current certificate and key. rustls fetches them from here for each handshake, so that a renewed
+/// certificate is used at once.
 pub(crate) struct CurrentCredentials {
     trust: Arc<Trust>,
     pub(crate) current: RwLock<Arc<Credentials>>,
@@ -132,7 +137,7 @@ impl CurrentCredentials {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Replaces the credentials. The node must be the same, but its role may have changed.
+    /// Replaces the certificate and key. Fails if the new certificate is for another node id. It may have another role.
     pub(crate) fn replace(&self, new: Credentials) -> Result<(), CredentialError> {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         if new.identity.node_id != current.identity.node_id {

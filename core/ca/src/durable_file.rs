@@ -15,7 +15,7 @@ pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
 
 /// Like [`replace`], but fails with `AlreadyExists` if the file exists.
 pub fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    // Unlike a rename, a link never replaces a file.
+    // Use a hard link instead of a rename, because creating a link fails if `path` exists.
     write_atomically(path, bytes, mode, |temporary| fs::hard_link(temporary, path))
 }
 

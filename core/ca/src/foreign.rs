@@ -21,7 +21,8 @@ const LABELS: [&str; 4] = ["CERTIFICATE", "TRUSTED CERTIFICATE", "X509 CERTIFICA
 const CERTIFICATES_MAX: usize = 500;
 /// The maximum length of the path from a leaf to its root. It also ends the search if issuers form a cycle.
 const PATH_MAX: usize = 8;
-/// A certificate that becomes valid within this time is not reported, because the issuer's clock may be ahead.
+/// How far in the future a certificate's start date may lie before it is reported as not valid yet. This allows for an
+/// issuer whose clock is slightly ahead.
 const SKEW_MS: i64 = 60_000;
 
 /// A summary of the certificates in a secret's value.
@@ -29,9 +30,10 @@ const SKEW_MS: i64 = 60_000;
 pub struct ForeignCertificate {
     /// The certificate's host names, or its common name if it has none. The list may be empty.
     pub names: Vec<String>,
-    /// The earliest expiry date among the leaf and its issuers. For a bundle, it is the latest expiry date of its CAs.
+    /// When the certificate stops working, which is the earliest expiry date in its chain. If the value is only a list
+    /// of CAs, it is the expiry date of the CA that lasts longest.
     pub not_after_ms: i64,
-    /// The name of the issuer that determines `not_after_ms`, if one expires before the leaf.
+    /// If a CA in the chain expires before the server's or client's own certificate, the name of that CA.
     pub expiring_issuer: Option<String>,
     /// Whether the value is a list of CAs without a leaf.
     pub is_bundle: bool,
@@ -142,7 +144,7 @@ fn display_names(certificate: &X509Certificate<'_>) -> Vec<String> {
 #[derive(Default)]
 struct Certificates {
     list: Vec<Certificate>,
-    /// Whether the value has a PEM block for certificates in which none could be parsed.
+    /// Whether the value has a PEM block that is labeled as a certificate but could not be parsed.
     has_unreadable: bool,
 }
 
@@ -174,6 +176,7 @@ impl Certificates {
 
     /// Adds every DER certificate that occurs anywhere in `bytes`, so that containers such as PKCS#7 need no parser.
     fn add_der(&mut self, bytes: &[u8]) {
+        // Every certificate starts with 0x30, the DER tag of a sequence.
         let sequence_starts = memchr::memchr_iter(0x30, bytes);
         let candidates = sequence_starts.filter(|&start| starts_like_certificate(&bytes[start..]));
 
@@ -203,8 +206,8 @@ impl Certificates {
             return non_cas;
         }
 
-        // `openssl req` marks even a server's certificate as a CA. So a CA counts as the leaf if it is the only
-        // candidate, or the only one that is not self-signed.
+        // Only CAs are left, but `openssl req` marks even a server's certificate as a CA by default. So a CA still
+        // counts as the leaf if it is the only candidate, or the only candidate that is not self-signed.
         let non_roots: Vec<&Certificate> =
             chain_ends.iter().copied().filter(|certificate| !certificate.is_root()).collect();
         if non_roots.len() == 1 {
@@ -213,8 +216,8 @@ impl Certificates {
         if chain_ends.len() == 1 { chain_ends } else { Vec::new() }
     }
 
-    /// Maps each subject to its certificate that expires last, because a client needs only one valid certificate for
-    /// each issuer.
+    /// Maps each subject name to its certificate. If several certificates have the same subject, the one that expires
+    /// last is chosen, because a client needs only one of them to be valid.
     fn latest_by_subject(&self) -> BTreeMap<&[u8], &Certificate> {
         let mut by_subject: BTreeMap<&[u8], &Certificate> = BTreeMap::new();
         for certificate in &self.list {
@@ -226,7 +229,8 @@ impl Certificates {
         by_subject
     }
 
-    /// Describes the leaf whose chain expires first. If there is no leaf, describes the value as a bundle of CAs.
+    /// Summarizes the server or client certificate whose chain expires first. If the value contains only CAs,
+    /// summarizes it as a bundle of CAs instead. Returns `None` if there are no certificates.
     fn summary(&self) -> Option<ForeignCertificate> {
         let by_subject = self.latest_by_subject();
         let chains = self.leaves().into_iter().map(|leaf| (leaf, first_to_expire(leaf, &by_subject)));
@@ -271,8 +275,8 @@ fn first_to_expire<'a>(leaf: &'a Certificate, by_subject: &BTreeMap<&[u8], &'a C
         top = issuer;
     }
 
-    // Some CAs end their chains with a cross-signed root that had expired before the leaf was issued. Ignore it,
-    // because clients trust the self-signed version of that root.
+    // Some CAs end their chains with a cross-signed copy of their root, even though that copy had expired before the
+    // leaf was issued. Ignore such a copy: clients have the self-signed root in their trust store, and never use it.
     let ends_with_stale_cross_signature = path.len() >= 3 && !top.is_root() && top.not_after_ms < leaf.not_before_ms;
     if ends_with_stale_cross_signature {
         path.pop();

@@ -5,7 +5,8 @@ use std::fmt;
 
 use crate::certificate::{CertificateInfo, parse, single_attribute};
 
-/// The role in a certificate: that of a node, or of an operator's client.
+/// The role that a certificate gives its holder. `Manager` and `Worker` are for nodes, and the others are for
+/// operators, who are people or scripts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     Manager,

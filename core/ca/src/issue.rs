@@ -16,7 +16,8 @@ use crate::key::{key_fingerprint, key_pair, new_key};
 use crate::root::{IssueError, Root};
 use crate::serial;
 
-/// How far certificates are backdated, because nodes' clocks differ.
+/// How long before the time of issue a certificate becomes valid. Without this margin, a node whose clock is behind
+/// would refuse a new certificate.
 pub const BACKDATE: Duration = Duration::from_secs(3600);
 /// The default lifetime of a node's certificate: 90 days.
 pub const NODE_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
@@ -47,10 +48,12 @@ impl Issued {
     }
 }
 
-/// A new certificate for a key that stays on its node.
+/// A certificate that was issued for a signing request. Unlike `Issued`, it comes without a private key, because that
+/// never leaves the node.
 #[derive(Clone, Debug)]
 pub struct Signed {
-    /// The certificate, then the intermediates that lead from its root to older ones.
+    /// The new certificate, followed by the cross-signed root certificates that let peers verify it if they trust only
+    /// an older root.
     pub certificate_pem: String,
     pub info: CertificateInfo,
     /// The SHA-256 of the key's `SubjectPublicKeyInfo`, in hex.
@@ -63,6 +66,7 @@ impl Root {
         let key = new_key(random);
         let certificate = {
             let key_pair = key_pair(&key).map_err(IssueError::Sign)?;
+            // The role does not come from the replicated state, so there is no Raft index to record (0).
             self.sign_leaf(request, &*key_pair, 0)?
         };
         Ok(Issued { certificate_pem: certificate.pem(), certificate_der: certificate.der().clone(), key })
@@ -70,9 +74,11 @@ impl Root {
 
     /// Issues a certificate for the key in a request (PKCS#10, PEM). Ignores the rest of the request.
     ///
-    /// `intermediates_pem` is appended to the result. It contains the certificates from [`Root::cross_sign`], from this
-    /// root down to the oldest one, and may be empty. `state_index` is the index of the replicated state from which the
-    /// caller read the role, or 0 if the role does not come from the state.
+    /// `intermediates_pem` is appended to the new certificate. It contains the certificates from [`Root::cross_sign`],
+    /// newest first, and may be empty.
+    ///
+    /// `state_index` is stored in the certificate's serial number. It is the Raft index at which the caller looked up
+    /// the holder's role, or 0 if the role does not come from the replicated state.
     pub fn sign(
         &self,
         csr_pem: &str,
@@ -118,7 +124,8 @@ impl Root {
         }
         params.use_authority_key_identifier_extension = true;
 
-        // There are no host names, because nodes identify each other by node id.
+        // The alternative names are the node id and the role instead of real host names, because peers verify a node by
+        // its id, wherever it runs.
         params.subject_alt_names = vec![dns_name(request.node_id), dns_name(request.role.organizational_unit())];
         Ok(params)
     }

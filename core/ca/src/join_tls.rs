@@ -1,5 +1,7 @@
-//! Connects a joining machine to a manager. The join token pins the cluster's root by its digest. Nothing is sent until
-//! the handshake has verified that the manager's certificate chain leads to that root.
+//! Connects a joining machine to a manager. The machine has no root certificate yet, but its join token contains the
+//! hash of one (the pin).
+//!
+//! No data is sent until the handshake has verified that the manager's certificate chain leads to that root.
 
 use std::sync::Arc;
 
@@ -19,7 +21,8 @@ use crate::refused_nodes::RefusedNodes;
 use crate::tls::{client_config, manager_name, provider, with_handshake_deadline};
 use crate::trust::{PeerVerifier, Trust, check_signatures, into_tls_error};
 
-/// The TLS settings of a joining machine. It trusts only the root that its token pins, and has no certificate.
+/// The TLS settings of a machine that is joining the cluster. It has no certificate yet, and trusts only the root
+/// certificate whose hash is in its join token.
 #[derive(Clone)]
 pub struct JoinTls {
     pin: RootPin,
@@ -32,7 +35,8 @@ impl JoinTls {
         Self { pin, clock, provider: Arc::new(provider()) }
     }
 
-    /// Connects over `stream` to any manager of the cluster. Returns the TLS stream and the pinned root as PEM.
+    /// Connects over `stream` to any manager of the cluster. Returns the TLS stream and, as PEM, the root certificate
+    /// that matches the join token.
     pub async fn connect<S>(&self, stream: S) -> Result<(client::TlsStream<S>, String), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -53,9 +57,11 @@ impl JoinTls {
         Ok((stream, root_pem))
     }
 
-    /// Returns whether the other end is a manager of a Docker Swarm. It makes a handshake that allows classic key
-    /// exchanges, because most Docker versions lack the hybrid one and would fail before they send their certificate.
-    /// No data is sent over this connection.
+    /// Returns whether the server at the other end of `stream` is a manager of a Docker Swarm. No data is sent over
+    /// this connection.
+    ///
+    /// This handshake also allows classic key exchanges. Most Docker versions lack the post-quantum one that wardroom
+    /// requires, so a normal handshake would fail before they send their certificate.
     pub async fn is_docker_swarm<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> bool {
         let classic = Self { provider: Arc::new(aws_lc_rs::default_provider()), ..self.clone() };
         matches!(classic.connect(stream).await, Err(HandshakeError::Refused(PeerRefusal::DockerSwarm)))
@@ -76,7 +82,8 @@ fn is_docker_manager_certificate(der: &[u8]) -> bool {
     unit.is_ok_and(|unit| unit == "swarm-manager")
 }
 
-/// Accepts a server only if it has a manager's certificate that leads to the pinned root.
+/// Accepts a server only if it has a manager's certificate, and its chain leads to the root certificate whose hash is
+/// in the join token.
 #[derive(Debug)]
 struct PinVerifier {
     pin: RootPin,
@@ -96,7 +103,8 @@ impl ServerCertVerifier for PinVerifier {
             return Err(into_tls_error(PeerRefusal::DockerSwarm));
         }
 
-        // The server sends its roots with its chain. Trust only the one that the token pins.
+        // The server sends all of the cluster's root certificates with its chain. Trust only the one whose hash is in
+        // the join token.
         let Some(pinned_root) = self.pin.find_in(intermediates) else {
             return Err(into_tls_error(PeerRefusal::OtherPin(self.pin)));
         };

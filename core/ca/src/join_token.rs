@@ -1,5 +1,7 @@
-//! Creates and parses join tokens in Docker's format, each with a root's digest and a secret. The text is `SWMTKN-1-`,
-//! the root's SHA-256 in 50 digits of base 36, `-`, and 16 random bytes in 25 such digits.
+//! Creates and parses join tokens, in the same format as Docker's. A token contains the hash of the cluster's root
+//! certificate and a secret.
+//!
+//! The text is `SWMTKN-1-`, the root's SHA-256 as 50 base-36 digits, a `-`, and 16 random bytes as 25 base-36 digits.
 
 use std::fmt;
 
@@ -9,7 +11,7 @@ use zeroize::Zeroizing;
 
 pub(crate) const PREFIX: &[u8] = b"SWMTKN-1-";
 const PIN_BYTES: usize = 32;
-/// The number of base-36 digits that a pin needs: 36^50 is the first power above 2^256.
+/// The number of base-36 digits for the root certificate's SHA-256 hash: 36^50 is the first power of 36 above 2^256.
 const PIN_DIGITS: usize = 50;
 const SECRET_BYTES: usize = 16;
 /// The number of base-36 digits that a secret needs: 36^25 is the first power above 2^128.
@@ -47,8 +49,8 @@ impl fmt::Display for RootPin {
 #[error("invalid join token: copy the whole token that `wardroom swarm join-token` shows, starting with `SWMTKN-1-`")]
 pub struct TokenError;
 
-/// Admits machines to the cluster. Everybody who has the token can join, so it has no `Debug` and no `Clone`, and is
-/// wiped on drop.
+/// A token with which a machine can join the cluster. Anybody who has it can join, so it implements neither `Debug` nor
+/// `Clone`, and is wiped on drop.
 pub struct JoinToken {
     pin: RootPin,
     secret: SecretBytes,
@@ -89,7 +91,7 @@ impl JoinToken {
     /// Formats the token as ASCII text. Anybody who has the text can join, so show it only to operators who may add
     /// machines, and drop it soon.
     pub fn text(&self) -> SecretBytes {
-        // Allocate once, because a growing vector leaves copies behind.
+        // Allocate the full size at once. A vector that grows leaves unwiped copies of the token in freed memory.
         let mut text = vec![0; TEXT_BYTES];
         let (prefix, tail) = text.split_at_mut(PREFIX.len());
         prefix.copy_from_slice(PREFIX);
@@ -99,7 +101,8 @@ impl JoinToken {
         SecretBytes::new(text)
     }
 
-    /// Returns the digest of the root that a manager's certificate must lead to before the token is sent to it.
+    /// Returns the hash of the cluster's root certificate. Before the token is sent to a manager, the manager's
+    /// certificate chain must be verified against this root.
     pub fn pin(&self) -> RootPin {
         self.pin
     }

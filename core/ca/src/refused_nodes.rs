@@ -1,6 +1,7 @@
-//! Keeps the set of removed nodes, which are refused although their certificates are still valid. Clients check it in
-//! the handshake. Servers check it on every message instead, so that open connections end as well, and the removed node
-//! is told why it is refused.
+//! Keeps the set of removed nodes, which must be refused although their certificates are still valid.
+//!
+//! A client checks the server against this set during the TLS handshake. A server instead checks the client on every
+//! request. That way it also refuses connections that are already open, and can tell a removed node why it is refused.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock};

@@ -17,8 +17,10 @@ use crate::key::{key_pair, new_key};
 
 /// How long a root certificate is valid: 20 years.
 pub(crate) const ROOT_LIFETIME: Duration = Duration::from_secs(630_720_000);
-/// Prefix of every root's name. The first digits of its key id follow, so that a certificate's root can be found by
-/// name, even after many root rotations.
+/// The prefix of every root certificate's common name.
+///
+/// The first digits of the root's key id are appended, so that each root has a different name and a certificate's
+/// issuer can be found by name after a root rotation.
 const ROOT_NAME: &str = "wardroom-ca";
 const KEY_ID_DIGITS: usize = 16;
 
@@ -108,8 +110,11 @@ impl Root {
         &self.key
     }
 
-    /// Returns a certificate (PEM) with the name and key of `next`, signed by this root. Through it, clients that trust
-    /// only this root accept certificates from `next`. It is valid as long as `next`, but not longer than this root.
+    /// Lets this root vouch for the root that replaces it. Returns a certificate (PEM) with the name and key of `next`,
+    /// signed by this root.
+    ///
+    /// With it, clients that trust only this root also accept certificates that `next` has issued. It is valid only
+    /// while both roots are.
     pub fn cross_sign(&self, next: &Self) -> Result<String, IssueError> {
         let current = &self.info;
         let successor = &next.info;
@@ -119,7 +124,8 @@ impl Root {
             return Err(IssueError::OtherCluster { expected, found });
         }
 
-        // Both dates from `base_params` are replaced, so that the certificate is valid only while both roots are.
+        // The time (0) and the lifetime passed to `base_params` do not matter. Both dates are replaced below, so that
+        // the certificate is valid only while both roots are.
         let mut params = with_ca_rights(base_params(&successor.cluster_id, &successor.common_name, 0, ROOT_LIFETIME)?);
         params.not_before = date_from_ms(successor.certificate.not_before_ms.max(current.certificate.not_before_ms))?;
         params.not_after = date_from_ms(successor.certificate.not_after_ms.min(current.certificate.not_after_ms))?;
@@ -145,8 +151,8 @@ impl Root {
     }
 }
 
-/// Allows a certificate to issue others. The path length is not limited, because every root rotation makes chains
-/// longer.
+/// Marks a certificate as a CA, so that it can issue other certificates. No limit is set on the length of chains below
+/// it, because every root rotation adds a cross-signed certificate to the chain.
 fn with_ca_rights(mut params: CertificateParams) -> CertificateParams {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -8,7 +8,8 @@ use crate::join_token::{JoinToken, PREFIX, TAIL_BYTES, TokenError};
 
 const RUNNER_PREFIX: &[u8] = b"wardroom-runner-1-";
 const IDENTITY_PREFIX: &[u8] = b"wardroom-ci-1-";
-/// Separates the addresses. GitLab can mask a variable with this character in its logs, but not one with a comma.
+/// Separates the managers' addresses in a token. It is not a comma, because GitLab cannot mask a CI variable in its job
+/// logs if the value contains one.
 const SEPARATOR: &str = "~";
 /// The whitespace and quotes that may end up around a token when it is copied.
 const PADDING: &[u8] = b" \t\r\n\"'`";
@@ -26,13 +27,15 @@ pub enum RunnerTokenError {
     Damaged,
 }
 
-/// Admits a short-lived worker. Whoever has it gets the secrets that it allows, so it has no `Debug` and no `Clone`,
-/// and is wiped on drop.
+/// A token with which a short-lived worker, such as a CI job, joins the cluster to fetch secrets.
+///
+/// Anybody who has it can read those secrets, so it implements neither `Debug` nor `Clone`, and is wiped on drop.
 pub struct RunnerToken {
     /// The managers' TLS addresses as `host:port`. There is at least one.
     pub managers: Vec<String>,
     pub join: JoinToken,
-    /// Whether a CI job must also send its identity token. In that case, the runner token alone is not a secret.
+    /// Whether a CI job must also prove who it is, with the identity token that its CI system gives it. If so, this
+    /// token is useless on its own and need not be kept secret.
     pub needs_identity: bool,
 }
 

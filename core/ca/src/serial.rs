@@ -1,5 +1,7 @@
-//! Creates and reads the serial numbers of certificates. A serial number consists of a marker byte, an index of the
-//! replicated state, and a digest.
+//! Creates and reads the serial numbers of certificates.
+//!
+//! A serial number consists of a marker byte, the Raft index at which the issuer looked up the holder's role, and a
+//! hash of the request.
 
 use rcgen::{PublicKeyData, SerialNumber};
 use sha2::{Digest, Sha256};
@@ -12,8 +14,10 @@ const MARK: u8 = 1;
 /// The most bytes that a serial number may have (RFC 5280).
 const BYTES: usize = 20;
 
-/// Builds a certificate's serial number. It uses a digest of the request instead of random bytes, so that certificates
-/// for the same key get different numbers, but simulations stay reproducible.
+/// Builds a certificate's serial number from `state_index` and a hash of the request and the key.
+///
+/// The hash gives each certificate a different number, even if the key is the same. Random bytes would do that too, but
+/// would make simulations irreproducible.
 pub(crate) fn new(request: &IssueRequest<'_>, key: &impl PublicKeyData, state_index: u64) -> SerialNumber {
     let mut digest = Sha256::new();
     digest.update(key.subject_public_key_info());
@@ -29,7 +33,7 @@ pub(crate) fn new(request: &IssueRequest<'_>, key: &impl PublicKeyData, state_in
     SerialNumber::from(serial)
 }
 
-/// Returns the index of the replicated state that a serial number contains, or 0 if it has none.
+/// Extracts the Raft index that `new` has stored in a serial number. Returns 0 if the serial number has none.
 pub(crate) fn state_index(serial: &[u8]) -> u64 {
     if serial.len() == BYTES
         && let [MARK, after_mark @ ..] = serial

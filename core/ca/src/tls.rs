@@ -34,7 +34,8 @@ const ALPN: &[u8] = b"h2";
 /// The verified identity and certificate of a peer.
 pub type Peer = (Identity, CertificateInfo);
 
-/// The node that must answer a connection. Only managers listen, so both variants mean a manager.
+/// Which node a client expects at the other end of a connection. In either case it must be a manager, because only
+/// managers accept connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExpectPeer {
     /// The node with this id.
@@ -109,8 +110,10 @@ impl NodeTls {
         self.0.trust.replace(roots_pem)
     }
 
-    /// Returns the set of removed nodes, which this node does not connect to. A server checks the set before each call
-    /// instead of in the handshake, so that a removed node is told why it is refused.
+    /// Returns the set of removed nodes. This node refuses to connect to any of them.
+    ///
+    /// The handshake of an incoming connection does not check this set. The server checks it for each request instead,
+    /// so that it can tell a removed node why it is refused.
     pub fn refused(&self) -> &RefusedNodes {
         &self.0.refused
     }
@@ -213,7 +216,8 @@ fn server_config(
     trust: &Arc<Trust>,
     credentials: &Arc<CurrentCredentials>,
 ) -> Arc<ServerConfig> {
-    // The handshake accepts even removed nodes, so that their first call can tell them why they are refused.
+    // Use an empty set of refused nodes, so that even a removed node can finish the handshake. Its first request is
+    // then refused with an explanation, which a failed handshake could not give.
     let verifier =
         PeerVerifier { trust: Arc::clone(trust), refused: RefusedNodes::default(), node_id: None, role: None };
     let time = Arc::new(ClockTime(Arc::clone(clock)));

@@ -17,7 +17,10 @@ use crate::handshake_error::PeerRefusal;
 use crate::identity::{Identity, IdentityError, Role};
 use crate::refused_nodes::RefusedNodes;
 
-/// The cluster's roots: one, or several while a new root replaces an old one. They can be replaced between handshakes.
+/// The root certificates that this node trusts.
+///
+/// Normally there is one, but there are several while a new root replaces an old one. The set can be replaced at any
+/// time, which affects later handshakes.
 #[derive(Debug)]
 pub(crate) struct Trust {
     pub(crate) cluster_id: String,
@@ -160,7 +163,8 @@ macro_rules! check_signatures {
 }
 pub(crate) use check_signatures;
 
-/// Verifies the peer of one outgoing connection, or the peers of all accepted ones.
+/// Verifies a peer's certificate during a TLS handshake. Each outgoing connection has its own verifier, which knows the
+/// expected peer. All incoming connections share one.
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
     pub(crate) trust: Arc<Trust>,
@@ -215,14 +219,14 @@ impl ServerCertVerifier for PeerVerifier {
 }
 
 impl ClientCertVerifier for PeerVerifier {
-    /// A client certificate is optional, because a joining machine has none yet. The services decide what such a client
-    /// may do.
+    /// Returns `false`, because a machine that is joining the cluster has no certificate yet. The API services decide
+    /// what a client without a certificate may do.
     fn client_auth_mandatory(&self) -> bool {
         false
     }
 
-    /// Sends no hints, because a root's name would tell strangers which cluster this is, and a node has only one
-    /// certificate anyway.
+    /// Tells clients nothing about which CAs this server accepts. A root's name would reveal to strangers which cluster
+    /// this is, and clients do not need the hint, because each has only one certificate.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

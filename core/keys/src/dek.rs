@@ -10,7 +10,8 @@ use crate::random::Random;
 pub struct Dek {
     pub(crate) key: Key,
     pub(crate) epoch: u32,
-    /// The number of the cluster-wide DEK rotation that created this key, or 0 if none did.
+    /// The number of the cluster-wide DEK rotation that created this key, or 0 if it was not created by such a
+    /// rotation.
     pub(crate) rotation_order: u64,
     pub(crate) created_at_ms: i64,
 }
@@ -53,7 +54,8 @@ impl Dek {
     }
 }
 
-/// Encrypts the records of one log segment, and links them in a chain of MACs, so that none can be removed or moved.
+/// Encrypts the records of one log segment. It also links them in a chain of MACs, so that removing a record from the
+/// middle or reordering records is detected.
 pub struct SegmentCipher {
     record: Key,
     chain: Key,

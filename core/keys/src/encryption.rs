@@ -40,10 +40,12 @@ pub struct Encrypted {
     pub fingerprint: [u8; 32],
 }
 
-/// A decrypted value with its receipt key. It is kept only for one delivery to a worker.
+/// A decrypted secret value, with the key that a worker needs to confirm its delivery. Keep it only for one delivery to
+/// a worker.
 pub struct Decrypted {
     pub value: SecretBytes,
-    /// The receipt key. The worker computes [`receipt_digest`] with it, to show that it has the value.
+    /// The key for the worker's receipt. The worker computes [`receipt_digest`] of its file with this key, to prove
+    /// that the file has the right content.
     pub digest_key: SecretBytes,
 }
 
@@ -126,7 +128,8 @@ impl MasterKey {
         }
     }
 
-    /// Decrypts a value, and derives its receipt key. Keep both only during one delivery.
+    /// Decrypts a secret value, and derives the key with which a worker confirms its delivery. Drop the result as soon
+    /// as the value has been sent.
     pub fn decrypt(
         &self,
         context: &ValueContext<'_>,
@@ -146,14 +149,16 @@ impl MasterKey {
         Ok(Decrypted { value, digest_key: derive_receipt_key(data_key, context) })
     }
 
-    /// Computes a fingerprint that shows whether two versions of one secret have the same value, and nothing else.
+    /// Computes a keyed hash of `value`. Two versions of the same secret have the same fingerprint if their values are
+    /// equal, but the fingerprint does not reveal the value.
     pub fn fingerprint(&self, cluster: &str, secret: &str, value: &SecretBytes) -> [u8; 32] {
         let parts: [&[u8]; 2] = [cluster.as_bytes(), secret.as_bytes()];
         let key = subkey(self.0.bytes(), &bind("wardroom/fingerprint/v1", &parts));
         mac(key.as_ref(), &[value.expose()])
     }
 
-    /// Encrypts a secret that one manager sends to another, so that no plaintext remains in the connection's buffers.
+    /// Encrypts secret data that one manager forwards to another. The connection uses TLS anyway, but its buffers are
+    /// never wiped, and would keep the plaintext in memory.
     pub fn encrypt_forwarded(&self, random: &dyn Random, cluster: &str, plain: &SecretBytes) -> Vec<u8> {
         let aad = bind("wardroom/forwarded/v1", &[cluster.as_bytes()]);
         encrypt_with_random_nonce(&self.wrap_key(cluster), random, &aad, plain.expose())
@@ -217,7 +222,8 @@ impl MasterKey {
         self.0.bytes()
     }
 
-    /// Derives the key that encrypts on behalf of the master key, which is never used with the cipher directly.
+    /// Derives the key that actually encrypts whatever is "encrypted under the master key". The master key itself is
+    /// only used to derive other keys.
     fn wrap_key(&self, cluster: &str) -> Zeroizing<[u8; 32]> {
         subkey(self.0.bytes(), &bind("wardroom/sealing-wrap/v1", &[cluster.as_bytes()]))
     }

@@ -1,9 +1,11 @@
 //! Defines failpoints: named points in the code at which a test can make the process abort or panic, or can bring back
 //! a fixed bug. Failpoints do nothing in release builds.
 //!
-//! A build with debug assertions aborts at the point that the environment variable `WARDROOM_FAILPOINT` names. With
-//! `NAME%20` it panics there instead, at random about every 20th time. A test in the same process can set a closure for
-//! a point, for example one that copies the disk at that moment.
+//! A build with debug assertions aborts at the failpoint named in the environment variable `WARDROOM_FAILPOINT`.
+//!
+//! If the variable is set to `NAME%20`, it panics instead, with a chance of 1 in 20 each time the point is reached. A
+//! test in the same process can also register a closure for a point, for example one that copies the disk at that
+//! moment.
 
 /// Marks the failpoint `name`, and runs whatever a test has set for it.
 #[inline]
@@ -14,7 +16,8 @@ pub fn reach(name: &str) {
     let _ = name;
 }
 
-/// Returns whether a test wants the fixed bug at the failpoint `name` back. That never happens in a release build.
+/// Returns whether a test has asked to reintroduce the old bug called `name`, in order to check that the tests catch
+/// it. This is the version for release builds, which always returns `false`.
 #[cfg(not(debug_assertions))]
 pub const fn is_planted(_name: &str) -> bool {
     false

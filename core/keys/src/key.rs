@@ -44,7 +44,7 @@ impl Key {
         self.bytes().ct_eq(other.bytes()).into()
     }
 
-    /// Returns how well the memory that holds this key is protected.
+    /// Returns what kind of memory holds this key: ordinary, locked against swapping, or `memfd_secret`.
     pub(crate) fn memory(&self) -> KeyMemory {
         self.0.memory()
     }

@@ -1,5 +1,7 @@
-//! Encrypts a manager's TLS key under its DEK. The file records the epoch of that DEK, so the keyring and the node key
-//! need not change in one step: a rotation keeps both DEKs until both files are replaced.
+//! Encrypts a manager's TLS key under its data-encryption key (DEK).
+//!
+//! The encrypted file records which DEK it needs. The keyring and the TLS key therefore need not be replaced in one
+//! atomic step: during a DEK rotation, the keyring keeps both DEKs until the TLS key has been encrypted again.
 
 use thiserror::Error;
 use zeroize::Zeroizing;

@@ -6,10 +6,11 @@ const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 
 /// Generates `length` characters of `[A-Za-z0-9]`, each equally likely.
 pub fn password(random: &dyn Random, length: usize) -> SecretBytes {
-    // 256 is not a multiple of 62. Bytes from this limit on are skipped, because they would favor the first letters.
+    // A random byte picks a character by `byte % 62`. Because 256 is not a multiple of 62, bytes of 248 and above would
+    // make the first eight characters more likely, so they are skipped.
     const UNBIASED_LIMIT: u8 = 62 * 4;
 
-    // Allocate once, because a growing vector leaves copies behind.
+    // Allocate the full size at once. A vector that grows leaves unwiped copies of the password in freed memory.
     let mut characters = Vec::with_capacity(length);
     while characters.len() < length {
         for &byte in random_block(random).expose() {

@@ -15,7 +15,7 @@ pub fn encode(label: &str, bytes: &[u8]) -> SecretBytes {
     STANDARD.encode_slice(bytes, &mut base64_text).expect("four characters for every three bytes");
 
     let markers_len = 2 * label.len() + "-----BEGIN -----\n-----END -----\n".len();
-    // Allocate the right size once, so that no partial copy is left behind.
+    // Allocate the full size at once. A vector that grows leaves unwiped copies of the key in freed memory.
     let mut text = Vec::with_capacity(markers_len + base64_text.len() + base64_text.len().div_ceil(LINE_LEN));
     for part in ["-----BEGIN ", label, "-----\n"] {
         text.extend_from_slice(part.as_bytes());

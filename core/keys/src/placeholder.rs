@@ -22,12 +22,13 @@ pub enum Placeholder {
     },
 }
 
-/// The markers by which one kind of placeholder is recognized.
+/// The byte sequences by which one kind of placeholder is recognized, such as `op://` for a reference to 1Password.
 struct Pattern {
     kind: Placeholder,
-    /// Markers that count only at the start of a value, because they can be ordinary text inside a file.
+    /// Byte sequences that identify the placeholder only at the very start of a value. Further inside, they could be
+    /// ordinary text.
     prefixes: &'static [&'static [u8]],
-    /// Markers that count at the start of any word in the value.
+    /// Strings that identify the placeholder wherever a word in the value starts with them.
     anywhere: &'static [&'static str],
 }
 
@@ -50,8 +51,10 @@ const fn reference(store: &'static str) -> Placeholder {
     Placeholder::Reference { store }
 }
 
-/// How a PGP message starts: with ASCII armor, or with the binary packet that holds its key. The packets are those for
-/// a passphrase, for Curve25519, and for RSA keys of the three usual sizes.
+/// The byte sequences with which an encrypted PGP message can start.
+///
+/// The first is the ASCII armor. The others begin the binary packet with the encrypted session key: for a passphrase,
+/// for Curve25519, and for RSA keys of the three usual sizes.
 const PGP: &[&[u8]] = &[
     b"-----BEGIN PGP MESSAGE-----",
     b"\x8c\x0d\x04",
@@ -60,7 +63,7 @@ const PGP: &[&[u8]] = &[
     b"\x85\x01\x8c\x03",
     b"\x85\x02\x0c\x03",
 ];
-/// The references of `vals`, a tool that fetches values from various secret stores.
+/// The prefixes of secret references in the syntax of `vals`, a tool that fetches values from various secret stores.
 const VALS: &[&str] = &["ref+vault://", "ref+aws", "ref+azure", "ref+gcp", "ref+k8s://", "ref+sops://"];
 const AGE: &[&[u8]] = &[b"age-encryption.org/", b"-----BEGIN AGE ENC"];
 const AWS: &[&[u8]] = &[b"arn:aws:secretsmanager:", b"arn:aws:ssm:"];
@@ -138,7 +141,8 @@ fn starts_with_marker(value: &[u8], marker: &[u8]) -> bool {
         return false;
     };
     if marker.ends_with(b":") {
-        // A name or a path must follow, so that neither a YAML key nor the address `vault:8200` matches.
+        // After a marker such as `vault:`, require a name or a path. Otherwise the YAML key `vault:` and the address
+        // `vault:8200` would be mistaken for references.
         return next.is_ascii_alphabetic() || *next == b'/';
     }
     true

@@ -18,7 +18,7 @@ pub enum KeyMemory {
     Secret,
 }
 
-/// Returns the protection that a new key gets in this process.
+/// Returns what kind of memory a new key gets in this process: ordinary, locked against swapping, or `memfd_secret`.
 pub fn key_memory() -> KeyMemory {
     crate::protected_memory::KeySlot::new().memory()
 }
@@ -42,8 +42,10 @@ pub fn forbid_tracing() -> io::Result<()> {
 
 /// Locks all current and future memory of this process against swapping, and returns whether that succeeded.
 ///
-/// Nothing is locked if `RLIMIT_MEMLOCK` applies, because all allocations would fail once that limit is reached. The
-/// pages that hold keys are locked separately in any case.
+/// If `RLIMIT_MEMLOCK` limits this process, it locks nothing and returns `false`, because all allocations would fail
+/// once the process had grown to that limit.
+///
+/// The pages that hold keys are locked separately in any case.
 pub fn lock_all_memory() -> bool {
     let is_unlimited = getrlimit(Resource::Memlock).current.is_none() || may_lock_without_limit();
     if !is_unlimited {

@@ -64,7 +64,7 @@ impl Drop for KeySlot {
     }
 }
 
-/// The address of a slot, and how its memory is protected.
+/// The address of the 32 bytes for one key, and how that memory is protected.
 #[derive(Clone, Copy)]
 struct SlotLocation {
     address: NonNull<[u8; 32]>,

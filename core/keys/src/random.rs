@@ -1,4 +1,5 @@
-//! Defines the `Random` trait. Its seeded implementation lets a test replay a whole cluster.
+//! Defines the `Random` trait, the source of all random bytes. Tests use an implementation with a fixed seed, so that
+//! they can repeat a whole cluster's behavior exactly.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -37,7 +37,8 @@ fn decode_utf16(bytes: &[u8]) -> Option<SecretBytes> {
     let to_code_unit: fn([u8; 2]) -> u16 = if is_little_endian { u16::from_le_bytes } else { u16::from_be_bytes };
     let (pairs, odd_byte) = bytes[2..].as_chunks::<2>();
 
-    // Two bytes become at most three, so the buffer is never reallocated and leaves no copy behind.
+    // Two bytes of UTF-16 become at most three bytes of UTF-8. With this capacity the vector never grows, which would
+    // leave an unwiped copy of the text in freed memory.
     let mut text = Vec::with_capacity(bytes.len() / 2 * 3);
     let mut is_valid = odd_byte.is_empty();
     for character in char::decode_utf16(pairs.iter().map(|pair| to_code_unit(*pair))) {
@@ -47,7 +48,7 @@ fn decode_utf16(bytes: &[u8]) -> Option<SecretBytes> {
         }
     }
 
-    // Wrap the text first, so that it is also wiped if it is invalid.
+    // Wrap the text in `SecretBytes` before checking `is_valid`, so that invalid text is wiped as well.
     let text = SecretBytes::new(text);
     if is_valid { Some(text) } else { None }
 }

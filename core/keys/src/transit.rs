@@ -16,7 +16,8 @@ use crate::key::Key;
 use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
 
-/// The length of the receipt key, which precedes the value in the plaintext.
+/// The length of the key with which a worker confirms a delivery. In each message's plaintext, this key comes before
+/// the secret value.
 const RECEIPT_KEY_LEN: usize = 32;
 
 /// Why a stream cannot transfer values.
@@ -60,8 +61,10 @@ impl TransitOffer {
         Ok(TransitDecryptor { keys: KeyChain(chain_key) })
     }
 
-    /// Derives the stream's first chain key from the X25519 secret shared with `peer`. All arguments are public keys,
-    /// and `peer` is whichever of `sender` and `receiver` belongs to the other end.
+    /// Performs the X25519 key agreement with the other end's public key `peer`, and derives the key from which all of
+    /// the stream's message keys follow.
+    ///
+    /// `sender` and `receiver` are the public keys of the two ends, so `peer` is the same as one of them.
     fn agree_on_chain_key(&self, peer: &[u8; 32], sender: &[u8; 32], receiver: &[u8; 32]) -> Result<Key, TransitError> {
         let shared = Zeroizing::new(x25519(*self.secret.bytes(), *peer));
         // A public key of low order results in a shared secret of all zeros, which anybody could guess.

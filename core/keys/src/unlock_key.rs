@@ -57,7 +57,7 @@ impl UnlockKey {
 
 /// Returns `prefix` followed by `bytes` in unpadded base64.
 pub(crate) fn encode_with_prefix(prefix: &str, bytes: &[u8]) -> SecretBytes {
-    // Allocate once, because a growing vector leaves copies behind.
+    // Allocate the full size at once. A vector that grows leaves unwiped copies of the key in freed memory.
     let mut text = vec![0; prefix.len() + (bytes.len() * 4).div_ceil(3)];
     text[..prefix.len()].copy_from_slice(prefix.as_bytes());
     STANDARD_NO_PAD.encode_slice(bytes, &mut text[prefix.len()..]).expect("four characters for every three bytes");

@@ -1,4 +1,4 @@
-//! Saves the keyring to a disk, and leaves no byte of the previous one behind.
+//! Saves a manager's keyring to a disk, and overwrites the previous keyring so that old keys cannot be recovered.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ const BYTES_MAX: u64 = 64 << 10;
 pub struct DiskKeyring {
     disk: Arc<dyn Disk>,
     path: String,
-    /// The path of the temporary file. During a save it holds the new keyring, and after the exchange the old one.
+    /// The path of the temporary file. A save writes the new keyring there, and then swaps it with the real file, after
+    /// which it holds the old keyring until it is wiped.
     temporary: String,
 }
 
@@ -33,12 +34,16 @@ impl DiskKeyring {
         Ok(bytes.map(SecretBytes::new))
     }
 
-    /// Replaces the keyring. On return the new keyring is durable, and the previous bytes are overwritten with zeros.
-    /// After an error or a crash, the file contains one of the two, and the call may be repeated.
+    /// Replaces the keyring file. On return the new keyring is durable, and the old one has been overwritten with
+    /// zeros.
+    ///
+    /// After an error or a crash, the file contains either the old keyring or the new one, and the call may be
+    /// repeated.
     pub fn save(&self, bytes: &SecretBytes) -> io::Result<()> {
         self.wipe_temporary_file()?;
         let file = self.disk.create(&self.temporary)?;
-        // Make the directory entry durable first, so that a crash never leaves keys in a file that cannot be found.
+        // Sync the directory before writing any keys. Otherwise a crash could lose the file's name, and leave the keys
+        // in disk blocks that we can no longer find and wipe.
         self.sync_directory()?;
         file.write_at(0, bytes.expose())?;
         file.sync()?;
@@ -75,8 +80,8 @@ impl DiskKeyring {
         let Some(file) = none_if_not_found(self.disk.open(&self.temporary))? else {
             return Ok(());
         };
-        // First make a pending exchange durable. Otherwise a crash could undo it, and the wiped file would become the
-        // keyring again.
+        // If a save has just swapped this file with the keyring, make that swap durable first. Otherwise a crash could
+        // undo the swap, and the file that we are about to wipe would be the keyring again.
         self.sync_directory()?;
         wipe(&*file)?;
         self.disk.unlink(&self.temporary)?;

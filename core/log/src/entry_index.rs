@@ -16,21 +16,25 @@ use crate::stats::{LogStats, SyncTimes};
 /// not durable yet, because Raft must be able to read an entry while it is being written.
 #[derive(Default)]
 pub(crate) struct EntryIndex {
-    /// The marks as last submitted, which may be newer than the durable ones in `Log::marks`.
+    /// The latest vote, commit mark and purge that were submitted. They may not be on the disk yet, unlike those in
+    /// `Log::marks`.
     pub(crate) marks: Marks,
     /// All entries that were neither purged nor truncated, in ascending order of their index.
     entries: VecDeque<Slot>,
-    /// The cached payloads. They belong to the last elements of `entries`, in the same order.
+    /// The payloads of the newest entries, as a cache. If there are N payloads, they belong to the last N elements of
+    /// `entries`, in the same order.
     payloads: VecDeque<CachedPayload>,
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
     pub(crate) cache_limit: usize,
     cached_bytes: usize,
-    /// The id that was given to the most recently staged record.
+    /// A counter that gives each submitted record an id. It holds the id of the most recent one.
     last_write_id: u64,
     pub(crate) stats: LogStats,
     pub(crate) epoch_usage: Vec<EpochUsage>,
-    /// Whether the disk was too full to create the next segment ahead of time. The end of the current segment is then
-    /// reserved for votes and purges.
+    /// Whether the disk was too full to create the next segment ahead of time.
+    ///
+    /// While this is set, Raft entries may not use the last part of the current segment, so that votes and purges can
+    /// still be written.
     pub(crate) is_low_on_space: bool,
     /// The number of bytes that are still available for entries in the current segment.
     pub(crate) current_segment_space: u64,
@@ -41,7 +45,7 @@ pub(crate) struct EntryIndex {
     pub(crate) poisoned: Option<LogError>,
 }
 
-/// What the index stores for one live entry. It should stay small, because there are thousands of them.
+/// What the in-memory index stores for one Raft entry. Keep this type small, because there are thousands of entries.
 pub(crate) struct Slot {
     pub(crate) index: u64,
     pub(crate) term: u64,
@@ -50,7 +54,8 @@ pub(crate) struct Slot {
 }
 
 struct CachedPayload {
-    /// Identifies the write that stored this payload, because an index can be written again after a truncation.
+    /// The id of the write that submitted this payload. The Raft index alone would not identify it, because the same
+    /// index can be written again after a truncation.
     write_id: u64,
     payload: Arc<[u8]>,
 }
@@ -62,7 +67,7 @@ pub(crate) struct RecordPosition {
     pub(crate) offset: u32,
     /// The length of the record on disk, including its head and tag.
     pub(crate) len: u32,
-    /// The end of the chain just before this record.
+    /// The state of the log's MAC chain just before this record. It is needed to decrypt and authenticate the record.
     pub(crate) before: ChainPosition,
 }
 
@@ -130,7 +135,8 @@ impl EntryIndex {
         }
 
         let purged_index = self.marks.purged.as_ref().map(|purged| purged.index);
-        // The highest index that is in use after the records checked so far. `None` compares less than any index.
+        // Track the highest Raft index in use, as it will be after each record. `None` means that there is no entry,
+        // and compares less than any index.
         let mut last_index = self.last_index().max(purged_index);
         for record in records {
             frame::check_len(record)?;

@@ -34,8 +34,8 @@ pub enum LogError {
     Closed,
 }
 
-/// The advice in errors about damaged data. It refers to the manual, because the right steps depend on whether other
-/// managers still have the data.
+/// The advice at the end of every error about damaged data. It only points to the manual, because the right steps
+/// depend on whether other managers still have the data.
 pub(crate) const RECOVERY_HINT: &str = "keep the state directory, and follow `wardroom help recovery`";
 
 /// What is wrong at one offset of a segment.

@@ -1,5 +1,8 @@
-//! Encrypts each record into a frame, which is its form on disk, and chains it to all records before it. A frame
-//! consists of an unencrypted head, the ciphertext and the tag.
+//! Encrypts each record into a frame, which is the record's form on disk: an unencrypted head, the ciphertext and the
+//! authentication tag.
+//!
+//! Each frame also depends on a chain of MACs over all earlier records, so that a record cannot be removed from the
+//! middle of the log, or moved, without being noticed.
 
 use wardroom_keys::{NONCE_LEN, Random, TAG_LEN};
 
@@ -16,11 +19,14 @@ pub(crate) const HEAD_LEN: usize = BOUND_LEN + NONCE_LEN;
 pub(crate) const FRAME_OVERHEAD: usize = HEAD_LEN + TAG_LEN;
 /// The largest valid value of a frame's length field. It is checked before any memory is allocated.
 pub(crate) const LEN_MAX: usize = 16 << 20;
-/// The bit in `kind` that marks the first record of a batch. Recovery uses it to tell an unfinished last batch from
-/// damage to an earlier one.
+/// The bit in a frame's `kind` byte that marks the first record of a batch.
+///
+/// Recovery uses it when it finds an invalid record. If another batch starts after that record, the cause cannot be an
+/// interrupted last write, so the log is damaged.
 pub(crate) const BATCH_START: u8 = 0x80;
 
-/// The state of the chain after a record. The next record is encrypted and authenticated with it.
+/// A position in the chain of MACs that links all records of the log. The next record is encrypted and authenticated
+/// with these values, so it is valid only at this position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChainPosition {
     /// The sequence number of the last record. The next record gets `seq + 1`.
@@ -34,7 +40,7 @@ pub(crate) struct DecryptedFrame {
     pub(crate) plaintext: Vec<u8>,
     /// The length of the whole frame on disk.
     pub(crate) len: usize,
-    /// The state of the chain after this record.
+    /// The position in the log's MAC chain after this record, which is needed to decrypt the next one.
     pub(crate) chain_end: ChainPosition,
 }
 
@@ -108,7 +114,8 @@ pub(crate) fn decrypt(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition
     })
 }
 
-/// Returns whether `bytes` would be exactly the record that follows `chain_end` if their length field were corrected.
+/// Returns whether `bytes` are one complete and authentic record whose only fault is a wrong length field. `chain_end`
+/// is the position in the MAC chain after the previous record.
 pub(crate) fn is_intact_except_length(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition) -> bool {
     let Some(len) = bytes.len().checked_sub(HEAD_LEN) else { return false };
     let Ok(len) = u32::try_from(len) else { return false };

@@ -39,8 +39,10 @@ pub use snapshot::{SNAPSHOT_FORMAT, SnapshotReader, Snapshots};
 pub use stats::LogStats;
 pub use writer::{Spawn, WriteCallback, Writer};
 
-/// The cluster and the node that a disk belongs to. Both ids are bound into every key and record, and have 1 to 190
-/// bytes.
+/// The cluster and the node that a disk belongs to. Each id has 1 to 190 bytes.
+///
+/// Both ids go into the derivation of the keys and into each record's authenticated data, so files from another node
+/// cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: String,

@@ -48,11 +48,12 @@ pub struct Log {
     /// The offset in the current segment at which the next record is written.
     pub(crate) write_offset: u64,
     pub(crate) chain_end: ChainPosition,
-    /// The marks that are durable.
+    /// The latest vote, commit mark and purge that have been written to the disk.
     pub(crate) marks: Marks,
     /// The file for the next segment, if it has been created ahead of time.
     pub(crate) next_segment: Option<PreparedSegment>,
-    /// The number of batches to wait before the next attempt to create a segment on a full disk.
+    /// How many more batches to write before trying again to create the next segment ahead of time. This avoids trying
+    /// after every batch while the disk is full.
     pub(crate) batches_until_retry: u32,
     /// Whether the duration of syncs is measured. It is off in simulations, which must not depend on real time.
     pub(crate) measures_syncs: bool,
@@ -69,7 +70,8 @@ pub(crate) struct StoredSegment {
 }
 
 impl StoredSegment {
-    /// Updates `max_index` after `record` has been written to the log.
+    /// Updates this segment's `max_index` after `record` has been written to the log. An entry raises it, and a
+    /// truncation may lower it.
     fn update_max_index(&mut self, record: &Record) {
         match record {
             Record::Entry { index, .. } => self.max_index = self.max_index.max(Some(*index)),
@@ -122,8 +124,10 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the records durable with one write and one sync, and returns the position of each. If a write or sync
-    /// fails, the log is poisoned. After [`LogError::NoSpace`], nothing was written and the log remains usable.
+    /// Makes the records durable with one write and one sync, and returns the position of each.
+    ///
+    /// If the write or the sync fails, the log is poisoned, which means that all later writes fail too. The exception
+    /// is [`LogError::NoSpace`], after which nothing was written and the log remains usable.
     pub(crate) fn write(&mut self, records: &[&Record]) -> Result<Vec<RecordPosition>, LogError> {
         if let Some(error) = &self.poisoned {
             return Err(error.clone());
@@ -133,13 +137,14 @@ impl Log {
         }
         self.ensure_space(records)?;
 
-        // A new segment starts with a copy of the marks, so that older segments can be removed.
+        // The first batch of a segment starts with a copy of the latest vote, commit mark and purge. Older segments can
+        // then be removed without losing them.
         let marks = if self.is_segment_empty() { self.marks.records() } else { Vec::new() };
         let marks_and_records = marks.iter().chain(records.iter().copied());
         let plaintexts = marks_and_records.map(|record| (record.kind(), record.encode(self.keep_from(record))));
         let batch = self.encrypt_batch(plaintexts);
         let mut positions = self.write_batch(batch)?;
-        // The caller needs only the positions of its own records.
+        // Drop the positions of those copies, so that the result has one position for each of `records`.
         positions.drain(..marks.len());
 
         for record in records {
@@ -220,8 +225,10 @@ impl Log {
         batch
     }
 
-    /// Handles a failed write of `len` bytes, and returns the error to report. The log is poisoned, unless the disk was
-    /// full and reading back shows that nothing was written.
+    /// Handles a failed write of `len` bytes, and returns the error to report.
+    ///
+    /// Normally, all later writes fail as well, because part of the batch may be on the disk. But if the disk was full,
+    /// and reading back shows that nothing was written, the log remains usable.
     fn handle_write_error(&mut self, segment: &Segment, len: usize, error: io::Error) -> LogError {
         let mut bytes_on_disk = vec![0; len];
         let nothing_was_written = is_no_space(&error)
@@ -241,7 +248,8 @@ impl Log {
         error
     }
 
-    /// Recomputes the sizes and the free space that readers see. Call it after a segment was added or removed.
+    /// Recomputes the log's size and free space, and publishes them to readers. Call it after a segment was added or
+    /// removed.
     pub(crate) fn update_segment_stats(&self) {
         let mut index = self.index.lock();
         index.stats.segments = self.segments.len() as u64;
@@ -258,7 +266,8 @@ impl Log {
     }
 }
 
-/// Returns how many bytes after `offset` a segment has for entries, not counting the reserve at its end.
+/// Returns how many bytes a segment has left for Raft entries after `offset`. This excludes the last part of the
+/// segment, which is reserved for votes and purges on a full disk.
 fn space_for_entries(segment_size: u64, offset: u64) -> u64 {
     segment_size.saturating_sub(offset + reserved_bytes(segment_size))
 }

@@ -62,7 +62,8 @@ impl LogReader {
         Some((index.first_index()?, index.last_index()?))
     }
 
-    /// Returns the pairs of a term and its first live index for the newest `max_terms` terms, oldest first.
+    /// Returns `(term, index)` for the first entry that the log still has of each Raft term. Only the newest
+    /// `max_terms` terms are included, and they are sorted oldest first.
     pub fn term_starts(&self, max_terms: usize) -> Vec<(u64, u64)> {
         let mut starts: Vec<_> =
             self.lock().term_starts().take(max_terms).map(|slot| (slot.term, slot.index)).collect();
@@ -98,16 +99,21 @@ impl LogReader {
         matches!(self.lock().poisoned, Some(LogError::Poisoned { .. }))
     }
 
-    /// If the disk is too full for another segment, returns how many bytes are still available for entries, including
-    /// their overhead. An append that does not fit closes the log. Returns `None` if the disk is not known to be full.
+    /// If the disk is too full for another segment, returns how many more bytes of entries fit into the current one.
+    /// Returns `None` if the disk is not known to be full.
+    ///
+    /// Each entry also needs space for its frame's head and tag. If an append does not fit, the log accepts no further
+    /// writes.
     pub fn space_left_on_full_disk(&self) -> Option<u64> {
         let index = self.lock();
         if index.is_low_on_space { Some(index.current_segment_space) } else { None }
     }
 
-    /// Returns the size of the largest append, including overhead, that fits into an existing segment. A larger append
-    /// needs a new segment, and [`Writer::probe_disk_space`](crate::Writer::probe_disk_space) finds out whether the
-    /// disk has space for one.
+    /// Returns how many bytes, including the overhead of each record, can be appended at once without needing more disk
+    /// space.
+    ///
+    /// A larger append needs a new segment file. [`Writer::probe_disk_space`](crate::Writer::probe_disk_space) finds
+    /// out whether the disk has space for one.
     pub fn preallocated_space(&self) -> u64 {
         let index = self.lock();
         index.current_segment_space.max(index.next_segment_space)

@@ -30,15 +30,18 @@ pub(crate) const ENTRY: u8 = 2;
 pub(crate) const TRUNCATE: u8 = 3;
 pub(crate) const PURGE: u8 = 4;
 pub(crate) const COMMITTED: u8 = 5;
-/// The kind of record that stores the number of the oldest segment that is still needed. The log writes it on its own
-/// when it switches to a new DEK.
+/// The kind of a "keep" record, which stores the number of the oldest segment that is still needed.
+///
+/// Callers never submit one. The log writes it when it switches to a new DEK, so that segments under the old DEK can be
+/// removed.
 pub(crate) const KEEP: u8 = 6;
 
 /// The content of a decrypted record.
 pub(crate) struct Decoded {
-    /// The caller's record, or `None` for a keep record, which only the log itself uses.
+    /// The record that a caller of the log submitted. It is `None` for a record of the kind `KEEP`, which the log
+    /// writes for its own use.
     pub(crate) record: Option<Record>,
-    /// The number of the oldest segment that is still needed. Only purge and keep records have it.
+    /// The number of the oldest segment that is still needed. Only records of the kinds `PURGE` and `KEEP` contain it.
     pub(crate) keep_from: Option<u64>,
 }
 
@@ -141,7 +144,8 @@ impl Marks {
         self.keep_from = self.keep_from.max(segment);
     }
 
-    /// Returns the marks as the records with which a new segment starts.
+    /// Returns the latest vote, purge and commit mark as records, so that they can be copied to the start of a new
+    /// segment.
     pub(crate) fn records(&self) -> Vec<Record> {
         let mut records = Vec::new();
         if let Some(vote) = &self.vote {

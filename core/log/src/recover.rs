@@ -21,8 +21,8 @@ use crate::torn_write::{Expected, Tail, classify_tail};
 /// The largest segment file that is read into memory. Real segments are far smaller.
 const SEGMENT_BYTES_MAX: u64 = 256 << 20;
 
-/// The first segment is small, so that a new manager starts in milliseconds. The next segments are created ahead of
-/// time.
+/// The size of a new log's first segment. It is small, because a new manager has to wait while it is filled with zeros.
+/// Later segments are created ahead of time.
 const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The location of an unfinished batch that recovery has overwritten with zeros. The batch was never acknowledged.
@@ -125,8 +125,9 @@ impl Log {
                 break;
             }
             if let Some(torn) = torn_batch {
-                // A segment is started only after all batches of the previous one are durable. So an unfinished batch
-                // before this segment is damage, and not the result of a crash.
+                // The previous segment ends with an incomplete batch, yet another segment follows it. A crash cannot
+                // cause that, because a segment is started only after all earlier batches are durable. So the log is
+                // damaged.
                 return Err(torn.segment.damaged(self.write_offset, Damage::RecordsMissing));
             }
             let torn_end = self.replay(&on_disk, is_first)?;
@@ -155,8 +156,11 @@ impl Log {
         Ok(SegmentOnDisk { number, file, bytes })
     }
 
-    /// Handles a last file without a header, which was prepared for the next segment. Anything but zeros in it is
-    /// damage, because a header is synced before any record is written.
+    /// Handles a last segment file that has no header, because it was created ahead of time and never used. The file
+    /// becomes the next segment if it has the right size, and is removed otherwise.
+    ///
+    /// It must contain only zeros. A header is synced before any record is written, so records without a header mean
+    /// that the file is damaged.
     fn reuse_or_remove_prepared(&mut self, on_disk: &SegmentOnDisk) -> Result<(), RecoverError> {
         if !is_zero(&on_disk.bytes) {
             return Err(on_disk.damaged(0, Damage::NoHeader));
@@ -212,7 +216,10 @@ impl Log {
         }
     }
 
-    /// Authenticates a segment's header, checks that it continues the previous segment, and advances the chain to it.
+    /// Opens a segment during recovery: authenticates its header, and checks that no records are missing between the
+    /// previous segment and this one.
+    ///
+    /// It also moves `chain_end` to the start of this segment, so that its first record can be decrypted.
     fn open_segment(&mut self, on_disk: &SegmentOnDisk, is_first: bool) -> Result<Arc<Segment>, RecoverError> {
         let header_bytes = on_disk.header().ok_or_else(|| on_disk.damaged(0, Damage::NoHeader))?;
         let header = Header::decode(header_bytes, on_disk.number, &self.identity)?;
@@ -226,7 +233,8 @@ impl Log {
             return Err(on_disk.damaged(0, Damage::HeaderNotAuthentic));
         };
         if header.size != size {
-            // A power cut cannot be the cause, because a file is synced at its full size before it gets a header.
+            // The file's size differs from that in its header. This is damage and not the result of a power cut,
+            // because a file is synced at its full size before it gets a header.
             return Err(on_disk.damaged(header.size.min(size), Damage::ChangedSize));
         }
 
@@ -250,7 +258,8 @@ impl Log {
         self.index.lock().last_index().is_some_and(|last| index <= last)
     }
 
-    /// Updates the marks, the segments and the index with a record that was read from the disk.
+    /// Updates the log's in-memory state with a record that recovery has read from the disk, as if the record had just
+    /// been written.
     fn apply_recovered(&mut self, decoded: &Decoded, position: RecordPosition) {
         if let Some(current) = self.segments.back_mut() {
             current.records += 1;

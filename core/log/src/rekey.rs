@@ -34,7 +34,8 @@ impl Log {
     /// Switches the log to the keyring's newest DEK by starting a new segment, unless the current segment already uses
     /// that DEK. Older segments without live entries are removed at once, and the others after a purge.
     ///
-    /// This costs one write and one sync each for the header and for the marks. It is safe to repeat after a crash.
+    /// This costs two writes and two syncs: one for the new segment's header, and one for its first records. It is safe
+    /// to repeat after a crash.
     pub fn start_segment_under_new_key(&mut self) -> Result<Rekeyed, LogError> {
         if let Some(error) = &self.poisoned {
             return Err(error.clone());
@@ -57,8 +58,11 @@ impl Log {
         Ok(Rekeyed { epoch, last_index_under_old_key: old_segments.filter_map(|stored| stored.max_index).max() })
     }
 
-    /// Writes a copy of the marks, followed by a keep record, which allows older segments to be removed. The marks come
-    /// first, so that a crash cannot leave the keep record without them.
+    /// Writes a record that says which segment is the oldest one still needed, so that older segments can be removed.
+    ///
+    /// The latest vote, commit mark and purge may exist only in those older segments, so they are copied too. The
+    /// copies come first in the batch. Otherwise a crash could leave the permission to remove the segments on the disk,
+    /// but not the copies.
     fn write_keep_batch(&mut self) -> Result<(), LogError> {
         let batch_len = self.keep_batch_len();
         if self.write_offset + batch_len > self.current().segment.size {

@@ -1,5 +1,7 @@
-//! Defines segments, the files of the log. A segment is filled with zeros before use. It starts with an authenticated
-//! header, which identifies its cluster and node and continues the chain of the previous segment.
+//! Defines segments, the files of the log. A segment is filled with zeros before use.
+//!
+//! It starts with an authenticated header, which names its cluster and node. The header also contains the last value of
+//! the previous segment's MAC chain, so that missing records are noticed.
 
 use std::sync::Arc;
 
@@ -39,7 +41,8 @@ pub(crate) struct Header {
     pub(crate) number: u64,
     pub(crate) first_seq: u64,
     pub(crate) id: [u8; 16],
-    /// The chain value after the last record of the previous segment; zeros in the first segment.
+    /// The value of the log's MAC chain after the last record of the previous segment. It is all zeros in the first
+    /// segment.
     pub(crate) chain_before: [u8; 32],
     /// The size of the whole segment file in bytes.
     pub(crate) size: u64,
@@ -66,7 +69,8 @@ impl Segment {
 }
 
 impl Header {
-    /// Returns the header's bytes, and its MAC, which starts the segment's chain.
+    /// Returns the header's bytes and its MAC. The MAC is also the first value of the chain that links the segment's
+    /// records.
     pub(crate) fn encode(&self, identity: &Identity, cipher: &SegmentCipher) -> ([u8; HEADER_LEN], [u8; 32]) {
         let mut out = [0; HEADER_LEN];
         out[..8].copy_from_slice(MAGIC);

@@ -13,9 +13,11 @@ use crate::segment::{HEADER_LEN, Header, SEGMENTS, Segment};
 /// How many batches are written before the log tries again to prepare a segment, if an attempt has failed.
 const RETRY_AFTER_BATCHES: u32 = 64;
 
-/// A durable file for the next segment, which has no header yet. It is filled with zeros ahead of time, so that later
-/// syncs change no metadata, an unfinished write is recognizable, and a full disk is noticed before any record is
-/// accepted.
+/// A file for the next segment that has been filled with zeros and synced, but has no header yet.
+///
+/// Writing the zeros ahead of time has three benefits. Later syncs need not update the file's metadata. A write that a
+/// crash interrupted can be recognized by the zeros that remain. And a full disk is noticed before any record is
+/// accepted for the segment.
 pub(crate) struct PreparedSegment {
     pub(crate) number: u64,
     pub(crate) size: u64,
@@ -39,11 +41,12 @@ impl Log {
     /// Starts a new segment unless the records fit into the current one.
     pub(crate) fn ensure_space(&mut self, records: &[&Record]) -> Result<(), LogError> {
         let batch_len: u64 = records.iter().copied().map(frame_len).sum();
-        // The first batch of a segment is preceded by a copy of the marks.
+        // The first batch of a segment also needs space for a copy of the latest vote, commit mark and purge.
         let marks_len: u64 = self.marks.records().iter().map(frame_len).sum();
         let write_len = if self.is_segment_empty() { marks_len + batch_len } else { batch_len };
 
-        // While the disk is full, entries must leave the end of the segment free for votes and purges.
+        // If the disk is too full for another segment, Raft entries must leave the end of this one free. Votes and
+        // purges can then still be written, and a purge is what frees disk space.
         let segment_size = self.current().segment.size;
         let has_entries = records.iter().any(|record| matches!(record, Record::Entry { .. }));
         let is_low_on_space = self.index.lock().is_low_on_space;
@@ -72,8 +75,8 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the error to report when the file for a segment could not be created, and remembers if the disk was
-    /// full. The log is not poisoned, because its existing segments are unchanged.
+    /// Returns the error to report when the file for a new segment could not be created, and notes if the cause was a
+    /// full disk. The log remains usable, because its existing segments are unchanged.
     fn handle_prepare_error(&self, segment: u64, error: io::Error) -> LogError {
         if is_no_space(&error) {
             self.index.lock().is_low_on_space = true;
@@ -133,7 +136,8 @@ impl Log {
         let number = self.current().segment.number + 1;
         let prepared = prepare_segment(&*self.disk, number, self.options.segment_bytes);
         self.batches_until_retry = RETRY_AFTER_BATCHES;
-        // Other errors are ignored here. If they persist, they are reported when the segment is needed.
+        // Only a full disk matters here. Any other error is ignored for now; if it persists, it is reported when a
+        // write needs the segment.
         self.index.lock().is_low_on_space = prepared.as_ref().is_err_and(is_no_space);
         self.next_segment = prepared.ok();
         self.update_segment_stats();
@@ -152,8 +156,10 @@ impl Log {
 
     /// Deletes the segments before the oldest one that is still needed, but never the current segment.
     ///
-    /// A segment stays in the list until its removal is durable, so that its DEK is not destroyed while the file could
-    /// reappear after a crash. After a failure, the removal is tried again after the next batch.
+    /// A segment stays in `self.segments` until its deletion has been synced.
+    ///
+    /// Until then, the file could reappear after a crash, so its DEK must not be destroyed. If a deletion fails, it is
+    /// tried again after the next batch.
     pub(crate) fn remove_unneeded_segments(&mut self) {
         let mut removed_numbers = Vec::new();
         let older_segments = self.segments.iter().take(self.segments.len() - 1);
@@ -173,8 +179,8 @@ impl Log {
         self.update_segment_stats();
     }
 
-    /// For a purge, returns the number of the oldest segment that is still needed afterwards. Returns 0 for any other
-    /// record, because only a purge makes segments unnecessary.
+    /// If `record` is a purge, returns the number of the oldest segment that is still needed after it. For any other
+    /// record, returns 0, which means that it releases no segments.
     pub(crate) fn keep_from(&self, record: &Record) -> u64 {
         let Record::PurgeUpTo(purged) = record else { return 0 };
         self.oldest_needed_segment(Some(purged)).max(self.marks.keep_from)

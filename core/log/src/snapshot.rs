@@ -23,13 +23,14 @@ const FILE_BYTES_MAX: u64 = 16 << 30;
 const CHUNK_LEN: usize = 4 << 10;
 /// The length of a chunk's plaintext in formats 1 and 2.
 const OLD_CHUNK_LEN: usize = 64 << 10;
-/// How many bytes are written to the file at once, and how many a reader returns at once.
+/// The size of the buffers in which a snapshot is written to its file and returned to a reader. It is a multiple of the
+/// size of an encrypted chunk's plaintext.
 const PIECE_LEN: usize = 64 << 10;
 /// A generous estimate of the space that a snapshot needs for its header and its metadata.
 const HEADER_AND_META_BYTES: u64 = 64 << 10;
 /// The length of the header's fields before the cluster id and the node id.
 const FIXED_HEADER_LEN: usize = 38;
-/// The length of a header whose two ids are as long as their length bytes allow.
+/// The size of the longest possible header, in which the cluster id and the node id have 255 bytes each.
 const HEADER_BYTES_MAX: usize = FIXED_HEADER_LEN + 2 * (1 + 255);
 
 /// The snapshots of one manager, under `snapshots/` of its disk. There is only one, except during a save.
@@ -59,6 +60,7 @@ impl Snapshots {
         if !has_valid_id_lengths(&identity) {
             return Err(SnapshotError::BadIdentity);
         }
+        // The errors here are not about a particular snapshot, so they have the number 0.
         disk.create_dir(FILES.dir).map_err(io_error("opening", 0))?;
         let snapshots = Self { disk, identity, keyring, random };
         snapshots.remove_stale_files().map_err(io_error("opening", 0))?;
@@ -75,7 +77,8 @@ impl Snapshots {
             return Ok(());
         }
 
-        // Make the name of the newest snapshot durable first, so that a crash cannot leave the disk without any.
+        // The newest snapshot may only just have been renamed into place. Make that durable before removing the older
+        // ones, so that a crash cannot leave the disk without any snapshot.
         self.disk.sync_dir(FILES.dir)?;
         for name in &stale_names {
             remove_if_exists(&*self.disk, &format!("{}/{name}", FILES.dir))?;
@@ -100,8 +103,8 @@ impl Snapshots {
         })
         .map_err(io_error("storing", number))?;
 
-        // The save has succeeded even if an older snapshot cannot be removed. The next save tries again, and until then
-        // `epochs` reports its DEK as in use.
+        // Ignore a failure to remove the older snapshot, because the new one is saved. The next save tries again. Until
+        // then, `epochs` reports that the older snapshot's DEK is still needed.
         let _ = self.remove_stale_files();
         Ok(data_len)
     }
@@ -110,6 +113,7 @@ impl Snapshots {
     /// that size, because a file system may report more free space than can really be used.
     pub fn has_space_for(&self, bytes: u64) -> bool {
         let probe_path = format!("{}/room.tmp", FILES.dir);
+        // The extra 1/64 of the size leaves room for the authentication tag of each chunk.
         let result = self.write_probe_file(&probe_path, bytes + bytes / 64 + HEADER_AND_META_BYTES);
         // If the file cannot be removed here, the next save removes it.
         let _ = self.disk.unlink(&probe_path);
@@ -213,7 +217,8 @@ impl Snapshots {
         let SnapshotHeader { format, epoch, id } = self.parse_header(number, &header_bytes)?;
         let dek = self.keyring.dek_for_epoch(epoch).ok_or(SnapshotError::KeyGone { number, epoch })?;
 
-        // Encoding the header again also checks that it has the same number as the file's name.
+        // The header is authenticated with every chunk. Build it from the number in the file's name and compare, which
+        // detects a snapshot file that was renamed.
         let header = self.encode_header(number, format, epoch, id);
         if !header_bytes.starts_with(&header) {
             return Err(damaged_snapshot(number));
@@ -259,7 +264,7 @@ struct SnapshotWriter<'a> {
     file_offset: u64,
     /// The plaintext of the chunk that is being filled.
     chunk: Vec<u8>,
-    /// The number of that chunk.
+    /// The number of the chunk that is being filled, counted from 0.
     counter: u32,
 }
 
@@ -335,7 +340,8 @@ impl SnapshotReader {
         let data_start = 4 + u64::from(meta_len);
         let meta = chunks.read(4..data_start)?;
 
-        // Decrypting the last chunk proves that the file was not truncated.
+        // The last chunk is encrypted with a flag that marks it as the last. So if the file was truncated, decrypting
+        // what is now its last chunk fails.
         chunks.decrypt(chunks.count() - 1)?;
 
         // Since format 2, the plaintext ends with the length of the data. Format 1 ends with the data itself.
@@ -372,7 +378,8 @@ impl Iterator for SnapshotReader {
 
     fn next(&mut self) -> Option<Self::Item> {
         while !self.unread.is_empty() {
-            // A piece ends at a chunk boundary, so that no chunk is decrypted twice.
+            // End this read at a multiple of `PIECE_LEN`, which is also a chunk boundary. The next read then need not
+            // decrypt the same chunk again.
             let start = self.unread.start;
             let end = (start + 1).next_multiple_of(PIECE_LEN as u64).min(self.unread.end);
             self.unread.start = end;
@@ -407,7 +414,8 @@ struct Chunks {
 }
 
 impl Chunks {
-    /// Returns the number of chunks in the file. It is at least 1, so that a file without chunks fails to decrypt.
+    /// Returns the number of chunks in the file. It is at least 1, so that a file that was cut off after its header is
+    /// reported as damaged instead of being read as empty.
     fn count(&self) -> u64 {
         self.ciphertext_len().div_ceil(self.chunk_len + TAG_LEN as u64).max(1)
     }

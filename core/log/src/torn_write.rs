@@ -10,14 +10,17 @@ use crate::record::{KEEP, VOTE};
 use crate::segment::is_zero;
 
 const SECTOR: usize = 512;
-/// The number of consecutive zeros that shows that the data has ended. Ciphertext practically never has such a run.
+/// How many zero bytes in a row are taken to mean that the written data has ended. Ciphertext practically never
+/// contains that many.
 const ZERO_RUN_LEN: usize = 12;
 /// The offset in a record's head at which the length field ends.
 const LENGTH_END: usize = 4;
 /// The offset in a record's head at which the sequence number ends.
 const SEQ_END: usize = 17;
-/// How far ahead a sequence number may be to count as that of a later record, and not as random bytes. It is far more
-/// than the number of records in a batch.
+/// When scanning raw bytes for the heads of later records, a sequence number counts as real only if it is less than
+/// this far ahead of the expected one.
+///
+/// Anything else is taken as random ciphertext. No batch has nearly this many records.
 const BATCH_SEQS_MAX: u64 = 1 << 24;
 
 /// What follows the last valid record of the last segment.
@@ -53,7 +56,8 @@ pub(crate) fn classify_tail(
     let trailing_zeros = tail.iter().rev().take_while(|byte| **byte == 0).count();
     let data_end = bytes.len() - trailing_zeros;
 
-    // A torn batch lacks at least one sector. It reaches to the end of the data, or as far as its first record claims.
+    // If a power cut interrupted this batch, at least one of its sectors must be unwritten. Look for one up to the last
+    // nonzero byte, or up to the end of the first record according to its length field, whichever is further.
     let claimed_len = read_length_field(tail).map(|len| HEAD_LEN + len);
     let batch_end = match claimed_len {
         Some(len) => (start + len).max(data_end).min(bytes.len()),
@@ -63,14 +67,17 @@ pub(crate) fn classify_tail(
         return Tail::Damaged;
     }
 
-    // The head of a record may end with zeros, so the search for heads extends a little beyond the data.
+    // Search the remaining bytes for the heads of other records. A head's sequence number may end with zero bytes, so
+    // include a few bytes after the last nonzero one.
     let data = &bytes[start..(data_end + SEQ_END).min(bytes.len())];
     let reliable_len = if is_length_field_written(bytes, start) { claimed_len } else { None };
     if has_unexpected_record(data, reliable_len, expected) {
         return Tail::Damaged;
     }
 
-    // A complete record with a damaged length field can look torn. It may end with a few zeros, so try each such end.
+    // A complete record with a damaged length field can look like an interrupted write. To rule that out, check whether
+    // the bytes decrypt with a corrected length. The record may happen to end with a few zeros, so try each possible
+    // end.
     let mut possible_ends = data_end..(data_end + ZERO_RUN_LEN).min(bytes.len());
     if is_sector_written(bytes, start) && possible_ends.any(is_record_up_to) {
         return Tail::Damaged;
@@ -97,8 +104,10 @@ fn is_length_field_written(bytes: &[u8], offset: usize) -> bool {
     is_sector_written(bytes, offset) && (is_in_one_sector || is_sector_written(bytes, second_sector))
 }
 
-/// Returns whether a sector in `from..to` was never written. Such a sector is all zeros, although the data before it
-/// reaches right up to it. Zeros after the end of the data do not count, even if a damaged length field includes them.
+/// Returns whether a disk sector in `from..to` was never written.
+///
+/// Such a sector is all zeros, although the data before it runs right up to its start. If the data ends earlier, the
+/// zeros after it are just unused space, even if a damaged length field claims that they belong to a record.
 fn has_missing_sector(bytes: &[u8], from: usize, to: usize) -> bool {
     let mut offset = from;
     let mut data_continues = true;
@@ -116,9 +125,12 @@ fn has_missing_sector(bytes: &[u8], from: usize, to: usize) -> bool {
     false
 }
 
-/// Returns whether `data`, which starts with the invalid record, contains the head of a record that rules out a torn
-/// write. That is either the start of a later batch, which is written only after this batch is durable, or the next
-/// record at another offset than `first_record_len`.
+/// Searches the bytes from an invalid record onwards for evidence of damage, as opposed to an interrupted write.
+/// Returns `true` if it finds either of two things.
+///
+/// One is the head of a record that starts a later batch, because a batch is written only after the previous one is
+/// durable. The other is the head of the very next record at an offset other than `first_record_len`, which means that
+/// the invalid record's length field was changed.
 fn has_unexpected_record(data: &[u8], first_record_len: Option<usize>, expected: &Expected) -> bool {
     let epoch = expected.epoch.to_le_bytes();
     for (offset, head) in data.windows(SEQ_END).enumerate() {

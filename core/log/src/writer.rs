@@ -43,7 +43,8 @@ enum Message {
 /// A record that readers can already see, but that is not durable yet.
 struct StagedRecord {
     record: Record,
-    /// The id that the index assigned to the record when it was staged.
+    /// The id that `EntryIndex::stage` returned for this record. It is passed back to the index once the record is
+    /// durable.
     write_id: u64,
 }
 
@@ -149,8 +150,9 @@ async fn run(mut log: Log, mut messages: mpsc::UnboundedReceiver<Message>) {
     log.maintain_segments();
     let mut delay = Duration::ZERO;
     while let Some(first) = messages.recv().await {
-        // A simulated disk makes data durable at once. Half of its delay is spent before the write, so that a simulated
-        // crash can lose records that other nodes have already received.
+        // A simulated disk syncs instantly, so the writer sleeps to imitate a real one. It sleeps half of the time
+        // before the write. A simulated crash during that time loses records that other nodes may already have
+        // received, as a real crash can.
         sleep_if_simulated(delay / 2).await;
         let batch = collect_batch(first, &mut messages);
         let result = commit(&mut log, &batch.records);
@@ -176,7 +178,8 @@ async fn run(mut log: Log, mut messages: mpsc::UnboundedReceiver<Message>) {
     }
 }
 
-/// Waits for the delay of a simulated disk. The delay of a real disk is zero, and its thread has no timer.
+/// Sleeps for the delay that a simulated disk has asked for. A real disk's delay is zero, and then `sleep` must not be
+/// called at all, because the writer's own thread has no tokio timer.
 async fn sleep_if_simulated(delay: Duration) {
     if !delay.is_zero() {
         tokio::time::sleep(delay).await;
@@ -209,7 +212,8 @@ fn collect_batch(first: Message, messages: &mut mpsc::UnboundedReceiver<Message>
     }
 }
 
-/// Makes the staged records durable, and records their positions in the index. Any failure poisons the log.
+/// Writes and syncs the submitted records, and stores their positions in the index. After any failure, all later writes
+/// fail too.
 fn commit(log: &mut Log, staged_records: &[StagedRecord]) -> Result<(), LogError> {
     let records: Vec<&Record> = staged_records.iter().map(|staged| &staged.record).collect();
     let result = log.write(&records);
@@ -224,7 +228,8 @@ fn commit(log: &mut Log, staged_records: &[StagedRecord]) -> Result<(), LogError
             Ok(())
         }
         Err(error) => {
-            // Readers have already seen records that will never be durable, so no record may follow them.
+            // Readers have already seen these records, but they will never be on the disk. Writing later records would
+            // leave a gap in the log, so make all further writes fail.
             let poison = error.to_poisoned();
             index.poisoned.get_or_insert(poison.clone());
             drop(index);

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// Says that the secret of a file record was removed. `Display` writes the stored message.
+/// The message that a file record gets when its secret is removed, so that the secret's name is not lost. `Display`
+/// writes the stored text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SecretRemoved<'a> {
     pub name: &'a str,

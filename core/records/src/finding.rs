@@ -34,7 +34,8 @@ impl Severity {
     }
 }
 
-/// The finding about a removed operator who could read values that are still current. `Display` writes the stored text.
+/// A warning that a removed operator was able to read secret values that have not been rotated since. `Display` writes
+/// the stored text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FormerAccess<'a> {
     pub operator: &'a str,

@@ -34,7 +34,8 @@ impl fmt::Display for NodeMessage {
     }
 }
 
-/// The hostname that clients see for the node of a runner. `Display` writes it as `OPERATOR on MACHINE`.
+/// The hostname that clients see for a runner, which is a short-lived worker such as a CI job. `Display` writes it as
+/// `OPERATOR on MACHINE`, for example `deploy on build-1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunnerHostname<'a> {
     pub operator: &'a str,

@@ -1,4 +1,4 @@
-//! Defines those checks in the plan of a rotation that clients need to recognize.
+//! Defines the warnings about a new value that clients need to recognize in the plan (the preview) of a rotation.
 
 use std::fmt;
 
@@ -7,14 +7,16 @@ const DEPLOYED_BEFORE: &str = "the value was deployed before, in version ";
 const NOT_COMPARABLE: &str = "the value cannot be compared with the deleted version ";
 const NEW_VALUE: &str = "the new value ";
 
-/// What a plan has found out about the new value of a secret. `Display` writes the text of the check.
+/// A problem with the new value of a secret, found while a rotation was being planned. `Display` writes the text that
+/// appears in the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueCheck<'a> {
-    /// This earlier version had the same value.
+    /// The earlier version with this number had the same value.
     UsedBefore { version: u32 },
-    /// On a Docker Swarm: the stack's file contains a value that was already deployed earlier, as this version.
+    /// On a Docker Swarm: the file that a stack reads the secret from contains an old value, which was already deployed
+    /// as `version`.
     DeployedBefore { version: u32 },
-    /// On a Docker Swarm: the value cannot be compared with the one that was last deployed from the stack's file,
+    /// On a Docker Swarm: it is unknown whether the stack's file has changed since it was last deployed as `version`,
     /// because that version was deleted.
     NotComparable { version: u32 },
     /// Anything else that is wrong with the value. The text continues a sentence that begins with "the new value".

@@ -5,15 +5,17 @@ use std::fmt;
 /// Why a rotation is waiting or has failed. `Display` writes the stored message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RotationMessage<'a> {
-    /// Tasks of the service cannot get the new version, because its update is paused.
+    /// The service's tasks cannot get the new version, because a rolling update of the service is paused.
     UpdatePaused {
         service: &'a str,
     },
-    /// Tasks of the service have not read the new version, and cannot be replaced, because its update is paused.
+    /// The service's tasks have not read the new version, so they would have to be replaced. That cannot happen while
+    /// the service's rolling update is paused.
     ReadersPaused {
         service: &'a str,
     },
-    /// The service that syncs a Docker Swarm has no running task.
+    /// The new version cannot reach a Docker Swarm, because the service that copies secrets into it has no running
+    /// task.
     SwarmNotSynced {
         service: &'a str,
     },

@@ -5,11 +5,13 @@ use std::fmt;
 const REMOVED: &str = " (removed)";
 const STUCK: &str = "the way back is stuck";
 
-/// A node that had a container with a value when it went down or was removed. `Display` writes the stored entry.
+/// A Docker Swarm node that may still hold a secret value, because it ran a container with that value when it went down
+/// or was removed. `Display` writes the stored text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostSwarmNode<'a> {
     pub hostname: &'a str,
-    /// Whether the node was removed from the Swarm. It never returns, even if a new node gets the same hostname.
+    /// Whether the node was removed from the Swarm, as opposed to being down. A removed node never returns: a new node
+    /// with the same hostname is a different machine.
     pub is_removed: bool,
 }
 

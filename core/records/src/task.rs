@@ -10,12 +10,12 @@ const SYNCING: &str = "syncing";
 /// which `Display` writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaskActivity<'a> {
-    /// The task's files are about to change, or its reload hook is running. The task does not count as healthy
-    /// meanwhile, because the hook may still fail.
+    /// The task's secret files are about to change, or its reload hook is running. The task does not count as healthy
+    /// during this time, because the hook may still fail.
     Reloading,
     /// A task of `wardroom run` has confirmed that its program works with the task's current files.
     Reloaded,
-    /// A task of the swarm executor is copying its files into a Docker Swarm, whose tasks do not use them yet.
+    /// The task is copying its secrets into a Docker Swarm, and the Swarm's containers do not use the new versions yet.
     /// `waits_for` explains the delay to people, and may be empty.
     Syncing { waits_for: &'a str },
 }

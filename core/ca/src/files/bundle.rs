@@ -129,7 +129,8 @@ impl Bundle {
         let mut name = String::new();
         let mut managers = Vec::new();
         let mut headings_seen = 0;
-        // The lines below each heading. Those of the last section are not collected, to avoid a copy of the key.
+        // Collect the lines below each heading. The last section is skipped, because it holds the private key, and a
+        // copy in a `String` would not be wiped.
         let mut sections = [const { String::new() }; HEADINGS.len()];
 
         for line in text.split(|&byte| byte == b'\n') {
@@ -140,7 +141,8 @@ impl Bundle {
             } else if headings_seen == 0 {
                 return Err(BundleFault::First);
             } else if heading.is_some() {
-                // Report the heading that was expected instead, or the last one if none was.
+                // This heading is repeated or out of order. Name the heading that should have come here, or the last
+                // one if all have been seen.
                 return Err(BundleFault::Heading(HEADINGS.get(headings_seen).unwrap_or(&KEY)));
             } else if headings_seen < HEADINGS.len() {
                 sections[headings_seen - 1].extend([&*line, "\n"]);

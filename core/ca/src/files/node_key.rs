@@ -23,7 +23,7 @@ pub(crate) const CLEAR: &str = "key.der";
 pub(crate) const ENCRYPTED: &str = "key.sealed";
 const EXPOSED: &str = "key.exposed";
 
-/// The form in which a key is stored.
+/// Whether a node's private key is stored on disk encrypted or unencrypted.
 #[derive(Clone, Copy)]
 pub enum KeyStorage<'a> {
     /// Unencrypted PKCS#8 DER that only its owner may read. Workers and managers without autolock use this form.
@@ -48,7 +48,7 @@ impl KeyStorage<'_> {
         }
     }
 
-    /// Returns the name of the key file in the form that is not this one.
+    /// Returns the name of the unencrypted key file if this storage is encrypted, and the other way around.
     fn other_file_name(&self) -> &'static str {
         match self {
             Self::Clear => ENCRYPTED,
@@ -56,7 +56,8 @@ impl KeyStorage<'_> {
         }
     }
 
-    /// Returns whether the file at `path` contains `key` in this form.
+    /// Returns whether the file at `path` exists and contains `key`. The file is decrypted first if this storage is
+    /// encrypted.
     fn is_stored_at(&self, path: &Path, key: &SecretBytes) -> Result<bool, FilesError> {
         if !path.exists() {
             return Ok(false);
@@ -73,8 +74,10 @@ impl KeyStorage<'_> {
 }
 
 impl NodeFiles {
-    /// Durably stores the node's key in the form that `storage` selects, unless it is already stored that way, and
-    /// erases the other form. `key` must belong to the saved certificate.
+    /// Converts the node's key file to encrypted or unencrypted storage, as `storage` selects, and erases the file of
+    /// the other kind. `key` must belong to the saved certificate.
+    ///
+    /// The key is not written again if it is already stored that way. The change is durable on return.
     pub fn store_key(dir: &Path, key: &SecretBytes, storage: &KeyStorage<'_>) -> Result<(), FilesError> {
         let certificate_pem = read_text(&dir.join(CERTIFICATE))?;
         if !storage.is_stored_at(&dir.join(storage.file_name()), key)? {
@@ -127,10 +130,11 @@ fn write_key_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     sync_parent_dir(path)
 }
 
-/// Erases the key files that are not in the form of `storage`. Call it after `key` has been stored in that form.
+/// Erases the unencrypted key files if `storage` is encrypted, and the encrypted ones otherwise. Call it after `key`
+/// has been saved as `storage` selects.
 ///
-/// If an erased file contains `key` unencrypted, the key is first marked as exposed. A mark for an earlier key is
-/// removed.
+/// If `key` was on the disk unencrypted until now, this first records that in `key.exposed`, so that the node later
+/// replaces the key. If `key.exposed` refers to an earlier key, it is removed.
 pub(crate) fn remove_other_form(
     dir: &Path,
     certificate_pem: &str,
@@ -156,9 +160,11 @@ pub(crate) fn remove_other_form(
     Ok(())
 }
 
-/// Finds the key that matches the certificate among the current and the staged key files of both forms. A matching
-/// staged key is made the current one, which finishes a change that a crash has interrupted. Without a keyring, only
-/// unencrypted keys can be read.
+/// Finds the private key that matches the certificate. It may be in the encrypted or the unencrypted key file, or in
+/// the `.new` file of either.
+///
+/// A matching `.new` file means that a crash interrupted a save, so this finishes the save by renaming that file.
+/// Without a keyring, only unencrypted keys can be read.
 pub(crate) fn find(
     dir: &Path,
     certificate_pem: &str,
@@ -210,15 +216,16 @@ fn read_key(path: &Path, name: &str, keyring: Option<&SharedKeyring>) -> Result<
     {
         dek
     } else {
-        // No DEK fits. Decrypting with the newest one fails with an error that explains why.
+        // The keyring does not have the DEK that the file needs, or the file is damaged. Try the newest DEK anyway,
+        // because that fails with an error that explains the problem.
         keyring.dek()
     };
     dek.decrypt_node_key(keyring.cluster(), keyring.node(), bytes.expose())
         .map_err(|source| FilesError::Decrypt { path: path.to_owned(), source })
 }
 
-/// Returns whether `key.exposed` marks the certificate's key as once stored unencrypted. If the certificate is
-/// unreadable, any mark counts.
+/// Returns whether the file `key.exposed` says that the certificate's key was once on the disk unencrypted. If the
+/// certificate cannot be parsed, it is enough that the file exists.
 fn is_marked_exposed(dir: &Path, certificate_pem: &str) -> Result<bool, FilesError> {
     let path = dir.join(EXPOSED);
     let marked_fingerprint = match fs::read_to_string(&path) {

@@ -26,11 +26,13 @@ pub struct KeyringFile {
     pub kek_check: [u8; 4],
     pub(crate) created_at_ms: i64,
     pub(crate) wrapped_master_key: [u8; WRAPPED_LEN],
-    /// The current DEK, followed by the pending one during a rotation.
+    /// The current DEK. During a DEK rotation, the new DEK follows it as a second element.
     pub(crate) deks: Vec<DekSlot>,
-    /// A MAC of the file under a key derived from the KEK. It ties the file to exactly one KEK.
+    /// A MAC of the file, under a key derived from the unlock key (KEK). It ensures that exactly one unlock key is
+    /// accepted for this file.
     pub(crate) commitment: [u8; COMMITMENT_LEN],
-    /// The unencrypted KEK, which the file contains only while autolock is off.
+    /// The unlock key (KEK) in unencrypted form. The file contains it only while autolock is off, so that the manager
+    /// can start on its own.
     pub(crate) clear_kek: Option<Arc<UnlockKey>>,
 }
 
@@ -136,7 +138,8 @@ impl KeyringFile {
         }
     }
 
-    /// Encodes the part of the file that the commitment covers: all fields except the commitment and the clear KEK.
+    /// Encodes the part of the file that its MAC (`commitment`) covers. That is every field except the MAC itself and
+    /// the unencrypted unlock key.
     pub(crate) fn committed_bytes(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&KEYRING_FORMAT.to_le_bytes());
@@ -160,7 +163,7 @@ impl KeyringFile {
         out
     }
 
-    /// Recomputes the commitment. Call it after every change to the file.
+    /// Recomputes the file's MAC, which is stored in `commitment`. Call it after every change to the file.
     pub(crate) fn update_commitment(&mut self, commitment_key: &[u8; 32]) {
         self.commitment = mac(commitment_key, &[b"kc", &self.committed_bytes()]);
     }
@@ -181,7 +184,8 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Consumes the next `N` bytes without copying them, which matters if they are a key.
+    /// Consumes the next `N` bytes and returns a reference to them. Use this for keys, because a copy would stay in
+    /// memory without being wiped.
     fn take_ref<const N: usize>(&mut self) -> Result<&'a [u8; N], KeyringError> {
         let (head, tail) = self.unread.split_first_chunk().ok_or(KeyringError::Damaged)?;
         self.unread = tail;

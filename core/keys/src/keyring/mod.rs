@@ -61,7 +61,7 @@ pub struct KeyStatus {
     pub dek_order: u64,
     /// The epoch of the new DEK, while a DEK rotation is in progress.
     pub pending_dek_epoch: Option<u32>,
-    /// The number of the cluster-wide rotation that is in progress.
+    /// The number of the cluster-wide DEK rotation that created the new DEK, while a rotation is in progress.
     pub pending_dek_order: Option<u64>,
     /// How well the memory that holds the keys is protected.
     pub memory: KeyMemory,
@@ -71,7 +71,8 @@ pub struct KeyStatus {
 pub struct Keyring {
     file: KeyringFile,
     kek: Arc<UnlockKey>,
-    /// The current DEK, followed by the pending one during a rotation. The file has them in the same order.
+    /// The current DEK. During a DEK rotation, the new DEK follows it as a second element. `file.deks` has the same
+    /// order.
     deks: Vec<Arc<Dek>>,
     master_key: Arc<MasterKey>,
 }
@@ -143,7 +144,7 @@ impl Keyring {
         &self.file.node
     }
 
-    /// Returns the DEK that encrypts new segments and snapshots. During a rotation, that is the pending DEK.
+    /// Returns the DEK that encrypts new segments and snapshots. During a rotation, that is the new DEK.
     pub fn dek(&self) -> Arc<Dek> {
         Arc::clone(self.deks.last().expect("a keyring has one or two DEKs"))
     }
@@ -198,8 +199,11 @@ impl Keyring {
         self.file.update_commitment(&commitment_key(&self.kek));
     }
 
-    /// Encrypts every key again under `kek`, which may be the same as before. Autolock is set in the same step, so that
-    /// a KEK that is meant for autolock is never written to the file. Save the keyring afterwards.
+    /// Encrypts all keys in the keyring under the unlock key `kek`, which may be the same as before. Save the keyring
+    /// afterwards.
+    ///
+    /// Autolock is set in the same step. With autolock off, the file contains the unlock key unencrypted, so doing this
+    /// in two steps could write a key to the disk that was meant to stay secret.
     pub fn rewrap(&mut self, random: &dyn Random, kek: &UnlockKey, kek_epoch: u32, autolock: bool) {
         self.kek = Arc::new(UnlockKey::copy_from(kek.bytes()));
         self.file.kek_epoch = kek_epoch;
@@ -211,8 +215,10 @@ impl Keyring {
     /// Starts a DEK rotation by adding a new DEK of the next epoch. The previous DEK is kept to decrypt existing files.
     /// Returns `false`, and changes nothing, if a rotation is already in progress.
     ///
-    /// `dek_order` is the number of the cluster-wide rotation, or that of the previous DEK if only this manager
-    /// rotates. Save the keyring before anything is written under the new key.
+    /// `dek_order` is stored with the new DEK, and is the number of the cluster-wide rotation that asked for it.
+    ///
+    /// If only this manager rotates, pass the number that the previous DEK has. Save the keyring before anything is
+    /// written under the new key.
     pub fn begin_dek_rotation(&mut self, random: &dyn Random, dek_order: u64, now_ms: i64) -> bool {
         if self.deks.len() > 1 {
             return false;
@@ -254,7 +260,8 @@ impl Keyring {
         }
     }
 
-    /// Updates the file: encrypts the master key and the DEKs under the KEK, and recomputes the commitment.
+    /// Encrypts the master key and the DEKs under the unlock key, stores the results in `self.file`, and recomputes its
+    /// MAC. Nothing is written to the disk.
     fn encrypt_keys(&mut self, random: &dyn Random) {
         let wrap_key = derive_wrap_key(&self.kek);
         self.file.wrapped_master_key =

@@ -1,5 +1,5 @@
-//! Shares a running manager's keyring between the log, the snapshots and the services. A change becomes visible to them
-//! only after it has been saved to disk.
+//! Shares a running manager's keyring between its log, its snapshots and its API services. They see a change of the
+//! keyring only after it has been saved to disk.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -51,7 +51,7 @@ impl SharedKeyring {
         &self.node
     }
 
-    /// Returns the DEK that encrypts new segments and snapshots. During a rotation, that is the pending DEK.
+    /// Returns the DEK that encrypts new segments and snapshots. During a rotation, that is the new DEK.
     pub fn dek(&self) -> Arc<Dek> {
         self.current().dek()
     }
@@ -77,14 +77,16 @@ impl SharedKeyring {
         self.current().status()
     }
 
-    /// Returns a copy of the keyring in its stored form. Use it instead of reading the file from the store, which may
-    /// be in the middle of a change.
+    /// Returns a copy of the keyring in its stored form, with encrypted keys. Use this instead of reading the keyring
+    /// file, which another thread may be replacing at that moment.
     pub fn file(&self) -> KeyringFile {
         self.current().file()
     }
 
-    /// Changes a copy of the keyring with `change`, saves the copy durably, and only then replaces the keyring. If
-    /// `change` returns `false` or saving fails, nothing changes.
+    /// Changes a copy of the keyring with `change`, saves the copy durably, and only then starts to use it. Returns
+    /// whether the keyring was changed.
+    ///
+    /// If `change` returns `false` or saving fails, nothing changes.
     ///
     /// Blocks until the disk has written the copy. `change` must not call this keyring.
     pub fn change(&self, change: impl FnOnce(&mut Keyring) -> bool) -> io::Result<bool> {
@@ -108,7 +110,8 @@ impl SharedKeyring {
     }
 
     fn current(&self) -> Arc<Keyring> {
-        // A poisoned lock still contains a complete keyring, because it is replaced in one step.
+        // It is safe to ignore that the lock is poisoned. The keyring is replaced by a single assignment, so a panic
+        // cannot have left it half changed.
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 

@@ -1,8 +1,10 @@
 //! Splits an unlock key into Shamir shares, of which any `threshold` restore it. Fewer shares reveal nothing about the
 //! key.
 //!
-//! A share is a line of text that can be written down. It identifies its set and its key, and contains the threshold.
-//! It ends with a checksum, so that a typo is reported at once and not only after the last share.
+//! A share is a line of text that can be written down.
+//!
+//! It says which key it belongs to, which split of that key it comes from, and how many shares are needed. It ends with
+//! a checksum, so that a typo is reported at once and not only after the last share has been entered.
 
 mod polynomial;
 mod share;
@@ -57,17 +59,20 @@ pub fn split(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub have: u8,
-    /// The threshold of the set, or 0 until the first share has been added.
+    /// How many shares are needed to restore the key. It is 0 until the first share has been added, because only a
+    /// share can tell.
     pub need: u8,
 }
 
-/// The collected shares of one set.
+/// The shares of an unlock key that have been entered so far. They all come from the same split of the key.
 #[derive(Default)]
 pub struct ShareCollection(Vec<Share>);
 
 impl ShareCollection {
-    /// Adds a share if it belongs to the same set as the earlier ones. Adding the same share again changes nothing and
-    /// is not an error.
+    /// Adds a share, and returns how many there are now and how many are needed. Fails if the share does not come from
+    /// the same split as the earlier ones.
+    ///
+    /// Adding the same share again changes nothing and is not an error.
     pub fn add(&mut self, share: Share) -> Result<Progress, ShareError> {
         if let Some(first) = self.0.first() {
             check_same_set(first, &share)?;
@@ -89,8 +94,10 @@ impl ShareCollection {
         Progress { have, need }
     }
 
-    /// Restores the unlock key from the shares. Returns `None` if there are too few shares, or if the result does not
-    /// match their check value. In the second case a share was forged, and the caller must start a new collection.
+    /// Restores the unlock key from the shares. Returns `None` if there are too few shares, or if the result is not the
+    /// key that the shares claim to belong to.
+    ///
+    /// In the second case a share was forged, and the caller must start over with a new collection.
     pub fn combine(&self) -> Option<UnlockKey> {
         let first = self.0.first()?;
         let shares = self.0.get(..usize::from(first.threshold))?;

@@ -1,5 +1,7 @@
-//! Evaluates and interpolates the polynomials of Shamir's scheme over GF(256). Each byte of the key is the value at 0
-//! of a random polynomial, and a share has the values at its number.
+//! Evaluates and interpolates the polynomials of Shamir's scheme over GF(256).
+//!
+//! Each byte of the key has its own random polynomial, whose value at 0 is that byte. Share number N consists of the
+//! values of all these polynomials at N.
 //!
 //! The field is that of `vsss-rs` (the AES polynomial, without tables, so that the time does not depend on the key).
 //! Shamir's scheme itself is implemented here, because existing crates use their own random generators and do not wipe
@@ -10,8 +12,10 @@ use zeroize::Zeroizing;
 
 use crate::random::Random;
 
-/// 32 polynomials, one for each byte of a key. The coefficients are uniform, including zero. Excluding zero would
-/// reveal a little of the key with each set (RUSTSEC-2024-0398).
+/// The 32 random polynomials with which a key is split, one for each of its bytes.
+///
+/// The coefficients are uniformly random, and may be zero. If zero were excluded, each split of a key would leak a
+/// little information about it (RUSTSEC-2024-0398).
 pub(super) struct Polynomials {
     /// All coefficients except the constant terms, which are the key. The indices are `[degree - 1][byte of the key]`.
     coefficients: Zeroizing<Vec<[u8; 32]>>,

@@ -12,8 +12,10 @@ use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::encode_with_prefix;
 
 const PREFIX: &str = "SWMSHARE-1-";
-/// The length of a share without its checksum. The layout is
-/// `set 4 | KEK epoch u32 | check(KEK) 4 | threshold u8 | number u8 | value 32`.
+/// The length of a share in bytes, without its checksum.
+///
+/// It consists of the id of the split (4 bytes), the unlock key's epoch (4) and check value (4), the threshold (1), the
+/// share's number (1) and its value (32).
 const BODY_LEN: usize = 46;
 const SHARE_LEN: usize = BODY_LEN + 4;
 /// The number of base64 characters after the prefix.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub use real::RealDisk;
 
-/// The maximum number of zeros that one call writes.
+/// The size of the buffer with which files are filled with zeros, and so the most that one write covers.
 const ZEROS_PER_WRITE: usize = 256 << 10;
 
 /// A directory tree that belongs to one manager.
@@ -33,8 +33,10 @@ pub trait Disk: Send + Sync {
     fn unlink(&self, path: &str) -> io::Result<()>;
     /// Makes earlier creations, renames and removals of files in a directory durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
-    /// Returns how long the syncs since the last call would have taken on a real disk. Only a simulated disk returns
-    /// more than zero. It must not block, so the log's writer sleeps for this time instead.
+    /// Returns how long the syncs since the previous call would have taken on a real disk. A real disk returns zero.
+    ///
+    /// A simulated disk must not block the thread, so its syncs return at once. The log's writer then sleeps for this
+    /// long to imitate a slow disk.
     fn simulated_delay(&self) -> Duration {
         Duration::ZERO
     }
@@ -155,7 +157,7 @@ pub(crate) fn overwrite_with_zeros(file: &dyn DiskFile, from: u64, to: u64) -> i
     Ok(())
 }
 
-/// The numbered files of one directory, such as `log/00000000000000000001.seg`.
+/// Describes a directory whose files are named by a number and a suffix, such as `log/00000000000000000001.seg`.
 pub(crate) struct NumberedFiles {
     pub(crate) dir: &'static str,
     pub(crate) suffix: &'static str,

@@ -56,8 +56,9 @@ pub struct Receipt<'a> {
     pub note: &'a str,
 }
 
-/// The hostname in a receipt about a copy in a Docker Swarm. The task of such a receipt is the name of one of the
-/// Swarm's services, or [`Receipt::SWARM_STORE`].
+/// The placeholder hostname in an audit record about a value in a Docker Swarm.
+///
+/// In such a record, the task field holds the name of one of the Swarm's services, or [`Receipt::SWARM_STORE`].
 pub const DOCKER_SWARM: &str = "Docker Swarm";
 
 impl Receipt<'_> {
@@ -85,8 +86,10 @@ impl ReceiptKind {
     }
 }
 
-/// One difference between two specs of a service. For a grant, `settings` describes everything except the name of the
-/// secret, as in `v2 as key (swap)`.
+/// One difference between the old and the new spec of a service.
+///
+/// For an added or removed secret, `settings` describes the grant. For example, `v2 as key (swap)` means that it is
+/// pinned to version 2, its file is called `key`, and its `on-change` action is `swap`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceChange {
     Scaled { from: u32, to: u32 },
@@ -166,7 +169,7 @@ impl fmt::Display for Unlock<'_> {
     }
 }
 
-/// One denied call, or several identical denied calls that share one audit record.
+/// An API request that was denied, or several identical ones that share one audit record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeniedCall<'a> {
     /// The error message that the caller received.
@@ -177,7 +180,8 @@ pub struct DeniedCall<'a> {
 impl<'a> DeniedCall<'a> {
     pub const ACTION: &'static str = "access.refuse";
 
-    /// Parses a reason, which ends with a count such as `(40 times)` if the call was repeated.
+    /// Parses the detail text of the audit record. It is the error message, followed by a count such as `(40 times)` if
+    /// the request was repeated.
     pub fn parse(text: &'a str) -> Self {
         if let Some(without_suffix) = text.strip_suffix(" times)")
             && let Some((reason, count)) = without_suffix.rsplit_once('(')
@@ -188,7 +192,8 @@ impl<'a> DeniedCall<'a> {
         Self { reason: text, count: 1 }
     }
 
-    /// Returns what the caller may not do, such as `remove secrets`, if the call was denied for a missing permission.
+    /// If the request was denied for a missing permission, returns the action that the caller is not allowed to take,
+    /// such as `remove secrets`.
     pub fn forbidden_action(&self) -> Option<&'a str> {
         let (_caller, action_and_advice) = self.reason.split_once(" may not ")?;
         action_and_advice.split([';', ':']).next()
@@ -204,8 +209,9 @@ impl fmt::Display for DeniedCall<'_> {
     }
 }
 
-/// Returns the old and the new value of each setting that an audit record reports as changed. The details of all
-/// actions use the same format for such changes: `BEFORE -> AFTER`, separated by commas.
+/// Extracts the pairs of an old and a new value from the detail text of an audit record.
+///
+/// All actions write changes in the same way: as `BEFORE -> AFTER`, separated by commas.
 pub fn transitions(detail: &str) -> impl Iterator<Item = (&str, &str)> {
     detail.split(", ").filter_map(|part| part.split_once(" -> "))
 }

@@ -1,7 +1,9 @@
 //! Converts between an [`Event`] and the texts of its audit record.
 //!
-//! An action needs a variant only if code reads more of its record than the action and the name of the object. To add
-//! one, extend [`Event::encode`], [`Event::parse`] and the table of released texts in `tests.rs`.
+//! Not every audited action has a variant in `Event`.
+//!
+//! One is needed only if code has to parse the record's details. To add one, extend [`Event::encode`], [`Event::parse`]
+//! and the table of released texts in `tests.rs`.
 
 mod fields;
 #[cfg(test)]
@@ -40,8 +42,8 @@ pub enum Event<'a> {
         secret: &'a str,
         versions: Vec<(&'a str, &'a str)>,
     },
-    /// Values were destroyed. On a Docker Swarm, `versions` has no number, and contains Docker's name for the version
-    /// instead of the name of the secret.
+    /// The values of these versions were destroyed. If the record comes from a Docker Swarm, `versions.secret` is
+    /// Docker's name for the one destroyed version, and `versions.number` is `None`.
     Destroyed {
         versions: Versions<'a>,
         note: &'a str,
@@ -51,7 +53,8 @@ pub enum Event<'a> {
         versions: Versions<'a>,
         location: &'a str,
     },
-    /// An operator has written off a copy whose erasure nobody will confirm.
+    /// An operator has accepted that a copy of the value may still exist at `location`, because nobody will confirm its
+    /// erasure.
     WrittenOff {
         versions: Versions<'a>,
         location: &'a str,
@@ -70,7 +73,7 @@ pub enum Event<'a> {
         accounts: Vec<&'a str>,
         note: &'a str,
     },
-    /// wardroom no longer tries to withdraw the account or key of a version.
+    /// wardroom has given up on disabling the version's database account or revoking its key, so either may still work.
     GivenUp {
         secret: &'a str,
         version: u32,
@@ -284,7 +287,10 @@ impl<'a> Event<'a> {
     }
 }
 
-/// Parses the record of a receipt, whose object looks like `db v2 -> ember web.1`. Returns `None` for other records.
+/// Parses an audit record about the delivery, read or erasure of a file. Returns `None` for any other record.
+///
+/// The `object` looks like `db v2 -> worker-1 web.1`, which means version 2 of the secret `db`, on the node `worker-1`,
+/// for the task `web.1`.
 fn parse_receipt<'a>(action: &str, object: &'a str, has_failed: bool, note: &'a str) -> Option<Receipt<'a>> {
     let kind = ReceiptKind::ALL.into_iter().find(|kind| kind.action() == action)?;
     let (versions, location) = object.split_once(" -> ")?;
@@ -293,7 +299,10 @@ fn parse_receipt<'a>(action: &str, object: &'a str, has_failed: bool, note: &'a 
     Some(Receipt { kind, has_failed, secret, version: number?, hostname, task, note })
 }
 
-/// Parses the detail of a rotation: `v2 -> v3 (db_v3), 9 bytes`, or `db -> db_v2` on a Docker Swarm.
+/// Parses the detail text of a rotation's audit record.
+///
+/// In a wardroom cluster it looks like `v2 -> v3 (db_v3), 9 bytes`: the old and the new version, the new version's
+/// name, and its size. On a Docker Swarm it has only Docker's names of the two versions, as in `db -> db_v2`.
 fn parse_rotation<'a>(secret: &'a str, detail: &'a str) -> Option<Event<'a>> {
     let (from, after_arrow) = detail.split_once(" -> ")?;
     let Some((to, after_number)) = after_arrow.split_once(" (") else {
@@ -311,7 +320,8 @@ fn parse_rotation<'a>(secret: &'a str, detail: &'a str) -> Option<Event<'a>> {
     })
 }
 
-/// Parses the record of a revocation. On a Docker Swarm, the detail lists the versions. Any other detail is a note.
+/// Parses the audit record of a revocation. If its detail is a list of `NAME (ID)` pairs, it comes from a Docker Swarm
+/// and lists the revoked versions. Any other detail is a note for people.
 fn parse_revocation<'a>(object: &'a str, detail: &'a str) -> Event<'a> {
     let docker_versions: Option<Vec<_>> = detail.split(", ").map(parse_docker_version).collect();
     match docker_versions {

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-/// The sequence number of an unlock key. It is the object of the audit records about that key.
+/// The sequence number of an unlock key. Audit records about the key have it as their object, written like `epoch 3`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnlockEpoch(pub u32);
 

@@ -14,7 +14,10 @@ use crate::validate;
 /// The maximum length of the wardroom version that a node reports. Longer text is cut.
 pub(super) const VERSION_LENGTH_MAX: usize = 64;
 
-/// Admits the node as a runner, as a returning node or as a new node, depending on its token and its key.
+/// Lets a node join the cluster, if the join token with the digest `token_digest` is valid.
+///
+/// With a runner's token, the node joins as a short-lived worker. With a known public key, it rejoins as the node that
+/// it was before. Otherwise it becomes a new node, which counts as one use of the token.
 pub(super) fn apply(transaction: &mut Transaction<'_>, node: &Node, token_digest: &[u8; 32]) -> Result<(), Refusal> {
     validate::hostname(&node.hostname)?;
     if !node.address.is_empty() {
@@ -59,7 +62,8 @@ fn check_token_role(node_role: Role, token_role: Role, hostname: &str) -> Result
     Err(Refusal::TokenOfOtherRole { hostname, node: node_role, token: token_role })
 }
 
-/// Checks that a new node's id has never been used, and that it has a new Raft id exactly if it is a manager.
+/// Checks that the id of a new node has never been used. Also checks the Raft id: a manager needs one that has never
+/// been used, and a worker must not have one.
 pub(super) fn check_ids(state: &State, node: &Node) -> Result<(), Refusal> {
     let noun = Noun::Node;
     let id = node.id.to_string();
@@ -105,7 +109,8 @@ pub(super) fn insert_joined(transaction: &mut Transaction<'_>, node: &Node, role
     backfill_root_key_id(transaction, &node.certificate);
 }
 
-/// Counts one use of the role's join token. If its uses are limited, returns a note such as ` (use 2 of 5)`.
+/// Counts one use of the role's join token, and returns a note for the audit record, such as ` (use 2 of 5)`. The note
+/// is empty if the token can be used any number of times.
 fn count_token_use(transaction: &mut Transaction<'_>, role: Role) -> String {
     let mut description = String::new();
     transaction.edit_cluster_unversioned(|cluster| {

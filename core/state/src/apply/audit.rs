@@ -1,6 +1,9 @@
 //! Appends records to the audit log, and formats the text in them.
 //!
-//! Records are hashed into a chain, so changing their text would make old and new managers disagree.
+//! Each audit record is hashed, and the hash is part of the replicated state.
+//!
+//! The text of a record must therefore not change between releases, or old and new managers would compute different
+//! states during an upgrade.
 
 pub(super) use wardroom_records::audit::Outcome;
 use wardroom_records::audit::{DeniedCall, Encoded, Event, Receipt, ReceiptKind};
@@ -21,8 +24,8 @@ impl Transaction<'_> {
         self.audit_outcome(action, object, outcome, detail);
     }
 
-    /// Audits a successful action whose `detail` is only read by people. If code needs to read the details, define an
-    /// [`Event`] instead.
+    /// Writes an audit record for a successful action, with a `detail` text that only people read. If code needs to
+    /// parse the detail, define an [`Event`] instead.
     pub(super) fn audit(&mut self, action: &str, object: impl Into<String>, detail: impl Into<String>) {
         self.audit_outcome(action, object, Outcome::Ok, detail);
     }
@@ -115,7 +118,10 @@ impl Transaction<'_> {
     }
 }
 
-/// Audits a refused call. Since format 6, also counts it; one record may stand for several refusals.
+/// Writes an audit record for an API request that was denied.
+///
+/// Since format 6, it also increases the cluster's count of denied requests. The count can grow by more than 1, because
+/// the `reason` of repeated requests ends with their number, as in `(40 times)`.
 pub(super) fn note_refusal(transaction: &mut Transaction<'_>, method: &str, reason: &str) {
     transaction.audit_outcome(DeniedCall::ACTION, shorten(method, 200), Outcome::Denied, shorten(reason, 500));
     if transaction.state.format() >= 6 {
@@ -125,7 +131,8 @@ pub(super) fn note_refusal(transaction: &mut Transaction<'_>, method: &str, reas
     }
 }
 
-/// Audits an action that changes nothing else, such as reading a key, and raises an alert if it is sensitive.
+/// Writes an audit record for an action that does not change the state, such as reading the unlock key. If the action
+/// can reveal secrets or keys, also raises an alert.
 pub(super) fn note_access(transaction: &mut Transaction<'_>, action: &str, object: &str, detail: &str) {
     transaction.audit(&shorten(action, 64), shorten(object, 200), shorten(detail, 500));
     transaction.alert_if_sensitive_access(action, object, detail);

@@ -42,7 +42,8 @@ pub(super) fn bootstrap(transaction: &mut Transaction<'_>, cluster: &Cluster, no
     Ok(())
 }
 
-/// Checks that the nodes of a new cluster have unique ids and keys, and that exactly the managers have Raft ids.
+/// Checks that the nodes of a new cluster have unique ids and keys, that each manager has a Raft id of its own, and
+/// that no worker has one.
 fn check_first_nodes(nodes: &[Node]) -> Result<(), Refusal> {
     let mut ids = BTreeSet::new();
     let mut raft_ids = BTreeSet::new();
@@ -156,7 +157,8 @@ pub(super) fn set_refuse_env(transaction: &mut Transaction<'_>, refuse_env: bool
     }
 }
 
-/// Sets whether operators who are not admins may run programs with access to the machine on managers.
+/// Sets whether operators who are not admins may run programs on manager nodes, if those programs would have access to
+/// the machine itself.
 pub(super) fn allow_operators_on_managers(transaction: &mut Transaction<'_>, allowed: bool) {
     if transaction.state.format() >= 5 && transaction.state.operators_on_managers() != allowed {
         transaction.edit_part(|state| &mut state.format5.operators_on_managers, |is_allowed| *is_allowed = allowed);
@@ -170,14 +172,18 @@ pub(super) fn audit_policy(transaction: &mut Transaction<'_>, feature: &str, all
     transaction.audit("cluster.update", transaction.cluster_name(), format!("{feature} {policy}"));
 }
 
-/// Raises the state's format, and initializes the data that the new formats add. The log entry itself is written in the
-/// new format, so a manager that does not support it cannot decode the entry.
+/// Upgrades the state to the format version `new_format`, and initializes the data that the new formats add. Does
+/// nothing if the state already has that format or a newer one.
+///
+/// The log entry with this command is itself written in the new format. A manager that is too old for the format
+/// therefore cannot decode the entry.
 pub(super) fn raise_format(transaction: &mut Transaction<'_>, new_format: u8) {
     let old_format = transaction.state.format();
     if new_format <= old_format {
         return;
     }
-    // A new cluster raises its format right after its first audit record, which does not count as an upgrade.
+    // A new cluster raises its format right after it is created, when the audit log has only one record. That is not an
+    // upgrade of an existing cluster.
     let is_upgrade = transaction.state.audit_length() > 1;
 
     if old_format < 5 && new_format >= 5 {
@@ -194,7 +200,8 @@ pub(super) fn raise_format(transaction: &mut Transaction<'_>, new_format: u8) {
         super::operator::history::begin(transaction, is_upgrade);
     }
 
-    // Released managers always audit a raise to format 4, so this one must too.
+    // Earlier releases write an audit record for every raise to format 4, even in a new cluster. Do the same here,
+    // because all managers must end up with the same audit log.
     if is_upgrade || new_format < 5 {
         let manager_count = transaction.state.nodes().values().filter(|node| node.role == Role::Manager).count();
         let detail =
@@ -215,7 +222,10 @@ fn initialize_format5(transaction: &mut Transaction<'_>) {
     transaction.edit_part(|state| &mut state.format5, |part| *part = format5);
 }
 
-/// Suspends all changes at other systems, such as new database passwords, because the old cluster may still make them.
+/// Stops this cluster from making changes in other systems, such as setting new database passwords.
+///
+/// This is done after a restore. The original cluster may still be running, and the two would overwrite each other's
+/// changes.
 pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
     if transaction.state.format() >= 5 {
         let now_ms = transaction.now_ms;
@@ -223,7 +233,9 @@ pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
     }
 }
 
-/// Resumes changes at other systems, after an admin has confirmed that the cluster from before a restore is gone.
+/// Lets the cluster make changes in other systems again, such as setting database passwords.
+///
+/// These changes are suspended after a restore, until an admin confirms that the original cluster no longer runs.
 pub(super) fn confirm_old_cluster_gone(transaction: &mut Transaction<'_>) {
     if transaction.state.format5.outside_held_since_ms.is_none() {
         return;
@@ -240,8 +252,10 @@ pub(super) fn confirm_old_cluster_gone(transaction: &mut Transaction<'_>) {
     transaction.audit("cluster.update", transaction.cluster_name(), "the old cluster is gone");
 }
 
-/// The maximum number of retiring roots. A client that trusts only the oldest root needs one intermediate certificate
-/// for each later root, and the TLS library accepts at most six.
+/// How many replaced root certificates can still be trusted at the same time.
+///
+/// A client that trusts only the oldest root needs one intermediate certificate for each later root, and the TLS
+/// library accepts at most six.
 const RETIRING_MAX: usize = 6;
 
 /// Replaces the root certificate and both join tokens. The old root stays trusted until [`retire_root`] removes it.
@@ -278,7 +292,8 @@ pub(super) fn rotate_root(transaction: &mut Transaction<'_>, new: &RotateRoot) -
     Ok(())
 }
 
-/// Whether the new root has the certificate or the key of the current root or of a retiring one.
+/// Whether the proposed root CA has the same certificate or key as the current root, or as an earlier root that is
+/// still trusted.
 fn reuses_root(cluster: &Cluster, new: &RotateRoot) -> bool {
     cluster.root_fingerprint == new.root_fingerprint
         || cluster.root_key_id == new.root_key_id
@@ -303,7 +318,8 @@ fn check_tokens_are_new(cluster: &Cluster, new: &RotateRoot) -> Result<(), Refus
     Ok(())
 }
 
-/// Stops trusting a retiring root. Refused while a node or an operator has a valid certificate from it.
+/// Stops trusting a root certificate that has been replaced. This is refused while a node or an operator still has a
+/// valid certificate that this root issued.
 pub(super) fn retire_root(transaction: &mut Transaction<'_>, fingerprint: &str) -> Result<(), Refusal> {
     let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
     let Some(root) = cluster.retiring.iter().find(|root| root.fingerprint == fingerprint) else {
@@ -320,7 +336,7 @@ pub(super) fn retire_root(transaction: &mut Transaction<'_>, fingerprint: &str) 
     Ok(())
 }
 
-/// Creates a network. Does nothing before format 5, where no manager proposes it.
+/// Creates a network. Networks exist only since state format 5, so in an older format this does nothing.
 pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, settings: &[u8]) -> Result<(), Refusal> {
     if transaction.state.format() < 5 {
         return Ok(());

@@ -30,7 +30,7 @@ use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::Node;
 use crate::model::task::{SecretFile, TaskState};
 
-/// The message of a file record whose node was removed.
+/// The message that a file record gets if its node is removed before it has confirmed that the file is erased.
 const UNCONFIRMED: &str = "node removed before it confirmed";
 
 pub(super) fn key_for_file(task: &TaskId, node: &NodeId, file: &SecretFile) -> FileRecordKey {
@@ -57,7 +57,8 @@ pub(super) fn assign(transaction: &mut Transaction<'_>, task: &TaskId, node: &No
         unconfirmed_copy::open_for_rendered_files(transaction, &key);
         unconfirmed_copy::swarm::open_for_assigned_file(transaction, &key);
         match transaction.state.file_records().get(&key) {
-            // The same version is already assigned at this path. A new owner or mode needs no new verification.
+            // The task already has this version at this path, so at most the file's owner or mode has changed. The
+            // content need not be verified again.
             Some(file_record) if file_record.is_live() && !file_record.erasure_pending => {}
             Some(_) => {
                 transaction.edit_file_record(&key, |file_record| file_record.reset_to(FileRecordState::Pending, ""));
@@ -84,8 +85,11 @@ pub(super) fn is_needed(transaction: &Transaction<'_>, key: &FileRecordKey) -> b
     transaction.state.tasks().get(&key.task).is_some_and(|task| key.is_needed_by(task))
 }
 
-/// Creates the record of a value that a template has inserted into its file. Does nothing unless the task has received
-/// both the template and the value, so that a worker cannot invent records.
+/// Starts to track a secret value that the worker has inserted into a template's file. Does nothing if `key` refers to
+/// an ordinary file.
+///
+/// The record is created only if the task was given both the template and the value, so that a worker cannot invent
+/// records.
 pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     if transaction.state.format() < 7 {
         return;
@@ -103,8 +107,11 @@ pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &FileRecordK
     }
 }
 
-/// Updates the records of the values in a task's templates after the task's files have changed. Orders the erasure of
-/// those that it no longer needs, and cancels the erasure of those that it needs again.
+/// Updates the records of the values that were inserted into a task's templates. Call it after the task's files have
+/// changed.
+///
+/// If the task no longer needs an inserted value, its erasure is ordered. If the task needs it again, a pending erasure
+/// is cancelled.
 pub(super) fn update_insertions(transaction: &mut Transaction<'_>, task: &TaskId) {
     for key in transaction.file_record_keys_of(task) {
         if key.insertion().is_none() {
@@ -153,7 +160,7 @@ pub(super) fn waive_erasure_receipts(transaction: &mut Transaction<'_>, node: &N
         transaction.state.file_records_on(node).filter(|(_, file_record)| file_record.erasure_pending);
     let keys: Vec<FileRecordKey> = pending_erasures.map(|(key, _)| key.clone()).collect();
     for key in keys {
-        // On a node that has left, this marks the file as erased.
+        // The node has left, so `order_erasure` marks the file as erased at once instead of waiting for a receipt.
         order_erasure(transaction, &key);
     }
 }
@@ -165,7 +172,10 @@ pub(super) fn order_erasure_of_task(transaction: &mut Transaction<'_>, task: &Ta
     }
 }
 
-/// Records that a file is erased, which may destroy its version. `detail` tells the audit log how this is known.
+/// Records that a file is erased. If it was the last file of a version that is no longer needed, this also destroys the
+/// version.
+///
+/// `detail` goes into the audit record, and says how we know that the file is gone.
 pub(super) fn mark_erased(transaction: &mut Transaction<'_>, key: &FileRecordKey, detail: &str) {
     if !transaction.state.file_records().get(key).is_some_and(FileRecord::is_live) {
         return;
@@ -184,8 +194,10 @@ pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &FileReco
     clean_up_after_last_receipt(transaction, key);
 }
 
-/// Cleans up once a file expects no more receipts. Destroys its version if that is no longer needed, or deletes the
-/// file record if its secret was removed.
+/// Cleans up after the last report about a file, once it is erased or its node is removed.
+///
+/// If the file's secret still exists, destroys the versions that are no longer needed. If the secret was removed,
+/// deletes the file record, which was kept only to wait for this report.
 fn clean_up_after_last_receipt(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     if transaction.state.secrets().contains_key(&key.secret) {
         version::destroy_if_unneeded(transaction, &key.secret, key.version);
@@ -194,10 +206,11 @@ fn clean_up_after_last_receipt(transaction: &mut Transaction<'_>, key: &FileReco
     }
 }
 
-/// Marks the files of a finished task as erased if the worker has never reported writing them.
+/// Marks the files of a finished task as erased if the worker never reported writing them.
 ///
-/// A `Failed` record with a pending erasure may mean that the erasure failed, so since format 5 it keeps waiting for a
-/// receipt. That does not apply to a rejected task, which never had its files.
+/// A record that is `Failed` and has a pending erasure is ambiguous: it may be the erasure that failed, and not the
+/// delivery. Since format 5, such a record therefore keeps waiting for the worker's receipt. The exception is a task
+/// that the worker rejected, because that task never had its files.
 pub(super) fn mark_undelivered_as_erased(transaction: &mut Transaction<'_>, task: &TaskId, detail: &str) {
     let had_files = transaction.state.tasks().get(task).is_some_and(|task| task.status.state != TaskState::Rejected);
     let waits_for_failed_erasures = had_files && transaction.state.format() >= 5;

@@ -1,4 +1,5 @@
-//! Turns autolock on and off, replaces the unlock key, and orders every manager to switch to a new DEK.
+//! Turns autolock on and off, replaces the unlock key, and orders every manager to switch to a new data-encryption key
+//! (DEK).
 //!
 //! # Guarantees
 //!
@@ -55,6 +56,8 @@ pub(super) fn set_lock(
     }
 }
 
+/// Turns autolock on, and stores `new_key` as the unlock key. The managers' disks start to need the key only after an
+/// operator has confirmed it.
 fn turn_on_autolock(
     transaction: &mut Transaction<'_>,
     cluster_name: String,
@@ -69,6 +72,8 @@ fn turn_on_autolock(
     Ok(())
 }
 
+/// Replaces the unlock key while autolock is on. The managers' disks switch to the new key only after an operator has
+/// confirmed it.
 fn rotate_unlock_key(
     transaction: &mut Transaction<'_>,
     cluster_name: String,
@@ -76,9 +81,11 @@ fn rotate_unlock_key(
 ) -> Result<(), Refusal> {
     check_new_key(transaction.state, new_key)?;
     let old_epoch = transaction.state.keys().unlock_epoch();
-    // This empty edit updates the cluster's `version_index`, so that plans made with the previous key are refused.
+    // The edit changes no field, but it updates the cluster's `version_index`. A request that was prepared before this
+    // rotation is then refused as out of date.
     transaction.edit_cluster(|_| ());
-    // If autolock was turned on with a key that was never confirmed, the new key turns it on instead.
+    // If the key that turned autolock on was never confirmed, the disks are not locked yet. The new key then takes over
+    // the job of turning autolock on.
     let enables_autolock = transaction.state.keys().is_autolock_unconfirmed();
     store_unlock_key(transaction, new_key, enables_autolock);
     transaction.audit("unlock-key.rotate", cluster_name, format!("epoch {old_epoch} -> {}", new_key.epoch));
@@ -113,7 +120,8 @@ pub(super) fn confirm_unlock_key(transaction: &mut Transaction<'_>, epoch: u32) 
     Ok(())
 }
 
-/// Checks that a new unlock key is not empty and has the next epoch, and that its confirmation could order new DEKs.
+/// Checks that a new unlock key is not empty and has the next epoch. Also checks that there is room for another DEK
+/// order, because confirming the key will create one.
 fn check_new_key(state: &State, new_key: &NewUnlockKey) -> Result<(), Refusal> {
     if new_key.encrypted.is_empty() {
         return Err(Refusal::UnlockKeyMissing);
@@ -148,7 +156,7 @@ fn store_unlock_key(transaction: &mut Transaction<'_>, new_key: &NewUnlockKey, e
     });
 }
 
-/// Orders new DEKs at an operator's request.
+/// Orders every manager to replace its data-encryption key (DEK), because an operator has asked for that.
 pub(super) fn order_deks_on_demand(transaction: &mut Transaction<'_>) -> Result<(), Refusal> {
     check_dek_order_limit(transaction.state)?;
     let dek_order = order_new_deks(transaction, DekOrderReason::Demand);
@@ -157,8 +165,8 @@ pub(super) fn order_deks_on_demand(transaction: &mut Transaction<'_>) -> Result<
     Ok(())
 }
 
-/// Refuses another DEK order if too many are unfinished, so that the state does not keep growing while a manager is
-/// down.
+/// Refuses a new DEK order if too many orders are still waiting for a manager. Unfinished orders are never deleted, so
+/// without a limit the state would keep growing while a manager is down.
 pub(super) fn check_dek_order_limit(state: &State) -> Result<(), Refusal> {
     let unfinished_count = state.keys().unfinished_orders().count();
     if unfinished_count < UNFINISHED_ORDERS_MAX {
@@ -192,7 +200,8 @@ pub(super) fn order_new_deks(transaction: &mut Transaction<'_>, reason: DekOrder
     number
 }
 
-/// Says how many managers have not fulfilled the DEK order, such as `2 managers owe it`.
+/// Returns a phrase for the audit log that says how many managers have yet to replace their DEK for this order. For
+/// example, `2 managers owe it`.
 pub(super) fn describe_pending_managers(state: &State, dek_order: u64) -> String {
     let pending_count = state.pending_managers(dek_order).len();
     let verb = if pending_count == 1 { "owes" } else { "owe" };
@@ -218,7 +227,8 @@ pub(super) fn record_reported_keys(
             if dek_order.number <= reported.dek_order {
                 dek_order.done.entry(id.clone()).or_insert(now_ms);
             } else {
-                // The manager may have fulfilled the order before, and then restarted with an older keyring.
+                // The manager may have reported this order as done, and then restarted with an older keyring. In that
+                // case it has to fulfil the order again.
                 dek_order.done.remove(id);
             }
         }
@@ -228,7 +238,8 @@ pub(super) fn record_reported_keys(
     Ok(())
 }
 
-/// Refuses a report from a node that is not a manager, or about a DEK order or an unlock key that it cannot have.
+/// Checks a manager's report about its keys. The report is refused if the node is not a manager, or if it names a DEK
+/// order that does not exist or an unlock key that is not confirmed yet.
 fn check_reported_keys(state: &State, id: &NodeId, reported: &ManagerKeys) -> Result<(), Refusal> {
     let node = state.require(id)?;
     if !node.is_in_raft() {
@@ -247,8 +258,10 @@ fn check_reported_keys(state: &State, id: &NodeId, reported: &ManagerKeys) -> Re
     Ok(())
 }
 
-/// Deletes the reported keys of a node that no longer has its log. The caller must call [`update_key_progress`] once it
-/// has changed all nodes.
+/// Deletes what a node has reported about its keys, because it is no longer a manager or has started over with new
+/// storage.
+///
+/// The caller must call [`update_key_progress`] once it has changed all nodes.
 pub(super) fn forget_manager(transaction: &mut Transaction<'_>, id: &NodeId) {
     if transaction.state.keys().managers.contains_key(id) {
         transaction.edit_keys(|keys| {
@@ -264,8 +277,10 @@ fn unfinished_orders_mut(keys: &mut ClusterKeys) -> impl Iterator<Item = &mut De
     keys.dek_orders.iter_mut().filter(|dek_order| !dek_order.is_finished())
 }
 
-/// Finishes DEK orders, and deletes old orders and unlock keys. Must be called after the managers or their keys have
-/// changed.
+/// Marks the DEK orders that all managers have fulfilled as finished, and deletes the old orders and unlock keys that
+/// are no longer needed.
+///
+/// Call it after the set of managers has changed, or a manager has reported new keys.
 pub(super) fn update_key_progress(transaction: &mut Transaction<'_>) {
     finish_fulfilled_orders(transaction);
     delete_oldest_finished_orders(transaction);
@@ -277,7 +292,7 @@ fn finish_fulfilled_orders(transaction: &mut Transaction<'_>) {
     let unfinished_numbers = transaction.state.keys().unfinished_orders().map(|dek_order| dek_order.number);
     let fulfilled_numbers: Vec<u64> =
         unfinished_numbers.filter(|number| transaction.state.pending_managers(*number).is_empty()).collect();
-    // A time of 0 would mean that the order is not finished.
+    // Use at least 1, because a `finished_at_ms` of 0 means that the order is not finished.
     let finished_at_ms = transaction.now_ms.max(1);
 
     for number in fulfilled_numbers {
@@ -291,7 +306,8 @@ fn finish_fulfilled_orders(transaction: &mut Transaction<'_>) {
     }
 }
 
-/// Gives the reason for a DEK order and the managers that have fulfilled it, such as `db v1 shredded: harbour, opal`.
+/// Describes a finished DEK order for the audit log: its reason, and the hostnames of the managers that fulfilled it.
+/// For example, `db v1 shredded: manager-1, manager-2`.
 fn describe_finished_order(state: &State, number: u64) -> String {
     let Some(dek_order) = state.keys().dek_order(number) else { return String::new() };
     let managers = dek_order.done.keys().filter_map(|id| state.nodes().get(id));
@@ -317,7 +333,8 @@ fn delete_oldest_finished_orders(transaction: &mut Transaction<'_>) {
     });
 }
 
-/// Deletes the unlock keys that are older than the one on every manager's disk.
+/// Deletes the earlier unlock keys that no manager's disk uses any more. Does nothing while a manager has not reported
+/// which key it uses.
 fn delete_unneeded_unlock_keys(transaction: &mut Transaction<'_>) {
     let Some(oldest_needed) = transaction.state.oldest_reported_unlock_epoch() else {
         return;

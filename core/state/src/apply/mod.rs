@@ -105,7 +105,8 @@ fn check_unchanged(version_index: u64, expected: Option<u64>) -> Result<(), Refu
 fn apply_atomically(transaction: &mut Transaction<'_>, commands: &[Command]) -> Result<(), Refusal> {
     transaction.start_undo_log();
     for command in commands {
-        // A nested group would replace the undo log of the outer one.
+        // Groups of commands cannot be nested. There is only one undo log, and an inner group would discard what the
+        // outer group has recorded in it.
         let outcome = match command {
             Command::All(_) => Err(Refusal::Nested),
             command => dispatch(transaction, command),

@@ -67,7 +67,8 @@ pub(super) fn set_availability(
     Ok(())
 }
 
-/// Changes a node, and writes an audit record under its hostname after the change.
+/// Changes a node with `edit`, and writes an audit record about it. If `edit` changes the hostname, the record has the
+/// new one.
 fn edit_and_audit(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
@@ -102,8 +103,8 @@ pub(super) fn record_certificate(transaction: &mut Transaction<'_>, id: &NodeId,
     }
 }
 
-/// Takes the root's key id from a certificate that names its issuer, if the cluster was created before key ids were
-/// recorded.
+/// Fills in the key id of the cluster's root CA if it is missing, by taking the issuer's key id from `certificate`. It
+/// is missing in clusters that were created before wardroom recorded key ids.
 pub(super) fn backfill_root_key_id(transaction: &mut Transaction<'_>, certificate: &Certificate) {
     let is_key_id_missing = transaction.state.cluster().is_some_and(|cluster| cluster.root_key_id.is_empty());
     if is_key_id_missing && !certificate.issuer.is_empty() {
@@ -111,7 +112,7 @@ pub(super) fn backfill_root_key_id(transaction: &mut Transaction<'_>, certificat
     }
 }
 
-/// Checks that no other node has the same key.
+/// Checks that no node other than `id` has the public key in `certificate`.
 pub(super) fn check_key_is_unique(state: &State, id: &NodeId, certificate: &Certificate) -> Result<(), Refusal> {
     match state.node_by_key(&certificate.key_fingerprint) {
         Some(other) if other.id != *id => {
@@ -171,7 +172,8 @@ pub(super) fn set_labels(
     Ok(())
 }
 
-/// Lists the removed labels and then the new or changed ones, such as `-disk, zone=eu`.
+/// Describes a change of labels for the audit log. For example, `-disk, zone=eu` means that `disk` was removed and
+/// `zone` was set to `eu`.
 fn describe_label_changes(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> String {
     let removed_keys = old.keys().filter(|key| !new.contains_key(*key));
     let mut details: Vec<String> = removed_keys.map(|key| format!("-{key}")).collect();
@@ -202,6 +204,8 @@ pub(super) fn set_desired_role(
     }
 }
 
+/// Starts to turn a worker into a manager with the given Raft id, and raises an alert. The node keeps its current role
+/// until `set_role` completes the promotion.
 fn promote(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Result<(), Refusal> {
     let node = transaction.state.require(id)?;
     let hostname = node.hostname.clone();
@@ -221,8 +225,10 @@ fn promote(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Resu
     Ok(())
 }
 
-/// Demotes a manager, or cancels a promotion that is not complete. Raft may count the node as a member already, so the
-/// node keeps its Raft id until [`set_role`] records that it has left.
+/// Starts to turn a manager into a worker, or cancels a promotion that is not complete.
+///
+/// The node keeps its Raft id for now, because it may be a member of the Raft group in either case. [`set_role`] clears
+/// the id once the node has left the group.
 fn demote(transaction: &mut Transaction<'_>, id: &NodeId) -> Result<(), Refusal> {
     let node = transaction.state.require(id)?;
     let is_manager = node.role == Role::Manager;
@@ -275,7 +281,10 @@ pub(super) fn set_role(
     Ok(())
 }
 
-/// Records that a node is no longer a member of Raft. It becomes a suspect machine, and DEK orders stop waiting for it.
+/// Records that a node is no longer a member of the Raft group, so that key rotations stop waiting for it.
+///
+/// The node may still have the cluster's state on its disk, so it is tracked as a suspect machine until it has deleted
+/// that copy.
 fn remove_from_raft(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) {
     transaction.edit(id, |node| {
         node.raft_id = 0;
@@ -315,8 +324,9 @@ pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &No
         .map(|node| (node.id.clone(), node.hostname.clone()))
         .collect();
 
-    // The old cluster may still run if two or more other managers can form a quorum without the survivor, or if the
-    // survivor is a new machine that was restored from a backup.
+    // The original cluster may still be running: two or more other managers can form a quorum without the survivor, and
+    // a backup restored on a new machine leaves the old managers untouched. In both cases, stop changing other systems,
+    // so that the two clusters do not overwrite each other's database passwords.
     let is_new_machine = !transaction.state.nodes().contains_key(&survivor.id);
     if other_managers.len() > 1 || is_new_machine {
         cluster::suspend_external_changes(transaction);
@@ -336,7 +346,10 @@ pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &No
     Ok(())
 }
 
-/// Checks that the survivor was not removed, that its key is unique, and that its Raft id is either its own or unused.
+/// Checks the manager that is to remain after a restore or a loss of the quorum.
+///
+/// It must not have been removed, its key must be unique, and its Raft id must be either the one that it already has or
+/// an unused one.
 fn check_survivor(state: &State, survivor: &Node) -> Result<(), Refusal> {
     let id = survivor.id.to_string();
     if state.is_subject_removed(&id) {
@@ -349,7 +362,8 @@ fn check_survivor(state: &State, survivor: &Node) -> Result<(), Refusal> {
     if keeps_raft_id { Ok(()) } else { check_raft_id(state, survivor.raft_id) }
 }
 
-/// Stores the survivor as a manager. If it is already a node, it keeps its availability, labels and creation time.
+/// Stores `survivor`, the one node that remains a manager when a new cluster is forced. If the state already has this
+/// node, it keeps its availability, labels and creation time.
 fn install_survivor(transaction: &mut Transaction<'_>, survivor: &Node) {
     let manager = Node { role: Role::Manager, desired_role: Role::Manager, ..survivor.clone() };
     let Some(existing) = transaction.state.nodes().get(&survivor.id).cloned() else {
@@ -369,7 +383,8 @@ fn install_survivor(transaction: &mut Transaction<'_>, survivor: &Node) {
         return;
     }
     if updated_node.raft_id != existing.raft_id {
-        // A new Raft id means that the manager has new storage, and therefore new keys.
+        // A new Raft id means that the manager starts over with new storage and new keys, so its earlier report about
+        // its keys no longer applies.
         transaction.retire_raft_id(existing.raft_id);
         manager_keys::forget_manager(transaction, &existing.id);
     }

@@ -34,8 +34,11 @@ use crate::refusal::Refusal;
 /// The message of a file record whose receipt has the wrong digest.
 const DIGEST_MISMATCH: &str = "the bytes read back are not this version's";
 
-/// Applies the receipts and task states of one report. If `is_inventory` is set, the receipts list every file that the
-/// worker has.
+/// Applies a worker's report: the status of its tasks, and its receipts, each of which says that one file was written,
+/// was erased or has failed.
+///
+/// If `is_inventory` is set, the receipts list every file that the worker has, so a file without a receipt is not on
+/// the worker.
 pub(super) fn apply(
     transaction: &mut Transaction<'_>,
     node: &NodeId,
@@ -63,8 +66,9 @@ pub(super) fn apply(
         apply_task_status(transaction, node, report, syncing.get(&report.task));
     }
 
-    // When a task finishes, its failed files may be marked as never delivered. Failures are therefore applied after the
-    // task states, so that a file that the worker could not erase is not mistaken for one of those.
+    // Apply the failure receipts only now, after the task states. When a task finishes, its failed files may be taken
+    // as never delivered, and marked as erased. That must not happen to a file that the worker has just failed to
+    // erase.
     for receipt in failure_receipts {
         apply_receipt(transaction, node, receipt);
     }
@@ -78,9 +82,11 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Sets an erased file back to `Pending` if its task still needs it, so that a revoke waits for another receipt.
+/// Sets an erased file back to `Pending` if its task still needs it.
 ///
-/// This happens when a lease expires: the worker erases the file, and receives it again once it reaches a manager.
+/// This happens when a secret's lease expires: the worker cannot reach a manager, so it erases the file, and gets it
+/// again after reconnecting. If the record stayed `Erased`, a later revoke would not wait for the new file to be
+/// erased.
 fn expect_redelivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     if file_state(transaction, key) == Some(FileRecordState::Erased) && is_assigned(transaction, key) {
         transaction.edit_file_record(key, |file_record| file_record.state = FileRecordState::Pending);
@@ -92,8 +98,10 @@ fn awaits_delivery(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     transaction.state.file_records().get(key).is_some_and(FileRecord::is_on_its_way) && is_assigned(transaction, key)
 }
 
-/// Whether the receipt reports a failure that may be a failed erasure. A rejected task never got its files, so its
-/// failures are always failed deliveries.
+/// Whether the receipt reports a failure that might be a failure to erase the file, as opposed to a failure to write
+/// it.
+///
+/// If `tasks` says that the worker rejected the task, the task never got its files, so there was nothing to erase.
 fn may_be_failed_erasure(receipt: &Receipt, tasks: &[TaskReport]) -> bool {
     receipt.state == FileRecordState::Failed
         && !tasks.iter().any(|report| report.task == receipt.task && report.state == TaskState::Rejected)
@@ -112,7 +120,7 @@ fn apply_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Rec
         FileRecordState::Present | FileRecordState::Failed if is_secret_removed => {
             record_file_of_removed_secret(transaction, &key, receipt.state);
         }
-        // The receipt predates the delivery that is still on its way.
+        // The file is being delivered again, and this erasure receipt is about the earlier copy, so ignore it.
         FileRecordState::Erased if awaits_delivery(transaction, &key) => {}
         FileRecordState::Erased => mark_erased(transaction, &key, &describe_erasure(&key, &receipt.message)),
         FileRecordState::Failed => record_failure(transaction, &key, &shorten(&receipt.message, 500)),
@@ -123,8 +131,10 @@ fn apply_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Rec
     }
 }
 
-/// Records that a file of a removed secret has arrived, although its digest can no longer be verified. If the record
-/// stayed `Pending`, it would count as erased without a receipt when its task finishes. Does nothing before format 6.
+/// Records that a file arrived on a worker after its secret was removed. Does nothing before format 6.
+///
+/// The file's digest can no longer be verified, but the record must still leave `Pending`. Otherwise the file would be
+/// taken as never delivered when its task finishes, and would count as erased without the worker's confirmation.
 fn record_file_of_removed_secret(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState) {
     if file_state(transaction, key) == Some(FileRecordState::Pending) && transaction.state.format() >= 6 {
         transaction.edit_file_record(key, |file_record| file_record.state = state);
@@ -153,8 +163,9 @@ fn record_delivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
         return;
     }
 
-    // `record_failure` marks a template without a file as unread. Once the file exists, that is unknown again, because
-    // a worker that cannot watch files would never report a read.
+    // When a template fails to expand, `record_failure` marks it as unread, because there is no file to read. Now the
+    // file exists, so go back to "unknown". On a worker that cannot detect reads, the file would otherwise look unread
+    // forever.
     let was_failed_template =
         file_record.state == FileRecordState::Failed && transaction.state.is_template(&key.secret);
     let is_marked_unread = transaction.state.reading(key) == Some(Reading::Watched);
@@ -167,8 +178,10 @@ fn record_delivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     mark_skipped_versions_as_erased(transaction, key);
 }
 
-/// Records that the worker failed to write or erase a file. Ignores a repeated failure, and a failure of a file that is
-/// already gone together with its task.
+/// Records that the worker failed to write or erase a file.
+///
+/// The report is ignored if it repeats the last failure, or if the task has finished and the file is already known to
+/// be gone.
 fn record_failure(transaction: &mut Transaction<'_>, key: &FileRecordKey, message: &str) {
     let Some(file_record) = transaction.state.file_records().get(key) else {
         return;
@@ -180,7 +193,8 @@ fn record_failure(transaction: &mut Transaction<'_>, key: &FileRecordKey, messag
         return;
     }
 
-    // A template that was never expanded has no file, so no program can have read it.
+    // A template that the worker could not expand has no file, so we know that no program has read it.
+    // `Reading::Watched` records exactly that.
     let is_unexpanded_template =
         file_record.state == FileRecordState::Pending && transaction.state.is_template(&key.secret);
     if is_unexpanded_template && transaction.state.format() >= 8 && transaction.state.reading(key).is_none() {
@@ -192,8 +206,10 @@ fn record_failure(transaction: &mut Transaction<'_>, key: &FileRecordKey, messag
     transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Failed, &detail);
 }
 
-/// Records that a file exists (`Present`) or may exist (`Failed`). If its task does not need it, orders its erasure,
-/// and changes a destroyed version back to revoked until that erasure is confirmed.
+/// Records that a file exists (`Present`) or may exist (`Failed`) on the worker.
+///
+/// If the task does not need the file, its erasure is ordered. If the file's version was already marked as destroyed,
+/// the version goes back to `Revoked` until the worker confirms the erasure.
 fn set_reported_state(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState, message: &str) {
     let must_be_erased = !is_needed(transaction, key);
     transaction.edit_file_record(key, |file_record| {
@@ -209,15 +225,17 @@ fn set_reported_state(transaction: &mut Transaction<'_>, key: &FileRecordKey, st
     }
 }
 
-/// Marks the versions as erased that were assigned to a target, but replaced before the worker received them. The
-/// worker sends no receipt for those, but the delivery of their replacement shows that they are not there.
+/// Marks the versions as erased that the worker has skipped at the path of the `delivered` file.
+///
+/// A version can be assigned to a task and then replaced before the worker receives it. The worker sends no receipt for
+/// such a version, but the delivery of the replacement shows that it is not there.
 fn mark_skipped_versions_as_erased(transaction: &mut Transaction<'_>, delivered: &FileRecordKey) {
     let is_delivered_file_needed = is_needed(transaction, delivered);
     let mut skipped_keys = Vec::new();
     for (key, file_record) in transaction.state.file_records_at_same_target(delivered) {
         let was_never_reported = file_record.state == FileRecordState::Pending && file_record.erasure_pending;
-        // A receipt may be late, and a file that was assigned after it may still be on its way. Since format 8, a
-        // delivery therefore counts only against earlier versions of the same secret.
+        // This receipt may have been delayed, and a newer file may be on its way to the same path by now. Since format
+        // 8, a delivery therefore only proves the absence of earlier versions of the same secret.
         let is_earlier_version = key.secret == delivered.secret && key.version < delivered.version;
         let was_replaced = transaction.state.format() < 8 || (is_delivered_file_needed && is_earlier_version);
         if key != delivered && was_never_reported && was_replaced {
@@ -257,12 +275,14 @@ fn record_missing_file(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let state = file_state(transaction, key);
     let format = transaction.state.format();
 
-    // The record says why the delivery failed. An inventory does not repeat that reason, so the record must stay.
+    // The delivery has failed, so the file is expected to be missing. Leave the record as it is, because it holds the
+    // reason for the failure and the inventory does not.
     if state == Some(FileRecordState::Failed) && is_assigned && format >= 7 {
         return;
     }
-    // The leader may have sent the file after the worker listed its files. If the file has been taken away since, the
-    // worker will confirm the erasure, or the leader will if it has not sent the file.
+    // The leader may have sent a pending file just after the worker listed its files, so its absence proves nothing.
+    // That holds even if the file is no longer assigned: the worker will then confirm the erasure, or the leader will
+    // if it never sent the file.
     if state == Some(FileRecordState::Pending) && (is_assigned || format >= 5) {
         return;
     }
@@ -302,7 +322,8 @@ fn apply_task_status(transaction: &mut Transaction<'_>, node: &NodeId, report: &
     }
 }
 
-/// Builds a task's status from a report. The times are those of the `old` status, unless the state has changed.
+/// Builds a task's new status from a worker's report. The timestamps are copied from the `old` status, unless the task
+/// has entered a new state.
 fn reported_status(old: &TaskStatus, report: &TaskReport, now_ms: i64) -> TaskStatus {
     let is_new_state = report.state != old.state;
     let has_started_running = is_new_state && report.state == TaskState::Running;
@@ -362,8 +383,11 @@ pub(super) fn apply_reads(transaction: &mut Transaction<'_>, node: &NodeId, read
     }
 }
 
-/// Whether a reported reading replaces the recorded one. The first read of a file stays on record, unless the program
-/// has read another version at the same target in between, as it does before a rollback.
+/// Whether a worker's report about the reading of a file should replace what is recorded.
+///
+/// Normally the time of the first read is kept, and later reports are ignored. The exception is a program that has read
+/// another version at the same path in between, as happens when a rotation is rolled back. The new time then shows
+/// which version the program read last.
 fn is_new_reading(transaction: &Transaction<'_>, key: &FileRecordKey, reported: Option<Reading>) -> bool {
     let recorded = transaction.state.reading(key);
     let Some(Reading::Read(recorded_ms)) = recorded else {

@@ -51,7 +51,8 @@ pub(super) fn shred(
 ) -> Result<(), Refusal> {
     manager_keys::check_dek_order_limit(transaction.state)?;
     match apply(transaction, id, version, expected) {
-        // A value that is already revoked can still be read from old log entries, so it can still be shredded.
+        // A version that is already revoked can still be shredded, because its value remains in old log entries and
+        // snapshots. So carry on in that case.
         Ok(()) | Err(Refusal::AlreadyRevoked { .. } | Refusal::VersionAlreadyRevoked { .. }) => {}
         Err(refusal) => return Err(refusal),
     }
@@ -92,6 +93,7 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
         });
     }
     credential::include_other_account(transaction, id);
+    // `|_| true` selects every version, including those that are already destroyed.
     let erasure_note = revoke_values(transaction, id, &versions, |_| true);
 
     let note = format!("every version, cut from {}, {erasure_note}", counted(services.len(), "service"));
@@ -129,10 +131,13 @@ fn revocable_versions(secret: &Secret) -> Vec<u32> {
     versions.map(|version| version.number).collect()
 }
 
-/// Deletes the values of `versions`, and revokes the files and credentials of every version that `is_affected` selects.
-/// The selection may also include destroyed versions, which can still have copies in a Docker Swarm.
+/// Does the work of a revoke: deletes the stored values of `versions`, orders the erasure of files, and marks
+/// credentials for withdrawal.
 ///
-/// Returns a note for the audit record, such as `2 erasure receipts owed`.
+/// `is_affected` selects the version numbers whose files and credentials are affected. It may select more than
+/// `versions`, because a version that is already destroyed can still have copies in a Docker Swarm.
+///
+/// Returns a note for the audit record that says how many erasures are pending, such as `2 erasure receipts owed`.
 fn revoke_values(
     transaction: &mut Transaction<'_>,
     id: &SecretId,

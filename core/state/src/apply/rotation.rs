@@ -79,8 +79,10 @@ pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) 
 }
 
 impl State {
-    /// Returns the number and the name of the secret's next version. Since format 6, a number is skipped if another
-    /// secret already has its name, because Docker's guides tell users to create secrets such as `db_v2`.
+    /// Returns the number and the name that the secret's next version gets, such as 2 and `db_v2`.
+    ///
+    /// Another secret may already have that name, because Docker's guides tell users to create secrets such as `db_v2`.
+    /// Since format 6, such a number is skipped. In earlier formats, this fails.
     pub fn next_version(&self, secret: &Secret) -> Result<(u32, String), Refusal> {
         let mut number = secret.versions.keys().next_back().copied().unwrap_or(0);
         loop {
@@ -179,8 +181,8 @@ pub(super) fn advance(
     Ok(())
 }
 
-/// Emits an event for a secret with a schedule, because the due date that clients see depends on the result of its last
-/// rotation.
+/// If the secret is rotated on a schedule, tells clients to read it again. They show when its next rotation is due, and
+/// that date depends on whether the last rotation succeeded.
 fn emit_secret_if_scheduled(transaction: &mut Transaction<'_>, id: &SecretId) {
     if transaction.state.secrets().get(id).is_some_and(|secret| secret.schedule.is_some()) {
         transaction.emit_change(ObjectKey::Secret(id.clone()));
@@ -201,7 +203,8 @@ fn check_transition(state: &State, rotation: &Rotation, to: RotationPhase) -> Re
     }
 }
 
-/// Checks that every task has verified the new version. Counts from the file records, not from the leader's proposal.
+/// Checks that every task in the rotation has proved that it has the new version. The tasks are counted here from the
+/// file records, because the numbers that the leader proposed may be out of date.
 fn check_all_tasks_verified(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
     let progress = state.rotation_progress(rotation);
     let tasks = progress.iter().map(|service| service.tasks).sum();
@@ -232,7 +235,8 @@ fn return_to_previous_version(transaction: &mut Transaction<'_>, rotation: &Rota
     });
 }
 
-/// Writes the audit record for a rotation that has entered `phase`. `Rolling` and `Verifying` have none.
+/// Writes the audit record for a rotation that has entered `phase`. The phases `Rolling` and `Verifying` are not
+/// audited.
 fn audit_phase(transaction: &mut Transaction<'_>, rotation: &Rotation, phase: RotationPhase, message: &str) {
     let name = transaction.state.secret_name(&rotation.secret).to_owned();
     let from = version_or_none(rotation.from);

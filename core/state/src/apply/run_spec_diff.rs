@@ -56,7 +56,8 @@ fn describe_executor_change(old: &Executor, new: &Executor) -> String {
     format!("{} -> {}", old.name(), new.name())
 }
 
-/// Names the added, removed and changed variables, such as `env +LEVEL -DEBUG ~PATH`.
+/// Describes a change of environment variables by their names only. For example, `env +LEVEL -DEBUG ~PATH` means that
+/// `LEVEL` was added, `DEBUG` was removed and `PATH` has a new value.
 fn describe_environment_change(old: &[String], new: &[String]) -> String {
     let old = variables(old);
     let new = variables(new);
@@ -74,7 +75,7 @@ fn describe_environment_change(old: &[String], new: &[String]) -> String {
     shorten(&format!("env {}", entries.join(" ")), 300)
 }
 
-/// The variables by name. If a name is repeated, the last value counts.
+/// Parses `NAME=value` entries into a map. If a name is repeated, the last value counts.
 fn variables(entries: &[String]) -> BTreeMap<&str, &str> {
     entries.iter().filter_map(|entry| entry.split_once('=')).collect()
 }

@@ -1,4 +1,5 @@
-//! Admits runners that present the token of their operator, and sets whether the cluster allows runners at all.
+//! Lets runners join the cluster, and sets whether the cluster allows runners at all. A runner is a short-lived worker
+//! that holds the secrets of one program, such as a CI job.
 
 use super::admit::{check_ids, insert_joined};
 use super::cluster::audit_policy;
@@ -11,8 +12,9 @@ use crate::model::runner::Runner;
 use crate::refusal::Refusal;
 use crate::store::indexes::{ISSUER_CAS, REMOVED, RUNNER_NODES, RUNNERS};
 
-/// Stores what an operator's runners may do, or deletes that if `runner` is `None`. Either way, deletes the operator's
-/// issuer CA.
+/// Stores the token settings of an operator with the runner role, or deletes them if `runner` is `None`.
+///
+/// In both cases, it also deletes the CA certificates that `set_issuer_ca` has stored for this operator.
 pub(super) fn store(transaction: &mut Transaction<'_>, operator: &OperatorId, runner: Option<Runner>) {
     if transaction.state.runner(operator).is_some() || runner.is_some() {
         transaction.set_entry(RUNNERS, |state| &mut state.format5.runners, operator, runner);
@@ -22,7 +24,10 @@ pub(super) fn store(transaction: &mut Transaction<'_>, operator: &OperatorId, ru
     }
 }
 
-/// Sets the extra CA certificates that managers trust when they fetch the keys of this runner's identity issuer.
+/// Stores extra CA certificates for an operator whose CI jobs must prove their identity.
+///
+/// Managers trust these certificates when they download the signing keys of the CI system that issues the identity
+/// tokens.
 pub(super) fn set_issuer_ca(
     transaction: &mut Transaction<'_>,
     operator: &OperatorId,
@@ -36,8 +41,10 @@ pub(super) fn set_issuer_ca(
     Ok(())
 }
 
-/// Admits a node as a runner of the operator. A runner whose answer was lost asks again, and then only its new
-/// certificate is recorded.
+/// Adds `node` as a runner (a short-lived worker) that has joined with the token of `operator`.
+///
+/// A runner repeats its request if the response was lost. The node then exists already, and only its new certificate is
+/// recorded.
 pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &OperatorId) -> Result<(), Refusal> {
     let operator = transaction.state.require(operator)?;
     transaction.state.check_new_runner(operator, transaction.now_ms)?;

@@ -1,4 +1,5 @@
-//! Creates, updates, rolls back and removes services, with Docker's states and texts.
+//! Creates, updates, rolls back and removes services. The update states and their messages are the same as in Docker
+//! Swarm.
 //!
 //! Each change of the run spec starts a new generation, and tasks of earlier generations are outdated. If an update
 //! restores a run spec that some tasks still run, those tasks become current again.
@@ -19,6 +20,7 @@ use crate::store::State;
 use crate::validate;
 
 pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
+    // A new service has no earlier grants (`&[]`), so every secret that it uses must have a value.
     let spec = check_and_normalize(transaction.state, spec, &[])?;
     if transaction.state.services().contains_key(id) {
         return Err(Refusal::IdTaken { noun: Noun::Service, id: id.to_string() });
@@ -49,8 +51,8 @@ pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &S
     Ok(())
 }
 
-/// Removes a service. Its placed tasks stay until their workers have erased the files. Unplaced tasks are removed at
-/// once.
+/// Removes a service. Tasks that are on a node are told to stop, and stay until their workers have erased their files.
+/// Tasks without a node are removed at once.
 pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Result<(), Refusal> {
     let name = transaction.state.require(id)?.spec.name.clone();
     let tasks: Vec<TaskId> = transaction.state.tasks_of(id).map(|task| task.id.clone()).collect();
@@ -67,10 +69,10 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Resul
     Ok(())
 }
 
-/// Checks a spec, and returns it with its grants in canonical form.
+/// Checks a service spec, and returns it with its grants (the secrets that it uses) normalized and sorted.
 ///
-/// Only new grants need a usable value. Those in `old_grants` may refer to a revoked version, so that the service can
-/// still be scaled after a revoke.
+/// A new grant must refer to a version that has a usable value. A grant that the service already had, as listed in
+/// `old_grants`, may refer to a revoked version. Otherwise the service could not even be scaled after a revoke.
 fn check_and_normalize(state: &State, spec: &ServiceSpec, old_grants: &[Grant]) -> Result<ServiceSpec, Refusal> {
     validate::service_spec(spec, state.format())?;
     let missing_secrets: BTreeSet<String> = spec
@@ -93,7 +95,8 @@ fn check_and_normalize(state: &State, spec: &ServiceSpec, old_grants: &[Grant]) 
     Ok(ServiceSpec { grants, ..spec.clone() })
 }
 
-/// Checks that the version that a grant refers to has a value, and that a pinned value has not been withdrawn.
+/// Checks that the version that a grant asks for still has its value. If the grant is pinned to a version, also checks
+/// that wardroom has not invalidated that value in the system that issued it.
 fn check_has_usable_value(state: &State, grant: &Grant) -> Result<(), Refusal> {
     let secret = state.require(&grant.secret)?;
     if let Some(number) = grant.pinned
@@ -154,7 +157,8 @@ fn grant_removed(transaction: &Transaction<'_>, grant: &Grant) -> ServiceChange 
     ServiceChange::GrantRemoved { secret: secret.to_owned(), settings: grant_settings(secret, grant) }
 }
 
-/// Describes a grant's pin, target and `on-change` action, such as `v2 as key.txt (swap)`.
+/// Describes a grant for the audit log. For example, `v2 as key.txt (swap)` means that it is pinned to version 2, its
+/// file is `key.txt`, and its `on-change` action is `swap`.
 fn grant_settings(secret: &str, grant: &Grant) -> String {
     let pinned = match grant.pinned {
         Some(version) => format!("v{version} "),
@@ -244,7 +248,8 @@ fn start_update(transaction: &mut Transaction<'_>, id: &ServiceId, spec: Service
         return;
     }
 
-    // Since format 4, a change of constraints moves the tasks one after the other.
+    // New placement constraints may require tasks to move to other nodes. Since format 4, they are moved one after the
+    // other in a rolling update.
     let moves_tasks = transaction.state.has_format_4() && old.constraints != spec.constraints;
     let needs_rollout = old.run != spec.run || old.grants != spec.grants || moves_tasks || service.is_paused();
     let status = if needs_rollout {
@@ -289,7 +294,8 @@ fn replace_spec(
     transaction.remove_unused_run_specs(id);
 }
 
-/// Moves tasks of earlier generations to the current one if their run spec is the same, so that they are not replaced.
+/// Marks older tasks as up to date if they happen to run the service's current run spec, as after a rollback. This
+/// keeps them from being replaced for no reason.
 fn mark_matching_tasks_current(transaction: &mut Transaction<'_>, id: &ServiceId) {
     let Some(service) = transaction.state.services().get(id) else {
         return;
@@ -315,8 +321,9 @@ impl Service {
 }
 
 impl State {
-    /// The names of the shared secrets that `spec` grants and `other` does not. A secret is shared if the service
-    /// belongs to a team and the secret does not belong to that team.
+    /// Returns the names of the secrets that `spec` uses and `other` does not, as far as they are shared secrets.
+    ///
+    /// A secret counts as shared if the service belongs to a team, and that team does not own the secret.
     pub fn shared_secrets_only_in<'a>(
         &'a self,
         spec: &'a ServiceSpec,
@@ -331,7 +338,8 @@ impl State {
             .filter(move |name| team.is_some() && self.teams().owner(name) != team)
     }
 
-    /// The spec that a rollback restores. Fails if there is none, or if the value of a pinned version is deleted.
+    /// Returns the service's previous spec, which a rollback restores. Fails if there is none, or if it is pinned to a
+    /// secret version whose value has been deleted.
     pub fn rollback_spec<'a>(&'a self, service: &'a Service) -> Result<&'a ServiceSpec, Refusal> {
         let Some(previous) = &service.previous else {
             return Err(Refusal::NoPreviousSpec { service: service.spec.name.clone() });

@@ -1,4 +1,4 @@
-//! Tracks suspect machines, which may have values although no file record says so.
+//! Tracks suspect machines, which may hold secret values although no file record says so.
 //!
 //! A former manager has a copy of the whole state on its disk. After a restore, a worker may have files that were
 //! delivered after the backup was made.
@@ -26,15 +26,20 @@ use crate::model::ids::NodeId;
 use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, Suspicion};
 use crate::store::indexes::SUSPECT_MACHINES;
 
-/// Suspects a manager that is losing its role, because it keeps its copy of the state until it learns of that. A
-/// manager that has left the cluster has already deleted its copy.
+/// Records that a manager that is being demoted or removed may still hold secret values. It keeps its copy of the state
+/// until it learns that it is no longer a manager.
+///
+/// Does nothing for a manager that has left the cluster voluntarily, because it has already deleted its copy.
 pub(super) fn add_former_manager(transaction: &mut Transaction<'_>, id: &NodeId) {
     if transaction.state.nodes().get(id).is_some_and(|node| !node.has_left()) {
         add(transaction, id, transaction.hostname(id), transaction.now_ms, Suspicion::FormerManager);
     }
 }
 
-/// Suspects all workers after a restore, because the state may lack deliveries that happened before `since_ms`.
+/// Records that every worker may hold secret values that the state does not know about.
+///
+/// This is done after a restore at `since_ms`, because the restored state lacks the deliveries that happened after the
+/// backup was made.
 pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
     let state = &*transaction.state;
     let workers: Vec<NodeId> = state
@@ -44,7 +49,8 @@ pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
         .map(|node| node.id.clone())
         .collect();
     for id in &workers {
-        // An inventory clears `NotReported`, but says nothing about the state that a former manager has on its disk.
+        // If the worker used to be a manager, keep that suspicion. `NotReported` is cleared as soon as the worker lists
+        // its files, but that list says nothing about the manager's state on its disk.
         let suspicion = match suspicion_of(transaction, id) {
             Some(Suspicion::FormerManager) => Suspicion::FormerManager,
             _ => Suspicion::NotReported,
@@ -53,14 +59,16 @@ pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
     }
 }
 
-/// During the upgrade to format 7, adds the managers that were removed earlier, and the workers of a restored cluster.
+/// Creates the records of suspect machines that earlier formats did not keep, during the upgrade to format 7. These are
+/// the managers that were removed, and all workers if the cluster was restored.
 pub(super) fn backfill(transaction: &mut Transaction<'_>) {
     let removed_managers: Vec<_> =
         transaction.state.removed().values().filter(|tombstone| tombstone.raft_id != 0).cloned().collect();
     for manager in removed_managers {
         add(transaction, &NodeId::new(manager.id), manager.name, manager.removed_at_ms, Suspicion::FormerManager);
     }
-    // A new format ends the workers' sessions, so connected workers will clear themselves with a new inventory.
+    // It is safe to suspect all workers. Raising the format makes them reconnect and list their files, which clears
+    // those that have nothing unknown.
     if let Some(restored_at_ms) = transaction.state.outside_held_since_ms() {
         add_workers(transaction, restored_at_ms);
     }
@@ -73,22 +81,26 @@ fn add(transaction: &mut Transaction<'_>, id: &NodeId, hostname: String, since_m
     }
 }
 
-/// Stops suspecting a former manager that has received a new certificate, because it then deletes its state.
+/// Notes that a node has received a new certificate. A former manager deletes its copy of the state at that point, so
+/// it is no longer suspected of holding secret values.
 pub(super) fn note_certificate(transaction: &mut Transaction<'_>, id: &NodeId) {
     if suspicion_of(transaction, id) == Some(&Suspicion::FormerManager) {
         store(transaction, id, None);
     }
 }
 
-/// Stops suspecting a node that has left the cluster, because it has erased everything.
+/// Notes that a node has left the cluster voluntarily. A node erases everything before it leaves, so it is no longer
+/// suspected of holding secret values.
 pub(super) fn note_departure(transaction: &mut Transaction<'_>, id: &NodeId) {
     if suspicion_of(transaction, id).is_some() {
         store(transaction, id, None);
     }
 }
 
-/// Narrows the suspicion of a worker to those files in its inventory that have no file record. The worker will erase
-/// them, but only after their programs have stopped.
+/// Handles the list of all `files` that a worker has, if the worker has been suspect since a restore.
+///
+/// The worker stays suspect only for the listed files that the state has no record of. It will erase those files, but
+/// only after the programs that use them have stopped.
 pub(super) fn note_inventory(transaction: &mut Transaction<'_>, id: &NodeId, files: &BTreeSet<FileRecordKey>) {
     if matches!(suspicion_of(transaction, id), Some(Suspicion::NotReported | Suspicion::UnknownFiles(_))) {
         let unknown_files =
@@ -97,7 +109,8 @@ pub(super) fn note_inventory(transaction: &mut Transaction<'_>, id: &NodeId, fil
     }
 }
 
-/// Removes the files that a suspect worker has erased from the list of its unknown files.
+/// Notes that a worker has erased these files. If it is suspect because it had files that the restored state does not
+/// know, the erased ones no longer count against it.
 pub(super) fn note_erasures(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
@@ -112,7 +125,8 @@ pub(super) fn note_erasures(
     }
 }
 
-/// Records which unknown files a suspect worker still has. If there are none, it is no longer suspect.
+/// Records which files a worker still has that the restored state does not know. If there are none, the worker is no
+/// longer suspect.
 fn set_unknown_files(transaction: &mut Transaction<'_>, id: &NodeId, files: BTreeSet<FileRecordKey>) {
     if files.is_empty() {
         store(transaction, id, None);
@@ -121,7 +135,8 @@ fn set_unknown_files(transaction: &mut Transaction<'_>, id: &NodeId, files: BTre
     }
 }
 
-/// Writes off the machines for these `values`, or entirely if `values` is `None`. Skips machines that are not suspect.
+/// Records that an admin accepts that these machines may still hold `values`, or any value at all if `values` is
+/// `None`. Machines that are not suspect are skipped.
 pub(super) fn write_off(
     transaction: &mut Transaction<'_>,
     nodes: &[NodeId],

@@ -79,8 +79,10 @@ fn sorted_by_target(files: &[SecretFile]) -> Vec<SecretFile> {
     files
 }
 
-/// Checks that a task of the service, which has `old_files` so far, may get `new_files`. Each file needs a target of
-/// its own in normal form, a grant, and a version that still has its value.
+/// Checks that a task of the service, which has `old_files` so far, may get `new_files`.
+///
+/// Each new file must have a normalized path that no other file has, the service must be allowed to use its secret, and
+/// its version must still have a value.
 fn check_files(
     state: &State,
     service: &Service,
@@ -107,8 +109,11 @@ fn check_files(
     Ok(())
 }
 
-/// Whether the service grants the file, or the task already has that secret at that target. The second case lets a task
-/// of the previous spec get new versions during an update.
+/// Whether a task may have this file, because its service's spec grants it, or because the task already has the same
+/// secret at the same path.
+///
+/// The second case matters during an update: a task that still runs the previous spec can get new versions of secrets
+/// that the new spec no longer lists.
 fn is_granted(service: &Service, old_files: &[SecretFile], file: &SecretFile) -> bool {
     let has_grant = service.spec.grants.iter().any(|grant| {
         grant.target == file.target
@@ -181,7 +186,7 @@ fn task_id(change: &TaskChange) -> &TaskId {
     }
 }
 
-/// Checks that the task has finished, and that none of its files still waits for a receipt.
+/// Checks that the task has finished, and that none of its secret files may still exist on the worker.
 fn check_can_remove(state: &State, task: &Task) -> Result<(), Refusal> {
     if !task.status.state.is_final() {
         return Err(Refusal::TaskNotFinished { task: task.name.clone() });
@@ -245,8 +250,8 @@ fn set_waiting_message(transaction: &mut Transaction<'_>, id: &TaskId, message: 
     }
 }
 
-/// Replaces the files of a live task. On its node, orders the erasure of the files that it loses, and starts to track
-/// the new ones.
+/// Replaces the list of secret files of a live task. If the task is on a node, also orders the erasure of the files
+/// that it no longer gets, and starts to track the new ones.
 fn replace_files(transaction: &mut Transaction<'_>, id: &TaskId, files: &[SecretFile]) {
     let Some(task) = transaction.state.tasks().get(id) else { return };
     let new_files = sorted_by_target(files);

@@ -40,7 +40,8 @@ fn clamp_to_now(time_ms: &mut i64, now_ms: i64) {
     *time_ms = now_ms.min(*time_ms);
 }
 
-/// Sets back the times in nodes, secrets, services, tasks, rotations and file records.
+/// Moves the timestamps of nodes, secrets, services, tasks, rotations and file records back to the present, if they lie
+/// in the future.
 fn set_back_objects(transaction: &mut Transaction<'_>) {
     let now_ms = transaction.now_ms;
     edit_all::<NodeId>(transaction, |node| {
@@ -78,7 +79,7 @@ fn set_back_objects(transaction: &mut Transaction<'_>) {
     edit_all::<FileRecordKey>(transaction, |file_record| clamp_to_now(&mut file_record.since_ms, now_ms));
 }
 
-/// Sets back the times at which programs have read their files.
+/// Moves the recorded times at which programs read their files back to the present, if they lie in the future.
 fn set_back_reads(transaction: &mut Transaction<'_>) {
     let now_ms = transaction.now_ms;
     let reads = transaction.state.format4.reads.iter();
@@ -89,7 +90,10 @@ fn set_back_reads(transaction: &mut Transaction<'_>) {
     }
 }
 
-/// Sets back the times of a restore, of the refusal of runners, of networks and of suspect machines.
+/// Moves the cluster-wide timestamps back to the present, if they lie in the future.
+///
+/// These say when the cluster was restored, when it stopped allowing runners, when each network was created, and when
+/// each machine became suspect.
 fn set_back_cluster(transaction: &mut Transaction<'_>) {
     let now_ms = transaction.now_ms;
     transaction.edit_part(

@@ -1,5 +1,5 @@
-//! Performs the writes of one command. Each write also updates the indexes and the hash, records an event, and records
-//! how to undo it.
+//! Performs the writes of one command. Each write also updates the lookup indexes and the state's incremental hash,
+//! records an event for subscribers, and records how to undo the write.
 //!
 //! Handlers read through `Transaction::state`, but write through the methods of [`Transaction`]. A direct write would
 //! bypass the hash, the events and the undo log.
@@ -62,7 +62,8 @@ impl<'a> Transaction<'a> {
         self.changed.keys()
     }
 
-    /// Returns the events. If anything has changed, also sets the state's time to that of the command.
+    /// Ends the transaction, and returns one event for each object that was changed or removed. If there is any, also
+    /// sets the state's time to that of the command.
     pub(super) fn finish(self) -> Vec<Event> {
         if !self.changed.is_empty() {
             self.state.base.at_ms = self.now_ms;
@@ -131,7 +132,8 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Updates an object's `version_index` and emits its event, after a change of data that is stored beside it.
+    /// Marks an object as changed without editing it: updates its `version_index` and emits its event. Use it after
+    /// changing data that belongs to the object but is stored in a separate map.
     pub(super) fn touch<I: Id>(&mut self, id: &I) {
         self.edit(id, |_| {});
     }
@@ -197,14 +199,16 @@ impl<'a> Transaction<'a> {
         );
     }
 
-    /// Changes the record of the managers' keys. The cluster's `version_index` stays the same, because no setting
-    /// changes.
+    /// Changes what the state records about the managers' keys. The cluster's `version_index` stays the same, because
+    /// this is not a change of the cluster's settings.
     pub(super) fn edit_keys(&mut self, edit: impl FnOnce(&mut ClusterKeys)) {
         self.edit_part(|state| &mut state.base.keys, edit);
     }
 
-    /// Changes the field of the state that `part` selects, and emits an event for the cluster. The field must not be
-    /// part of the incremental hash; for those, use [`Self::set_part`].
+    /// Changes the field of the state that `part` selects, and emits an event for the cluster object.
+    ///
+    /// This does not update the state's incremental hash. For a field that the hash covers, use [`Self::set_part`]
+    /// instead.
     pub(super) fn edit_part<T: Clone + 'static>(&mut self, part: fn(&mut State) -> &mut T, edit: impl FnOnce(&mut T)) {
         if self.undo_log.is_some() {
             let old = part(self.state).clone();
@@ -298,8 +302,10 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Removes a file record, unless it belongs to an unconfirmed copy. Such a record must stay until the copy is
-    /// closed, even if its task or secret is removed.
+    /// Removes a file record, unless it tracks an unconfirmed copy, that is, a copy of a value whose erasure no worker
+    /// will confirm.
+    ///
+    /// Such a record must stay as long as the copy may exist, even if its task or secret is removed.
     pub(super) fn remove_file_record(&mut self, key: &FileRecordKey) {
         if self.state.unconfirmed_copy(key).is_none() {
             self.set_reading(key, None);
@@ -376,7 +382,8 @@ fn replace_hashed_entry<K: Ord + Clone + Serialize, V: Serialize>(
     old
 }
 
-/// Adds a rotation to those that destroy the previous version, or removes it, and updates the incremental hash.
+/// Sets whether the rotation `id` destroys the previous version when it is done, and updates the state's incremental
+/// hash accordingly.
 fn write_erase_old(state: &mut State, id: RotationId, erase_old: bool) {
     if erase_old {
         state.indexes.hash_entry(ERASE_OLD, &id, &(), IndexChange::Add);

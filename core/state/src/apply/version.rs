@@ -34,8 +34,8 @@ use crate::refusal::Refusal;
 use crate::store::State;
 use crate::store::indexes::{SAME_VALUES, VALUE_EXPIRIES};
 
-/// The maximum number of destroyed versions that a secret lists. Their fingerprints show when an old value is used
-/// again.
+/// How many destroyed versions a secret keeps in its list. They have no value any more, but their fingerprints let
+/// wardroom notice when somebody reuses an old value.
 const DESTROYED_KEPT: usize = if cfg!(test) { 20 } else { 500 };
 
 impl Secret {
@@ -50,7 +50,8 @@ impl Secret {
         }
     }
 
-    /// Returns the version with this id. If there is none, the proposer has planned with an outdated state.
+    /// Returns the version with this id. If there is none, refuses the command, because it must have been based on an
+    /// outdated state.
     pub(super) fn require_version(&self, id: &VersionId) -> Result<&Version, Refusal> {
         self.versions.values().find(|version| version.id == *id).ok_or(Refusal::OutOfSequence)
     }
@@ -71,7 +72,8 @@ impl State {
         Some("its retire hook has not retired it".to_owned())
     }
 
-    /// Describes the first thing in the cluster that uses the version or may return to it. `None` if there is nothing.
+    /// Returns a reason why the version is in use or may come back into use, such as `in use by 2 tasks`. Returns
+    /// `None` if nothing in the cluster needs it.
     pub(super) fn reason_in_use(&self, id: &SecretId, number: u32) -> Option<String> {
         if self.current_version_number(id) == Some(number) {
             return Some("it is the current version".to_owned());
@@ -96,7 +98,8 @@ impl State {
         None
     }
 
-    /// Describes the first service whose current or previous spec pins the version.
+    /// If a service is pinned to this version, or would be after a rollback, returns a sentence that says so. Only the
+    /// first such service is named.
     fn describe_pin(&self, id: &SecretId, number: u32) -> Option<String> {
         for service in self.services_with(id) {
             let name = &service.spec.name;
@@ -133,7 +136,7 @@ pub(super) fn destroy_all_or_none(
 
     let reason = shorten(reason, 200);
     for number in versions {
-        // A version that is listed twice has no value the second time.
+        // The same number may be listed twice. Skip it the second time, when its value is already gone.
         if transaction.state.version_with_value(id, *number).is_some() {
             destroy_with_file_records(transaction, id, *number, &reason);
         }
@@ -156,8 +159,11 @@ fn check_can_destroy(state: &State, secret: &Secret, number: u32) -> Result<(), 
     Ok(())
 }
 
-/// Destroys what is no longer needed after a file of this version has stopped waiting for a receipt: the version itself
-/// if it is revoked, or else the secret's surplus old versions.
+/// Destroys whatever was only being kept for a file of this version. Call it once that file is erased or its node is
+/// removed.
+///
+/// If the version is revoked, this may finish the revocation. If it is an old version, this destroys the secret's old
+/// versions beyond the number to keep.
 pub(super) fn destroy_if_unneeded(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
     let Some(version) = transaction.state.version(secret, number) else { return };
     match version.state {
@@ -212,10 +218,11 @@ pub(super) fn destroy_surplus_versions(transaction: &mut Transaction<'_>, id: &S
     }
 }
 
-/// Destroys a version that the caller has found to be unused, and deletes its file records so that they do not
-/// accumulate with every rotation. The audit log still has their history.
+/// Destroys a version, and deletes its file records so that they do not pile up with every rotation. The audit log
+/// still has their history. The caller must have checked that the version is unused.
 ///
-/// A record stays if a running program has read this version last, because the program may have the value in memory.
+/// A file record is kept if this version is the last one that a running program has read, because the program may still
+/// have the value in memory.
 pub(super) fn destroy_with_file_records(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, reason: &str) {
     destroy(transaction, id, number, reason);
 
@@ -235,7 +242,8 @@ fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, reason
     transaction.audit_event(&Event::Destroyed { versions: Versions::one(&name, number), note: reason });
 }
 
-/// Whether the task is live, and its program has read this file and has read nothing at the same target since.
+/// Whether this file is the last version that a live task's program has read at this path. If so, the program may still
+/// have the value in memory.
 fn is_last_read_of_live_task(state: &State, key: &FileRecordKey) -> bool {
     let Some(Reading::Read(read_at_ms)) = state.reading(key) else {
         return false;
@@ -246,8 +254,8 @@ fn is_last_read_of_live_task(state: &State, key: &FileRecordKey) -> bool {
     state.reads_at_same_target(key).all(|(_, other_read_at_ms)| other_read_at_ms <= read_at_ms)
 }
 
-/// Stops listing the destroyed versions beyond the newest [`DESTROYED_KEPT`], except those that something still refers
-/// to. Does nothing before format 6.
+/// Removes the oldest destroyed versions from the secret's list, so that the newest [`DESTROYED_KEPT`] remain. A
+/// version stays listed if anything still refers to it. Does nothing before format 6.
 pub(super) fn forget_oldest_destroyed(transaction: &mut Transaction<'_>, id: &SecretId) {
     if transaction.state.format() < 6 {
         return;
@@ -295,7 +303,8 @@ pub(super) fn set_expiry(
     transaction.set_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, entry);
     transaction.touch(id);
 
-    // The creation of the version has its own audit record, so its first expiry date needs none.
+    // If the version was created by this same log entry, its creation has already been audited, and its expiry date
+    // needs no separate record.
     if !is_created_by_this_entry {
         let change = if expiry.is_some() { "a new end" } else { "no end" };
         transaction.audit("secret.update", name, format!("{change} for v{number}"));
@@ -303,8 +312,10 @@ pub(super) fn set_expiry(
     Ok(())
 }
 
-/// Records that a version has the same value as the earlier one with this fingerprint, apart from what `--trim`
-/// removes. Also drops such entries for versions that the secret no longer lists.
+/// Records that a version has the same value as an earlier version, apart from a byte order mark or a trailing newline
+/// (see `--trim`). `fingerprint` is the fingerprint of the earlier version.
+///
+/// It also drops these notes for versions that the secret no longer lists.
 pub(super) fn note_same_value(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
@@ -322,7 +333,8 @@ pub(super) fn note_same_value(
     Ok(())
 }
 
-/// Deletes the expiry dates and the same-value fingerprints of a secret that is being removed.
+/// Deletes the data about a secret's values that is stored outside the secret: their expiry dates, and the notes that
+/// two versions have the same value. Call it when the secret is removed.
 pub(super) fn forget_value_metadata(transaction: &mut Transaction<'_>, id: &SecretId) {
     transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
     transaction.set_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, None);

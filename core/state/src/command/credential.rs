@@ -1,4 +1,5 @@
-//! Defines the changes of a credential's record.
+//! Defines the commands that track the withdrawal of a credential, which is a database account or a key at an external
+//! provider.
 
 use std::collections::BTreeMap;
 
@@ -9,28 +10,32 @@ use crate::model::ids::{SecretId, VersionId};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CredentialChange {
-    /// Creates the record of a version's credential, unless it exists. The leader supplies the identity, because the
-    /// state cannot decrypt the value.
+    /// Starts to track the database account or key in a version, unless it is tracked already.
+    ///
+    /// The leader says which account or key that is, because the state machine cannot decrypt the value to find out.
     Track { secret: SecretId, version: VersionId, identity: Identity },
-    /// Records that a version differs from earlier ones only in what `--trim` removes, so that a leak of one counts for
-    /// all. `fingerprint` is that of the earliest of them.
+    /// Records that a version has the same value as earlier versions, apart from a byte order mark or a trailing
+    /// newline (see `--trim`).
+    ///
+    /// A leak of one then counts as a leak of all. `fingerprint` is the fingerprint of the earliest of these versions.
     NoteSameValue { secret: SecretId, version: VersionId, fingerprint: [u8; 32] },
-    /// Changes nothing, but refuses its group of commands if the key with this [`Identity::Key`] was retired.
+    /// A check that changes nothing. It fails if the key with this [`Identity::Key`] was revoked at its provider, which
+    /// makes the whole group of commands fail.
     CheckNotRetired { secret: SecretId, key: [u8; 32] },
-    /// Records what still uses the credential and delays its next step.
+    /// Records what still uses the credential. Its withdrawal waits until these uses have ended.
     Wait { key: CredentialKey, uses: Vec<Use> },
     /// The leader is about to withdraw the credential. Refused while a task or a service has the version.
     Begin { key: CredentialKey },
-    /// Records the result of the step that `Begin` announced.
+    /// Records the result of the attempt to withdraw the credential that `Begin` announced.
     End { key: CredentialKey, result: StepResult },
-    /// Lets the leader retry the secret's failed steps at once. If the secret has no current version, also resumes the
-    /// withdrawal of accounts that were written off.
+    /// Lets the leader retry the secret's failed withdrawals at once. If the secret has no current version, also
+    /// resumes the withdrawal of database accounts that an admin had given up on.
     Retry { secret: SecretId },
-    /// Gives up on the remaining steps.
+    /// Gives up on withdrawing these credentials, which may therefore keep working.
     WriteOff { keys: Vec<CredentialKey>, reason: String },
 }
 
-/// For each account, the SQL with which an admin can perform a step by hand.
+/// For each database account name, the SQL statements that an admin can run to withdraw the account by hand.
 pub type Statements = BTreeMap<String, String>;
 
 /// The result of one attempt to withdraw a credential.

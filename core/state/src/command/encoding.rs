@@ -1,4 +1,7 @@
-//! Encodes proposals, each in the oldest format that has its command. See [`crate::encoding`] for the formats.
+//! Encodes proposals for the Raft log. Each is written in the oldest format that supports its command, so that older
+//! managers can read it during an upgrade.
+//!
+//! See [`crate::encoding`] for the formats.
 
 use crate::command::MonitoringChange;
 use crate::command::{Command, NewVersion, Proposal, TaskChange};
@@ -14,12 +17,15 @@ use crate::model::service::{Executor, OnChange, ServiceSpec};
 use crate::model::task::SecretFile;
 use crate::validate::{CONFIG_PREFIX, SECRET_SIZE_LIMIT, SOURCE_PREFIX, TEMPLATE_START};
 
+/// Encodes a proposal as a log entry: one byte with the oldest format that supports the command, and then the proposal
+/// in postcard's encoding.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(TYPICAL_ENCODED_SIZE);
     bytes.push(proposal.command.format());
     encode(proposal, bytes)
 }
 
+/// Decodes a log entry that `encode_proposal` has written. Fails if its format is unsupported or the entry is damaged.
 pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, DecodeError> {
     const WHAT: &str = "log entry";
     let (&format, body) = bytes.split_first().ok_or(DecodeError::Empty { what: WHAT })?;
@@ -79,7 +85,7 @@ impl Command {
             }
             Self::UpdateRetention(new) => matches!(new.schedule, Some(Some(Schedule::Follow { .. }))),
             Self::RotateSecret(new) => new.cause == RotationCause::Source,
-            // An empty reason clears the last failure, which format 3 cannot do.
+            // An empty reason means "clear the last failure", which managers of format 3 do not understand.
             Self::NoteScheduleFailure { reason, .. } => reason.is_empty(),
             Self::CreateTasks { tasks } => tasks.iter().any(|task| has_auto_on_change(&task.files)),
             Self::ChangeTasks { changes } => changes

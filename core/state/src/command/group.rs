@@ -1,5 +1,7 @@
-//! Decodes the commands of [`Command::All`] with a limit on their nesting. Each level costs only two bytes in a log
-//! entry but a whole stack frame, so without the limit a small entry could crash every manager that reads it.
+//! Decodes the commands inside a [`Command::All`], and limits how deeply such groups can be nested.
+//!
+//! Each level of nesting takes only two bytes in a log entry, but a whole stack frame to decode. Without the limit, a
+//! small entry could overflow the stack of every manager that reads it.
 
 use std::cell::Cell;
 
@@ -8,8 +10,10 @@ use serde::{Deserialize, Deserializer};
 
 use crate::command::Command;
 
-/// The maximum nesting of groups. It is more than 1 because a nested group is refused only when it is applied, so a
-/// valid log may contain one.
+/// How deeply groups of commands may be nested in a log entry.
+///
+/// Nested groups are never applied, but they are refused only after they have been written to the log. So a valid log
+/// may contain one, and decoding it must not fail.
 const DEPTH_MAX: u8 = 8;
 
 thread_local! {

@@ -1,4 +1,5 @@
-//! Defines every command that can change the state. Random values and times are part of the command.
+//! Defines every command that can change the state. Any random value or time that a command needs is part of the
+//! command, so that all managers get the same result.
 
 mod credential;
 mod encoding;
@@ -36,12 +37,13 @@ pub struct Proposal {
     pub command: Command,
 }
 
-/// The caller, as identified by the manager that took the call.
+/// Who made the API request that led to a command, as authenticated by the manager that received the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
-    /// `admin:root`, `viewer:ada`, `worker:<node id>`, `system`.
+    /// The caller's role and name for the audit log, such as `admin:root`, `viewer:ada` or `worker:<node id>`. It is
+    /// `system` for changes that the cluster makes on its own.
     pub name: String,
-    /// `local` or an address.
+    /// Where the request came from: `local` or a network address.
     pub from: String,
 }
 
@@ -83,21 +85,26 @@ pub enum Command {
     SetCertificate { node: NodeId, certificate: Certificate },
     /// Records the progress of a rotation. Proposed by the leader's reconcile loop.
     AdvanceRotation { rotation: RotationId, phase: RotationPhase, progress: Vec<RotationProgress>, message: String },
-    /// Records a refused call in the audit log.
+    /// Records a denied API request in the audit log.
     NoteRefusal { method: String, reason: String },
-    /// Admits a node with a join token. A node whose key is known rejoins under its old id. It then updates its
-    /// hostname, address, version, certificate and `runs_tasks`, keeps everything else including its Raft id, and does
-    /// not count as a use of the token.
+    /// Lets a node join the cluster with a join token.
+    ///
+    /// If the cluster already knows the node's public key, the node rejoins under its old id, which does not count as a
+    /// use of the token. Its hostname, address, version, certificate and `runs_tasks` are updated. Everything else
+    /// stays the same, including its Raft id.
     AdmitNode { node: Node, token_digest: [u8; 32] },
     /// Replaces the join token of a role.
     RotateToken { role: Role, token: JoinToken },
     /// Changes the cluster's settings.
     UpdateCluster(UpdateCluster),
-    /// Replaces the root. The old root retires, and its key is deleted.
+    /// Replaces the cluster's root CA and both join tokens. The old root's private key is deleted, but its certificate
+    /// stays trusted until `RetireRoot`.
     RotateRoot(RotateRoot),
-    /// Stops trusting an old root, once none of its certificates is valid any more.
+    /// Stops trusting a root CA that has been replaced. Refused while a node or an operator has a valid certificate
+    /// from that root.
     RetireRoot { fingerprint: String },
-    /// Changes the role that a node should have. A promotion needs a Raft id that was never used; a demotion has 0.
+    /// Starts to promote or demote a node. For a promotion, `raft_id` must be a Raft id that was never used. For a
+    /// demotion, it is 0.
     SetDesiredRole { node: NodeId, role: Role, raft_id: u64 },
     /// Completes a promotion or demotion, once Raft's membership matches the desired role.
     SetRole { node: NodeId, role: Role, certificate: Option<Certificate> },
@@ -120,34 +127,39 @@ pub enum Command {
     DescribeNode {
         node: NodeId,
         hostname: String,
-        /// The version of the node's program.
+        /// The version of wardroom that the node runs.
         version: String,
     },
-    /// Turns autolock on or off, or replaces the unlock key. Turning it on needs a new key, and so does a rotation
-    /// while it is on. Disks change only after the new key is confirmed.
+    /// Turns autolock on or off, or replaces the unlock key.
+    ///
+    /// `unlock_key` is required to turn autolock on. If autolock is on already, passing a key rotates the unlock key.
+    /// The managers' disks switch to a new key only after `ConfirmUnlockKey`.
     SetLock {
         autolock: bool,
         unlock_key: Option<NewUnlockKey>,
-        /// The cluster's `version_index`.
+        /// The cluster's `version_index` as the caller last saw it. The command is refused if it has changed since.
         expected: Option<u64>,
     },
     /// Orders every manager to switch to a new DEK and to destroy the previous one.
     OrderDek,
-    /// Revokes like [`Command::RevokeSecret`], and orders new DEKs so that the value is unreadable in every old record.
-    /// For a revoked value, only orders the DEKs.
+    /// Revokes like [`Command::RevokeSecret`], and also makes the value unreadable in old log entries and snapshots, by
+    /// ordering every manager to replace its DEK.
+    ///
+    /// If the value is revoked already, only the DEKs are replaced.
     ShredSecret { secret: SecretId, version: Option<u32>, expected: Option<u64> },
     /// Records one manager's keys, as that manager reported them.
     RecordKeys { node: NodeId, keys: ManagerKeys },
     /// Records an action in the audit log that changes nothing else: an unlock key, a join token or a backup was
     /// read, a manager was locked or unlocked, or text was searched for values.
     NoteAccess {
-        /// `unlock-key.read`, `join-token.read`, `backup.read`, `swarm.unlock`, `swarm.lock`, `secret.scan`.
+        /// The action in the audit record, such as `unlock-key.read`, `join-token.read`, `backup.read`, `swarm.unlock`,
+        /// `swarm.lock` or `secret.scan`.
         action: String,
         object: String,
         detail: String,
     },
-    /// Confirms that an operator has stored the current unlock key safely. From then on the managers' disks need it.
-    /// Orders a new DEK.
+    /// Confirms that an operator has stored the current unlock key safely. The managers then switch their disks to that
+    /// key, and replace their DEKs.
     ConfirmUnlockKey { epoch: u32 },
     /// Restores the previous spec. As in Docker, the current spec becomes the previous one.
     RollbackService { id: ServiceId, expected: Option<u64> },
@@ -166,13 +178,14 @@ pub enum Command {
     NoteScheduleFailure { secret: SecretId, reason: String },
     /// Sets whether the cluster refuses to pass secrets in environment variables.
     SetPolicy { refuse_env: bool },
-    /// Occupies the position of a removed command, because commands are encoded by their position.
+    /// A placeholder for a command that no longer exists. Commands are encoded by their position in this enum, so
+    /// removing the variant would change the encoding of all later ones.
     Vacant(Never),
     /// The commands from here on belong to format 4. They are proposed only once every manager supports it.
     ///
-    /// Raises the format of commands and states, once every manager supports it.
+    /// Upgrades the cluster to a newer format of commands and states, once every manager supports that format.
     RaiseFormat { format: u8 },
-    /// Like [`Command::Report`], with the reads that the worker has observed.
+    /// Like [`Command::Report`], but also says which secret files the tasks' programs have read.
     ReportWithReads {
         node: NodeId,
         tasks: Vec<TaskReport>,
@@ -182,7 +195,7 @@ pub enum Command {
     },
     /// Applies several changes of one request in order, all of them or none.
     All(#[serde(deserialize_with = "crate::command::group::deserialize")] Vec<Command>),
-    /// Destroys the previous version once that rotation is done.
+    /// Makes the given rotation destroy the secret's previous version as soon as the rotation is done.
     EraseOld { rotation: RotationId },
     /// Replaces the data that a node's agent reports about its platform and engine.
     SetNodeInfo { node: NodeId, info: BTreeMap<String, String> },
@@ -199,22 +212,25 @@ pub enum Command {
     },
     /// Removes a network that no service uses.
     RemoveNetwork { name: String },
-    /// Sets whether operators who are not admins may run programs with access to the machine on managers.
+    /// Sets whether operators who are not admins may run programs on manager nodes, if those programs would have access
+    /// to the machine itself.
     AllowOperatorsOnManagers { allowed: bool },
-    /// Confirms that the cluster from before a restore no longer runs, so that sources and hooks may make changes at
-    /// other systems again.
+    /// Confirms, after a restore, that the original cluster no longer runs. This cluster may then make changes in other
+    /// systems again, such as setting database passwords.
     ConfirmOldClusterGone,
     /// Adds an operator with the role runner, and replaces a runner of that name whose token has expired. The token
     /// then admits workers with [`Command::AdmitNode`].
     AddRunner { operator: Operator, runner: Runner },
-    /// Sets whether the cluster allows runners. If it does not, running ones lose their access.
+    /// Sets whether runners (short-lived workers such as CI jobs) may join the cluster. Turning this off also ends the
+    /// access of the runners that have already joined.
     AllowRunners { allowed: bool },
     /// The commands from here on belong to format 6. They are proposed only once every manager supports it.
     ///
-    /// Closes the records of copies whose erasure no worker will confirm.
+    /// Stops tracking these unconfirmed copies of secret values, because they were erased or an admin accepts that they
+    /// may still exist.
     CloseCopies { copies: Vec<FileRecordKey>, closure: Closure },
-    /// Sets the extra CA certificates, in PEM format, that managers trust when they fetch the keys of a runner's
-    /// identity issuer.
+    /// Sets extra CA certificates, in PEM format, for an operator whose CI jobs must prove their identity. Managers
+    /// trust them when they download the signing keys of the CI system.
     SetIssuerCa { operator: OperatorId, pem: String },
     /// Sets or clears the expiry date of a version's value.
     SetValueExpiry { secret: SecretId, version: VersionId, expiry: Option<ValueExpiry> },
@@ -224,9 +240,11 @@ pub enum Command {
     Team(TeamChange),
     /// The commands from here on belong to format 7. They are proposed only once every manager supports it.
     ///
-    /// Writes off these suspect machines for the given values, or entirely if `values` is `None`.
+    /// Records that an admin accepts that these machines may still hold `values`, or any value at all if `values` is
+    /// `None`.
     WriteOffMachines { nodes: Vec<NodeId>, values: Option<SecretValues>, reason: String },
-    /// A worker's report, with what its tasks of the swarm executor have found in their Docker Swarms.
+    /// Like `ReportWithReads`, but also lists the values that the worker's sync tasks have found in their Docker
+    /// Swarms.
     ReportWithSwarms {
         node: NodeId,
         tasks: Vec<TaskReport>,
@@ -235,15 +253,18 @@ pub enum Command {
         inventory: bool,
         swarms: Vec<SwarmReport>,
     },
-    /// Sets the retire hook of a secret. In format 7, also records a run of it.
+    /// Sets or removes a secret's retire hook, the program that revokes old values at their provider. In format 7, this
+    /// command also records the start and the end of each run of the hook.
     Retire { secret: SecretId, change: RetireChange },
     /// The commands from here on belong to format 8. They are proposed only once every manager supports it.
     ///
     /// Moves a database account, or a key with a retire hook, through its life cycle.
     Credential(CredentialChange),
-    /// Limits rotations by age to these hours, as an operator has written them. `None` allows any time.
+    /// Limits the automatic rotation of a secret that has reached its maximum age to certain hours. `hours` is the text
+    /// that the operator wrote, and `None` allows any time.
     SetRotateHours { secret: SecretId, hours: Option<String> },
-    /// [`Self::ReportWithSwarms`], with the secrets that each task is still syncing.
+    /// Like [`Self::ReportWithSwarms`], but also lists the secrets that each task is still copying into its Docker
+    /// Swarm.
     ReportWithSyncing {
         node: NodeId,
         tasks: Vec<TaskReport>,
@@ -257,8 +278,8 @@ pub enum Command {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RetireChange {
-    /// Sets the hook and clears its failures. `None` removes the hook, and gives up on the values that it has not
-    /// retired.
+    /// Sets the name of the retire hook, and forgets its earlier failures. `None` removes the hook, and gives up on the
+    /// old values that it has not revoked yet.
     SetHook(Option<String>),
     /// The leader is about to run the hook. Refused while anything may use the value.
     Begin { version: u32 },
@@ -273,8 +294,7 @@ pub struct SwarmReport {
     pub swarm_id: String,
     /// The copies in the Swarm, by secret and version.
     pub copies: BTreeMap<(SecretId, u32), SwarmCopy>,
-    /// Whether the list is complete, so that a value that is not listed is neither in the Swarm nor being written to
-    /// it.
+    /// Whether `copies` is complete. If so, a value that is not listed is neither in the Swarm nor being written to it.
     pub is_complete: bool,
 }
 
@@ -298,7 +318,7 @@ pub struct RotateSecret {
     pub expected: Option<u64>,
 }
 
-/// `None` leaves a setting unchanged.
+/// New settings for the cluster. A field that is `None` leaves its setting unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateCluster {
     pub certificate_lifetime_ms: Option<u64>,
@@ -319,11 +339,11 @@ pub struct RotateRoot {
     pub cross_signed: String,
     pub worker_token: JoinToken,
     pub manager_token: JoinToken,
-    /// The cluster's `version_index`.
+    /// The cluster's `version_index` as the caller last saw it. The command is refused if it has changed since.
     pub expected: Option<u64>,
 }
 
-/// `None` leaves a field unchanged.
+/// New labels and policy settings for a secret. A field that is `None` leaves its setting unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateSecret {
     pub secret: SecretId,
@@ -334,17 +354,18 @@ pub struct UpdateSecret {
     pub expected: Option<u64>,
 }
 
-/// `None` leaves a field unchanged.
+/// New settings for how long a secret keeps old versions and how it gets new ones. A field that is `None` leaves its
+/// setting unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateRetention {
     pub secret: SecretId,
     pub keep_ms: Option<u64>,
-    /// `Some(None)` removes the schedule.
+    /// The new schedule. `None` leaves the schedule unchanged, and `Some(None)` removes it.
     pub schedule: Option<Option<Schedule>>,
     pub expected: Option<u64>,
 }
 
-/// A type without values.
+/// A type that has no values, so that an enum variant that contains it cannot be constructed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Never {}
 
@@ -358,9 +379,9 @@ pub struct ServiceUpdate {
 /// A new unlock key, already encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewUnlockKey {
-    /// The epoch after the current one.
+    /// The sequence number of the new key, which must be one more than that of the current key.
     pub epoch: u32,
-    /// First bytes of a check value of the key.
+    /// Four bytes that identify the key without revealing it.
     pub check: [u8; 4],
     pub encrypted: EncryptedUnlockKey,
 }
@@ -393,7 +414,7 @@ pub enum TaskChange {
     Place { task: TaskId, node: NodeId },
     /// Replaces the task's files.
     Files { task: TaskId, files: Vec<SecretFile> },
-    /// Marks the task's node as gone, so that no worker will report on the task.
+    /// Marks the task as orphaned: its node is gone, so no worker will report on it again.
     Orphan { task: TaskId, message: String },
     /// Removes a finished task whose erasures are all confirmed.
     Reap { task: TaskId },

@@ -1,5 +1,7 @@
-//! Defines what the encodings of proposals and states share: a format byte, then postcard. The encoding is compact and
-//! canonical. Data of a newer format is refused.
+//! Defines what log entries and snapshots have in common: both are encoded as a format byte followed by postcard data.
+//!
+//! The encoding is compact, and equal values always give equal bytes. Data in a format that is newer than this build is
+//! refused.
 //!
 //! Format 4 added commands, `OnChange::Auto`, `Executor::ContainerWith`, configs, constraints on data that workers
 //! report, secrets that follow a source, and [`crate::store::Format4`]. Data without any of these is still written as

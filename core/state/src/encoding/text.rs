@@ -1,5 +1,7 @@
-//! Decodes a string directly into a type such as `Arc<str>`, without an intermediate `String`. It does not borrow from
-//! the input, because a state is decoded from pieces that are freed.
+//! Decodes a string directly into a type such as `Arc<str>`, without an intermediate `String`.
+//!
+//! The result cannot borrow from the input, because a snapshot is decoded from a series of buffers, each of which is
+//! freed once it has been read.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -89,7 +89,8 @@ fn check_version(state: &State, secret: &Secret, version: &Version, violations: 
     let value_agrees = version_state.is_without_value() == version.encrypted.is_none();
     ensure!(violations, value_agrees, "{name} v{number} is {version_state:?} but its sealed value does not match");
 
-    // A revoked version that waits for nothing would never be marked as destroyed.
+    // A version is marked as destroyed when the last thing that it waits for has happened. If a revoked version waits
+    // for nothing, it would stay `Revoked` forever.
     if version_state == VersionState::Revoked {
         let is_waiting =
             state.has_pending_erasure(&secret.id, number) || state.retains_revoked_value(&secret.id, number);
@@ -196,7 +197,8 @@ fn check_task_file(state: &State, task: &Task, file: &SecretFile, violations: &m
     }
 }
 
-/// Checks each file record, and that every reading and every unconfirmed copy has one.
+/// Checks each file record. Also checks that every recorded read of a file and every unconfirmed copy belongs to an
+/// existing file record.
 fn check_file_records(state: &State, violations: &mut Vec<String>) {
     for (key, file_record) in state.file_records() {
         for problem in file_record_problems(state, key, file_record) {
@@ -221,7 +223,8 @@ fn file_record_problems(state: &State, key: &FileRecordKey, file_record: &FileRe
     let is_live = file_record.is_live();
     let erasure_pending = file_record.erasure_pending;
 
-    // An unconfirmed copy outlives everything that it refers to, so the other checks do not apply.
+    // The record of an unconfirmed copy stays even after its task, node or secret is removed, so the checks below do
+    // not apply to it.
     if state.unconfirmed_copy(key).is_some() {
         ensure!(problems, is_unconfirmed && !erasure_pending, "an open copy, but a worker is asked about it");
         return problems;
@@ -274,7 +277,7 @@ fn check_rotations(state: &State, violations: &mut Vec<String>) {
     }
 }
 
-/// Checks the hash chains and the lengths of the audit log and of the archive of earlier changes.
+/// Checks the hash chains and the lengths of the audit log and of its archive, which holds older changes by operators.
 fn check_audit(state: &State, violations: &mut Vec<String>) {
     if let Err(sequence) = verify_chain(state.audit()) {
         violations.push(format!("the audit chain is broken at record {sequence}"));
@@ -419,7 +422,8 @@ fn check_dek_orders(keys: &ClusterKeys, violations: &mut Vec<String>) {
     ensure!(violations, is_within_limits, "{finished} finished and {unfinished} unfinished orders are too many");
 }
 
-/// Checks that an unfinished DEK order still waits for a manager, and lists exactly those that have fulfilled it.
+/// Checks that an unfinished DEK order still waits for at least one manager, and that its `done` list matches what the
+/// managers have reported.
 fn check_unfinished_order(state: &State, keys: &ClusterKeys, dek_order: &DekOrder, violations: &mut Vec<String>) {
     let number = dek_order.number;
     let has_pending_managers = !state.pending_managers(number).is_empty();
@@ -432,7 +436,8 @@ fn check_unfinished_order(state: &State, keys: &ClusterKeys, dek_order: &DekOrde
 /// Verifies the hash chain of consecutive audit records, oldest first. The error is the sequence number of the first
 /// invalid record.
 ///
-/// The link of the oldest record cannot be checked, unless it is the very first record, whose `previous` must be zeros.
+/// The first of the given records has no predecessor to compare with, so its `previous` hash is not checked. The
+/// exception is record number 1, whose `previous` must be all zeros.
 pub fn verify_chain(records: impl IntoIterator<Item: Borrow<AuditRecord>>) -> Result<(), u64> {
     let mut predecessor: Option<(u64, [u8; 32])> = None;
     for record in records {
@@ -450,7 +455,8 @@ pub fn verify_chain(records: impl IntoIterator<Item: Borrow<AuditRecord>>) -> Re
 }
 
 impl EarlierChanges {
-    /// Whether every record has the right hash, and the records together lead from `base` to `head`.
+    /// Whether the archive is intact: every record matches its own hash, and hashing the records in order, starting
+    /// from `base`, gives `head`.
     pub(crate) fn is_unbroken(&self) -> bool {
         let mut hash = self.base;
         for record in self.records.iter() {

@@ -1,4 +1,4 @@
-//! Defines the history of who could read which secrets. Since format 7.
+//! Defines the history of who could read which secrets, and when. It exists since state format 7.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +9,26 @@ use crate::model::operator::OperatorRole;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessHistory {
-    /// The periods that have not ended. A subject without any has no entry.
+    /// The periods of access that are still going on, for each operator or service. An operator or service without such
+    /// a period has no entry.
     pub open: BTreeMap<Subject, Vec<Period>>,
     /// The periods that have ended, numbered in the order in which they ended.
     pub ended: BTreeMap<u64, Period>,
-    /// Periods that ended before this time may be missing. 0 if the history is complete.
+    /// The time from which the history is complete. Periods that ended earlier may be missing. 0 means that nothing is
+    /// missing.
     pub complete_since_ms: i64,
 }
 
-/// The operator or service that gives somebody access.
+/// What an entry in the access history is about: an operator, who has rights, or a service, which lets its team read
+/// the secrets that the service uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
     Operator(OperatorId),
     Service(ServiceId),
 }
 
-/// A span of time during which an access stayed the same.
+/// A span of time during which an operator had the same rights, or a secret was shared with a team. `until_ms` is
+/// `None` while the period is still going on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Period {
     pub access: Access,
@@ -43,16 +47,19 @@ pub enum Access {
 pub struct Rights {
     pub name: String,
     pub role: OperatorRole,
-    /// The name and the patterns of its team.
+    /// The name of the operator's team, and the name patterns that say what the team owns. `None` if the operator is in
+    /// no team.
     pub team: Option<(String, Vec<String>)>,
-    /// For a runner, the patterns of the secrets that its token allows.
+    /// If the operator has the runner role, the name patterns of the secrets that its token can fetch. Otherwise empty.
     pub secrets: Vec<String>,
-    /// When its certificate or token expires; `None` if it never does.
+    /// When the operator's certificate or token expires; `None` if it never does.
     pub expires_ms: Option<i64>,
 }
 
-/// The grant of a secret to a service whose team does not own that secret. It stores names instead of ids, so that it
-/// stays readable after the objects are removed.
+/// A secret that is shared with a team: the team does not own the secret, but one of the team's services uses it.
+///
+/// The fields are names instead of ids, so that the history stays readable after the team, service or secret is
+/// removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
     pub team: String,

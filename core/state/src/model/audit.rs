@@ -5,8 +5,10 @@ use sha2::{Digest, Sha256};
 
 pub use crate::model::audit_records::AuditRecords;
 
-/// How many of the newest audit records are kept, and also how many [`EarlierChanges`]. Older records are deleted, but
-/// the chain stays verifiable, because each record contains the hash of the previous one.
+/// How many of the newest audit records the state keeps. The archive of [`EarlierChanges`] has the same limit.
+///
+/// Older records are deleted. The remaining ones can still be verified, because each contains the hash of the record
+/// before it.
 pub const AUDIT_KEPT: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +19,7 @@ pub struct AuditRecord {
     pub index: u64,
     pub at_ms: i64,
     pub actor: String,
-    /// Where the call came from: `local` or a network address.
+    /// Where the API request came from: `local` or a network address.
     pub from: String,
     /// What was done, such as `secret.create`, `secret.deliver` or `access.refuse`.
     pub action: String,
@@ -47,25 +49,28 @@ impl AuditRecord {
         hasher.finalize().into()
     }
 
-    /// Whether an operator made the change, and not a worker or the cluster itself. Refused calls do not count, because
-    /// anybody could use them to push real changes out of the archive.
+    /// Whether this record describes a change made by an operator (a person or a script), as opposed to a worker or the
+    /// cluster itself.
+    ///
+    /// Only such records are archived. Denied requests do not count: the archive has a fixed size, so anybody could
+    /// push real changes out of it by sending many requests that are denied.
     fn is_change_by_operator(&self) -> bool {
         const OPERATOR_PREFIXES: [&str; 3] = ["admin:", "remote-admin:", "operator:"];
         self.outcome != "denied" && OPERATOR_PREFIXES.iter().any(|prefix| self.actor.starts_with(prefix))
     }
 }
 
-/// An archive of operators' changes that have dropped out of the newest audit records.
+/// An archive of the audit records that describe changes by operators and have become too old for the main audit log.
 ///
-/// The deliveries and reads between them are deleted, which breaks the main hash chain, so the archive has a hash chain
-/// of its own.
+/// Other old records, such as those of deliveries and reads, are deleted. The gaps break the audit log's hash chain, so
+/// the archive has a hash chain of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlierChanges {
-    /// Oldest first, at most [`AUDIT_KEPT`].
+    /// The archived records, oldest first. There are at most [`AUDIT_KEPT`].
     pub records: AuditRecords,
-    /// The chain's hash before the oldest record.
+    /// The value of the archive's hash chain before its oldest record. Verification starts from this value.
     pub base: [u8; 32],
-    /// The chain's hash after the newest record.
+    /// The value of the archive's hash chain after its newest record. Verification must arrive at this value.
     pub head: [u8; 32],
 }
 
@@ -77,8 +82,10 @@ pub(crate) struct ArchiveUndo {
 }
 
 impl EarlierChanges {
-    /// Adds a record that has dropped out of the newest ones, if it describes an operator's change. Returns `None` if
-    /// the record is not added.
+    /// Adds a record that was just dropped from the main audit log, provided that it describes a change by an operator.
+    /// If the archive is full, its oldest record is deleted.
+    ///
+    /// Returns what is needed to undo the call, or `None` if the record was not added.
     pub(crate) fn archive(&mut self, record: &AuditRecord) -> Option<ArchiveUndo> {
         if !record.is_change_by_operator() {
             return None;

@@ -19,7 +19,8 @@ const BLOCK_CAPACITY: usize = 64;
 /// A queue of audit records, oldest first. It is encoded like a `Vec` of records, and clones share their blocks.
 #[derive(Clone, Debug, Default)]
 pub struct AuditRecords {
-    /// All blocks but the first and the last are full, and none is empty.
+    /// The records, in blocks of up to `BLOCK_CAPACITY`. Only the first and the last block can be partly filled, and no
+    /// block is empty.
     blocks: VecDeque<Arc<Block>>,
 }
 

@@ -1,4 +1,4 @@
-//! Defines the cluster: its identity, roots, join tokens and settings.
+//! Defines the cluster object: its identity, root CA certificates, join tokens and settings.
 
 use std::fmt;
 
@@ -16,23 +16,26 @@ pub struct Cluster {
     pub root_certificate: String,
     /// The SHA-256 hash of the root certificate's DER form, in hex.
     pub root_fingerprint: String,
-    /// The root's subject key identifier, hex. Certificates name it as their issuer.
+    /// The subject key identifier of the root certificate, in hex. Each certificate that the root issues contains this
+    /// id to identify its issuer.
     pub root_key_id: String,
     pub root_not_after_ms: i64,
     /// The root's signing key, encrypted with the cluster's master key.
     pub encrypted_root_key: Vec<u8>,
-    /// Earlier roots that may have issued certificates still in use, oldest first.
+    /// The root certificates that have been replaced but are still trusted, oldest first. Certificates that they issued
+    /// may still be in use.
     pub retiring: Vec<RetiringRoot>,
     /// How long a new certificate of a node or an operator is valid.
     pub certificate_lifetime_ms: u64,
     pub worker_token: JoinToken,
     pub manager_token: JoinToken,
-    /// A check value of the master key, which detects a manager that has the wrong one.
+    /// Four bytes that identify the cluster's master key without revealing it. They are used to detect a manager that
+    /// has the wrong master key.
     pub master_key_check: [u8; 4],
     pub autolock: bool,
     /// The time between two heartbeats of a worker.
     pub heartbeat_ms: u64,
-    /// How many finished tasks are kept for each slot.
+    /// How many finished tasks are kept as history for each slot, that is, for each replica of a service.
     pub task_history: u32,
     /// How many log entries a manager applies between two snapshots.
     pub snapshot_every: u64,
@@ -57,36 +60,40 @@ impl Cluster {
     }
 }
 
-/// A root that no longer issues certificates. Its key is deleted. Its certificate is trusted until no node or operator
-/// needs it.
+/// A root CA that has been replaced and no longer issues certificates.
+///
+/// Its private key is deleted. Its certificate stays trusted as long as a node or an operator has a valid certificate
+/// that it issued.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetiringRoot {
     /// The certificate in PEM format.
     pub certificate: String,
     /// The SHA-256 hash of the certificate's DER form, in hex.
     pub fingerprint: String,
-    /// Its subject key identifier, hex.
+    /// The subject key identifier of this root certificate, in hex.
     pub key_id: String,
     /// A certificate for the next root's key, signed by this root, in PEM format. It lets clients that trust only this
     /// root accept certificates from the next one.
     pub cross_signed: String,
-    /// When the next root replaced it.
+    /// When this root was replaced by the next one.
     pub since_ms: i64,
 }
 
-/// A join token for one role. The secret itself is encrypted. `Default` admits no node.
+/// The token with which machines join the cluster in one role, manager or worker. Its secret is stored encrypted. The
+/// `Default` value matches no token, so no node can join with it.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     /// The token's secret, encrypted with the cluster's master key.
     pub encrypted_secret: Vec<u8>,
-    /// The digest of the secret, which is compared with that of a joining node's token. All zeros match no token.
+    /// The digest of the token's secret. A node may join only if the token that it presents has this digest. All zeros
+    /// means that no token matches.
     pub digest: [u8; 32],
     pub created_at_ms: i64,
-    /// When the token expires; 0: never.
+    /// When the token expires. 0 means that it never does.
     pub expires_at_ms: i64,
-    /// How many nodes may join with it; 0 means any number.
+    /// How many nodes may join with this token; 0 means any number.
     pub max_uses: u32,
-    /// The number of nodes that have joined with it.
+    /// How many nodes have joined with this token so far.
     pub uses: u32,
 }
 

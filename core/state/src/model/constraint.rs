@@ -31,7 +31,8 @@ pub struct Constraint {
 }
 
 impl Constraint {
-    /// Whether the constraint is on data that nodes report about themselves. Since format 4.
+    /// Whether the constraint tests the node's platform or a label of its Docker engine. Nodes report this data about
+    /// themselves, which is possible since state format 4.
     pub fn is_on_node_info(&self) -> bool {
         let key = self.normalized_key();
         PLATFORM_KEYS.contains(&key.as_str()) || key.starts_with(ENGINE_LABEL_PREFIX)
@@ -50,7 +51,8 @@ impl Constraint {
         key.to_lowercase()
     }
 
-    /// The same condition with a normalized key and a trimmed value. Formats before 5 support only this notation.
+    /// Returns the same constraint with a normalized key and a trimmed value. Before state format 5, constraints can be
+    /// stored only in this form.
     #[must_use]
     pub fn normalized(&self) -> Self {
         Self { key: self.normalized_key(), equal: self.equal, value: self.value.trim().to_owned() }

@@ -1,4 +1,5 @@
-//! Defines credentials: values that work at another system until wardroom withdraws them there. Since format 8.
+//! Defines credentials: secret values that give access to another system, such as a database, until wardroom withdraws
+//! (invalidates) them there. They exist since state format 8.
 //!
 //! A database account and a key with a retire hook have the same life cycle:
 //!
@@ -6,8 +7,10 @@
 //! InUse -> Unused -> Disabled (accounts only) -> Closed
 //! ```
 //!
-//! A record is kept for as long as its secret lists the version, so that a withdrawn value is recognized if it is used
-//! again. A record that still has a step to do also outlives its secret.
+//! The record of a credential is kept as long as its secret lists the version, so that wardroom recognizes a withdrawn
+//! value if somebody tries to use it again.
+//!
+//! If the withdrawal is unfinished, the record even stays after the secret is removed.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +26,8 @@ const MINUTE_MS: i64 = 60_000;
 pub struct CredentialKey {
     pub secret: SecretId,
     pub version: u32,
-    /// One version can have both kinds, because a secret from a database can also have a retire hook.
+    /// Whether this is the version's database account or its key. One version can have both, because a secret that
+    /// comes from a database can also have a retire hook.
     pub kind: Kind,
 }
 
@@ -31,7 +35,8 @@ pub struct CredentialKey {
 pub enum Kind {
     /// A database account, which is withdrawn by disabling it and ending its sessions.
     Account,
-    /// A key at a provider, which is withdrawn by running the secret's retire hook.
+    /// A key at an external provider, such as an API key. It is withdrawn by running the secret's retire hook, a
+    /// program that revokes the key at the provider.
     Key,
 }
 
@@ -40,16 +45,19 @@ pub struct Credential {
     pub secret_name: String,
     pub identity: Identity,
     pub stage: Stage,
-    /// When the stage began.
+    /// When the credential entered its current `stage`.
     pub since_ms: i64,
-    /// What still uses the credential and delays its next step, as the leader last found it.
+    /// What was still using the credential when the leader last checked. The withdrawal waits for these uses to end.
     pub uses: Vec<Use>,
-    /// Whether the version was revoked or its secret removed. The withdrawal then does not wait for programs.
+    /// Whether the version was revoked or its secret was removed. If so, the credential is withdrawn even if programs
+    /// still use it.
     pub is_revoked: bool,
-    /// Whether the leader has begun a step. The value may already have stopped working, so nothing may start to use it.
+    /// Whether the leader has begun to withdraw the credential and has not recorded the result yet. The value may
+    /// already have stopped working, so nothing may start to use it.
     pub is_running: bool,
     pub failure: Option<StepFailure>,
-    /// A copy of a revoked key, which is retained until the retire hook has succeeded or is given up.
+    /// An encrypted copy of a revoked key. A revoke deletes the version's value, but the retire hook needs that value
+    /// as its input. The copy stays until the hook succeeds or an admin gives up on it.
     pub retained_value: Option<RetainedValue>,
 }
 
@@ -57,56 +65,60 @@ pub struct Credential {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Identity {
     Account {
-        /// `SOURCE:ROLE`, as in the secret's schedule.
+        /// The source and the database role that the account belongs to, written as `SOURCE:ROLE` like in the secret's
+        /// schedule.
         from: String,
-        /// The accounts to withdraw: one of the role's two accounts, or both once the whole secret is revoked.
+        /// The names of the accounts to withdraw. A database role has two accounts, which its versions use in turn.
+        /// This is one of the two, or both once the whole secret is revoked.
         names: BTreeSet<String>,
-        /// The role's other account.
+        /// The name of the role's second account, which this version does not use.
         others: BTreeSet<String>,
     },
-    /// The fingerprint of the trimmed value (see `--trim`), because a hook may treat values that differ only in
-    /// whitespace as the same key.
+    /// A key, identified by the fingerprint of its value after trimming (see `--trim`). The value is trimmed because a
+    /// retire hook may treat values that differ only in whitespace as the same key.
     Key([u8; 32]),
 }
 
-/// How far the withdrawal of a credential has got. The stages are compared by their order.
+/// How far the withdrawal of a credential has progressed. The order of the variants matters, because code compares
+/// stages with `<`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Stage {
     InUse,
     Unused,
-    /// The account cannot log in, but its sessions may be open.
+    /// The database account can no longer log in, but its existing sessions may still be open.
     Disabled,
     /// The account's sessions have ended, or the retire hook has succeeded.
     Closed,
-    /// An admin has given up on the remaining steps, so the credential may still work.
+    /// An admin has given up on withdrawing the credential, so it may still work.
     WrittenOff,
 }
 
 /// One reason why a credential must keep working.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Use {
-    /// The current version has the same key or account.
+    /// The secret's current version contains the same key or database account.
     Current { version: u32 },
-    /// The cluster was restored from a backup, and the cluster that wrote the backup may still run.
+    /// This cluster was restored from a backup. The original cluster may still be running and using the credential.
     OldCluster,
     /// A rotation of the secret is running, or has only just finished.
     Rotation,
     /// The last rotation failed, so the old value may be the only one that works.
     FailedRotation,
-    /// The service pins the version.
+    /// A service is pinned to the credential's version, that is, it asks for exactly that version.
     Pin { service: String },
-    /// The service's previous spec pins the version, so a rollback would return to it.
+    /// The previous spec of a service is pinned to the credential's version, so rolling the service back would bring
+    /// that version into use again.
     PreviousPin { service: String },
     /// An unreachable node may still run a task with the version.
     NodeDown { hostname: String },
-    /// A task of the service has the file, or is still stopping.
+    /// A task of the service has a file with the credential's version, or is still stopping.
     Task { service: String },
-    /// This is the last version that a running program has read.
+    /// The credential's version is the last one that a running program has read, so the program may still be using it.
     Read(Program),
     /// It is unknown whether a running program has read this version.
     MaybeRead(Program),
-    /// A program got the new account without a restart, and may still have connections or processes that use the old
-    /// one.
+    /// A program got the new database account without a restart, and may still have connections or processes that use
+    /// the old account.
     Connections { program: Program, until_ms: i64 },
     /// `wardroom render` has written the value into a file.
     RenderedFile { location: String },
@@ -119,18 +131,19 @@ pub enum Use {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Program {
     pub service: String,
-    /// Whether `service update --force` restarts it.
+    /// Whether an operator can restart the program with `service update --force`.
     pub is_restartable: bool,
 }
 
-/// The consecutive failures of a withdrawal step.
+/// A series of consecutive failed attempts to withdraw a credential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepFailure {
     pub count: u32,
     pub first_at_ms: i64,
     pub last_at_ms: i64,
     pub error: String,
-    /// The SQL with which an admin can perform the step by hand. Empty for a hook.
+    /// The SQL statements that an admin can run to finish the withdrawal by hand. Empty if it was a retire hook that
+    /// failed.
     pub sql: String,
 }
 
@@ -139,7 +152,9 @@ pub struct StepFailure {
 pub struct RetainedValue {
     pub version: VersionId,
     pub encrypted: EncryptedValue,
-    /// Whether the version was shredded. If so, the managers need new DEKs again once this copy is deleted.
+    /// Whether the version was shredded, that is, made unreadable on the managers' disks by replacing their DEKs.
+    ///
+    /// This copy is then on the disks under the new DEKs, so the DEKs must be replaced again once it is deleted.
     pub is_shredded: bool,
 }
 
@@ -179,8 +194,10 @@ impl Identity {
         }
     }
 
-    /// The accounts to withdraw, without the role's other account, which may not even exist. If only that one is left,
-    /// it is returned.
+    /// Returns the names of the database accounts to withdraw, leaving out the role's second account, which may never
+    /// have been created.
+    ///
+    /// If the second account is the only one left to withdraw, it is returned after all.
     pub fn issued_accounts(&self) -> Vec<&str> {
         match self {
             Self::Account { names, others, .. } if !names.is_subset(others) => {
@@ -209,7 +226,8 @@ fn normalized_role(path: &str) -> String {
 }
 
 impl Credential {
-    /// Whether wardroom still has a step to do, now or once the version is replaced.
+    /// Whether the credential has yet to be withdrawn completely, either now or after its version is replaced. That is
+    /// false once it is closed or an admin has given up on it.
     pub fn is_open(&self) -> bool {
         self.stage < Stage::Closed
     }
@@ -219,14 +237,17 @@ impl Credential {
         self.stage < Stage::Disabled
     }
 
-    /// Whether the credential works, and is neither revoked nor being withdrawn. Only such a credential may be current,
-    /// and its users must be waited for.
+    /// Whether the credential works, and is neither revoked nor being withdrawn.
+    ///
+    /// Only such a credential may belong to the current version, and it must not be withdrawn while something uses it.
     pub(crate) fn must_keep_working(&self) -> bool {
         self.works() && !self.is_revoked && !self.is_running
     }
 
-    /// When a failed step is tried again. The delay doubles with each failure, up to an hour. The limit is only a
-    /// minute while an old account or a revoked key still works.
+    /// Returns when to retry a failed withdrawal, or `None` if there was no failure.
+    ///
+    /// The delay doubles with each failure, up to an hour. If a database account or a revoked key still works, the
+    /// withdrawal is more urgent, and the delay is at most a minute.
     pub fn retry_at_ms(&self) -> Option<i64> {
         let failure = self.failure.as_ref()?;
         let is_urgent = self.works() && (self.is_revoked || self.identity.kind() == Kind::Account);

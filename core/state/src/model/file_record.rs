@@ -1,4 +1,7 @@
-//! Defines file records. Each holds the last known state of one version of a secret at one target of one task.
+//! Defines file records, with which the managers track the secret files on workers.
+//!
+//! Each record holds the last known state of one file: one version of a secret, under one file name (the target), in
+//! one task.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,8 +35,10 @@ impl FileRecordKey {
         self.secret == other.secret && self.version == other.version
     }
 
-    /// Returns the two targets if the key refers to a value that a template has inserted into its file. Such keys exist
-    /// since format 7.
+    /// If this key refers to a value that a template has inserted into its file, returns the targets (file names) of
+    /// the template and of the value. Returns `None` for an ordinary file.
+    ///
+    /// Keys of inserted values exist since state format 7.
     pub fn insertion(&self) -> Option<Insertion<'_>> {
         // The target has the form `TEMPLATE/../INPUT`, which is unambiguous because no real target contains `..`.
         let (template, input) = self.target.split_once("/../")?;
@@ -48,8 +53,8 @@ impl FileRecordKey {
         }
     }
 
-    /// Whether the task is live and should have this file. For an inserted value, the task must have both the value and
-    /// the template.
+    /// Whether `task` is live and should have the file that this key refers to. If the key refers to a value inserted
+    /// into a template, the task must have both that value and the template.
     pub(crate) fn is_needed_by(&self, task: &Task) -> bool {
         if !task.is_live() {
             return false;
@@ -60,7 +65,7 @@ impl FileRecordKey {
         }
     }
 
-    /// Whether the task has this key's version at `target`.
+    /// Whether `task` has a file named `target` with the secret and the version number of this key.
     fn is_version_at(&self, task: &Task, target: &str) -> bool {
         task.files
             .iter()
@@ -68,21 +73,23 @@ impl FileRecordKey {
     }
 }
 
-/// A value that a template has inserted into its file. The leader does not assign insertions; the worker reports them.
+/// A secret value that a worker has inserted into a file while it expanded a template. The leader does not know about
+/// an insertion until the worker reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Insertion<'a> {
-    /// The target of the template.
+    /// The target (file name) of the template in the task.
     pub template: &'a str,
-    /// The target whose value was inserted.
+    /// The target (file name) under which the task has the secret that was inserted.
     pub input: &'a str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileRecord {
     pub state: FileRecordState,
-    /// When the state began, by the proposer's clock.
+    /// When the record entered its current `state`, by the clock of the manager that proposed the change.
     pub since_ms: i64,
-    /// Whether the receipt's digest equals the version's.
+    /// Whether the worker has proved that the file has the right content: the digest in its receipt equals the digest
+    /// stored with the version.
     pub verified: bool,
     /// Whether the file must be erased, but the worker has not confirmed it yet.
     pub erasure_pending: bool,
@@ -91,7 +98,7 @@ pub struct FileRecord {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileRecordState {
-    /// Assigned, without a receipt yet.
+    /// The file is assigned to a task, but the worker has not reported on it yet.
     Pending,
     Present,
     Erased,
@@ -100,7 +107,8 @@ pub enum FileRecordState {
     Unconfirmed,
 }
 
-/// Whether a program has read a delivered file. If a file has no reading, that is unknown.
+/// Whether a task's program has read a delivered file. If no `Reading` is recorded for a file, it is unknown whether
+/// the file was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reading {
     /// The worker watches the file, and the task's own program has not read it.
@@ -115,7 +123,8 @@ impl FileRecord {
         !matches!(self.state, FileRecordState::Erased | FileRecordState::Unconfirmed)
     }
 
-    /// Whether the file is assigned, and has neither a receipt nor a pending erasure.
+    /// Whether the file is still being delivered: it is assigned to a task, the worker has not reported on it yet, and
+    /// its erasure has not been ordered.
     pub(crate) fn is_on_its_way(&self) -> bool {
         self.state == FileRecordState::Pending && !self.erasure_pending
     }

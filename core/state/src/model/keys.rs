@@ -1,4 +1,5 @@
-//! Defines what the state records about the managers' keys: unlock keys, DEK orders, and each manager's progress.
+//! Defines what the state records about the managers' keys: the unlock keys, the orders to replace the data-encryption
+//! keys (DEKs), and how far each manager has got with both.
 //!
 //! There are no plain keys here. Unlock keys are encrypted, and everything else is a number or a check value.
 
@@ -10,12 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{NodeId, SecretId};
 
-/// The epoch of the cluster's first unlock key. Managers store this key unencrypted on their disks, so they start
-/// without asking for it.
+/// The epoch (sequence number) of the cluster's first unlock key. Managers store this key unencrypted on their disks,
+/// so they start without asking for it.
 pub const FIRST_UNLOCK_KEY: u32 = 1;
 /// How many of the newest finished DEK orders are kept.
 pub const FINISHED_ORDERS_KEPT: usize = 16;
-/// The maximum number of unfinished DEK orders. More are refused until the missing managers return or are removed.
+/// The maximum number of DEK orders that may be waiting for a manager. Further orders are refused until the managers
+/// that are behind catch up or are removed.
 pub const UNFINISHED_ORDERS_MAX: usize = 256;
 
 /// The cluster's record of its managers' keys. `Default` is a cluster without autolock and without a rotation.
@@ -23,8 +25,8 @@ pub const UNFINISHED_ORDERS_MAX: usize = 256;
 pub struct ClusterKeys {
     /// The current unlock key; `None` while the cluster still has its first one.
     pub unlock_key: Option<UnlockKeyRecord>,
-    /// Earlier unlock keys that a manager's disk may still need, by epoch. Keys that were never confirmed are not kept,
-    /// because no disk has used them.
+    /// Earlier unlock keys by epoch, kept because a manager's disk may still be encrypted with one of them. A key that
+    /// no operator confirmed is not kept, because no disk ever used it.
     pub earlier_unlock_keys: BTreeMap<u32, EncryptedUnlockKey>,
     /// The number of the newest DEK order; 0 before the first.
     pub last_dek_order: u64,
@@ -38,16 +40,18 @@ pub struct ClusterKeys {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnlockKeyRecord {
     pub epoch: u32,
-    /// First bytes of a check value of the key.
+    /// Four bytes that identify the key without revealing it.
     pub check: [u8; 4],
     pub encrypted: EncryptedUnlockKey,
     pub since_ms: i64,
-    /// The actor who created it.
+    /// Who created this unlock key, as named in the audit log.
     pub by: String,
     /// Whether autolock was turned on with this key.
     pub enables_autolock: bool,
-    /// When an operator confirmed that they have the key; 0 until then. Disks switch to the key only after that,
-    /// because a key that no operator has would lock every manager permanently.
+    /// When an operator confirmed that they have stored this key, or 0 until then.
+    ///
+    /// The managers switch their disks to the key only after the confirmation, because a key that no operator has would
+    /// lock them out permanently.
     pub confirmed_at_ms: i64,
 }
 
@@ -83,20 +87,23 @@ impl fmt::Debug for EncryptedUnlockKey {
     }
 }
 
-/// A request that every manager switch to a new DEK and destroy the previous one.
+/// A request that every manager switch to a new data-encryption key (DEK) for its disk, and destroy the previous one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DekOrder {
     /// Orders are numbered from 1. A manager that has fulfilled an order has also fulfilled all earlier ones.
     pub number: u64,
     pub reason: DekOrderReason,
     pub at_ms: i64,
-    /// The Raft index of the order. The log entries that must become unreadable come before it.
+    /// The Raft index of the log entry that created this order. The old DEKs are destroyed to make the entries before
+    /// this index unreadable.
     pub index: u64,
     /// The actor who gave the order.
     pub by: String,
-    /// The managers that have fulfilled the order, and when the cluster learned it.
+    /// The managers that have switched to a new DEK for this order, each with the time at which its report was
+    /// recorded.
     pub done: BTreeMap<NodeId, i64>,
-    /// When the last manager fulfilled the order; 0 before. Managers that join later need not fulfil it.
+    /// When the last manager fulfilled the order, or 0 while the order is unfinished. Managers that join after this
+    /// time need not fulfil it.
     pub finished_at_ms: i64,
 }
 
@@ -109,19 +116,23 @@ impl DekOrder {
 /// Why the managers must switch to new DEKs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DekOrderReason {
-    /// Autolock was turned on. The old DEK could be decrypted with a key that was stored unencrypted on the disk.
+    /// Autolock was turned on. Until then, the key that decrypts the old DEK was stored unencrypted on the disk, so any
+    /// earlier copy of the disk reveals that DEK.
     Autolock,
-    /// The unlock key was rotated. The old DEK could be decrypted with the old unlock key and a copy of the keyring.
+    /// The unlock key was rotated. Anybody with the old unlock key and an old copy of a keyring file could still
+    /// decrypt the old DEK.
     UnlockKey,
-    /// The values of these versions must become unreadable in old log entries and snapshots.
+    /// Versions of a secret were shredded. Their values are still in old log entries and snapshots, which become
+    /// unreadable once the old DEK is destroyed.
     Shred {
         secret: SecretId,
-        /// The name when the order was given. The secret may no longer exist.
+        /// The name that the secret had when it was shredded. It is stored here because the secret may since have been
+        /// removed.
         name: String,
         /// The version numbers, in ascending order.
         versions: Vec<u32>,
     },
-    /// An operator asked for it.
+    /// An operator explicitly asked for new DEKs.
     Demand,
 }
 
@@ -142,7 +153,7 @@ pub(crate) fn version_list(numbers: &[u32]) -> String {
     names.join(", ")
 }
 
-/// The keys that one manager reported.
+/// What one manager last reported about the keys that protect its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManagerKeys {
     /// The epoch of the unlock key that decrypts the manager's keyring.
@@ -167,8 +178,10 @@ impl ClusterKeys {
         }
     }
 
-    /// The epoch of the newest confirmed unlock key, which the managers' disks should use, and that key. The key is
-    /// `None` for the first epoch, because the state does not store it.
+    /// Returns the newest unlock key that an operator has confirmed, as its epoch and the encrypted key. This is the
+    /// key that the managers' disks should use.
+    ///
+    /// For the cluster's first unlock key, the second element is `None`, because the state does not store that key.
     pub fn confirmed_unlock_key(&self) -> (u32, Option<&EncryptedUnlockKey>) {
         if let Some(current) = &self.unlock_key
             && current.is_confirmed()
@@ -186,7 +199,8 @@ impl ClusterKeys {
         self.unlock_key.as_ref().is_some_and(|record| record.enables_autolock && !record.is_confirmed())
     }
 
-    /// The unlock key of that epoch, if it is the current one or an earlier one that may still be needed.
+    /// Returns the unlock key with the given epoch, or `None` if the state does not store it. The state stores the
+    /// current key, and the earlier ones that a manager may still need.
     pub fn encrypted_unlock_key(&self, epoch: u32) -> Option<&EncryptedUnlockKey> {
         match &self.unlock_key {
             Some(current) if current.epoch == epoch => Some(&current.encrypted),

@@ -19,14 +19,14 @@ pub struct Node {
     pub desired_role: Role,
     pub availability: Availability,
     pub state: NodeState,
-    /// The reason for the state.
+    /// Why the node is in its current `state`, as a message for people.
     pub message: String,
     pub state_since_ms: i64,
     /// `host:port` of a manager's TLS port; empty for workers.
     pub address: String,
     /// The node's id in Raft, which is never reused; 0 for a node that is not part of Raft.
     pub raft_id: u64,
-    /// Whether the node runs an agent.
+    /// Whether the node can run tasks, that is, whether it runs wardroom's agent.
     pub runs_tasks: bool,
     /// The version of wardroom that the node has reported.
     pub version: String,
@@ -49,8 +49,8 @@ pub struct Certificate {
     pub not_after_ms: i64,
 }
 
-/// The newest format that the given version of wardroom supports. An unknown version is assumed to support the current
-/// format.
+/// Returns the newest state format that the given release of wardroom supports, for example 5 for `0.3.0`. A release
+/// that is not listed here is assumed to support the same format as this build.
 pub fn newest_format(version: &str) -> u8 {
     match version {
         "0.1.0" => 3,
@@ -63,7 +63,8 @@ pub fn newest_format(version: &str) -> u8 {
 }
 
 impl Node {
-    /// Whether the node has left the cluster by itself, so that another node may use its name.
+    /// Whether the node has left the cluster voluntarily, as opposed to being unreachable. Another node may then use
+    /// its hostname.
     pub fn has_left(&self) -> bool {
         self.state == NodeState::Down && NodeMessage::parse(&self.message) == Some(NodeMessage::Left)
     }
@@ -79,7 +80,7 @@ impl Node {
     }
 }
 
-/// The record of a removed node or operator, whose id is refused forever.
+/// The record that remains of a removed node or operator. It ensures that the id is not accepted again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tombstone {
     pub id: String,

@@ -23,7 +23,8 @@ pub enum OperatorRole {
     Viewer,
     Operator,
     Admin,
-    /// Has no certificate, but a token that admits short-lived workers: see [`crate::model::runner`]. Since format 5.
+    /// An operator without a certificate. It has a token instead, with which short-lived workers such as CI jobs join
+    /// the cluster; see [`crate::model::runner`]. Since format 5.
     Runner,
 }
 

@@ -37,18 +37,19 @@ impl Rotation {
 pub struct RotationProgress {
     pub service: ServiceId,
     pub tasks: u32,
-    /// The number of tasks whose receipts match the new version.
+    /// How many of the service's tasks have proved, with the digest in a receipt, that they have the new version.
     pub verified: u32,
-    /// The number of verified tasks that have run without failure for their service's monitor time.
+    /// How many of the `verified` tasks have also run without failure for the monitor time in the service's update
+    /// settings.
     pub settled: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RotationCause {
     Operator,
-    /// The version has reached its maximum age.
+    /// The previous version had reached the secret's maximum age.
     Age,
-    /// The source has a new value. Since format 4.
+    /// The external source that the secret follows has a new value. Since format 4.
     Source,
 }
 

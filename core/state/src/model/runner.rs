@@ -1,16 +1,19 @@
-//! Defines runners: short-lived workers inside `wardroom run`, which a token of their operator admits. Since format 5.
+//! Defines runners: short-lived workers inside `wardroom run`, each of which holds the secrets of one program.
+//!
+//! A runner joins the cluster with the token of an operator that has the runner role. Runners exist since
+//! state format 5.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use wardroom_text::patterns::{any_matches, glob};
 
-/// What an operator with the role runner may do, and until when.
+/// The token of an operator with the runner role: which secrets its holder may fetch, and until when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Runner {
     /// Patterns for the names of secrets, in which `*` stands for any text.
     pub secrets: Vec<String>,
-    /// When the token expires. All runners that it has admitted lose their access at that time.
+    /// When the token expires. Runners that have already joined with it lose their access at that time too.
     pub expires_at_ms: i64,
     /// The digest of the token's secret.
     pub token_digest: [u8; 32],

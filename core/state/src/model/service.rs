@@ -11,11 +11,13 @@ use crate::model::ids::{SecretId, ServiceId};
 pub struct Service {
     pub id: ServiceId,
     pub spec: ServiceSpec,
-    /// The spec that a rollback restores. Its secrets cannot be removed while an update is unfinished.
+    /// The spec from before the last update, which a rollback restores. While an update is unfinished, the secrets that
+    /// this spec uses cannot be removed.
     pub previous: Option<ServiceSpec>,
-    /// Starts at 1 and increases with each change of `spec.run`. Tasks of an earlier generation are outdated.
+    /// Counts the changes of `spec.run`, starting at 1. A task that has a lower generation than its service runs an
+    /// outdated spec.
     pub generation: u64,
-    /// The run specs of earlier generations that still have tasks.
+    /// Earlier values of `spec.run`, by generation. Each is kept as long as a task of that generation exists.
     pub earlier_run_specs: BTreeMap<u64, RunSpec>,
     /// The state of the last update or rollback; `None` before the first.
     pub update_status: Option<UpdateStatus>,
@@ -25,7 +27,8 @@ pub struct Service {
 }
 
 impl Service {
-    /// The run spec of this generation, unless it is an earlier one that no task uses any more.
+    /// Returns the run spec that the service had in the given generation. Returns `None` if that spec was deleted
+    /// because no task uses it any more.
     pub fn run_spec_of(&self, generation: u64) -> Option<&RunSpec> {
         if generation == self.generation { Some(&self.spec.run) } else { self.earlier_run_specs.get(&generation) }
     }
@@ -50,7 +53,8 @@ pub struct ServiceSpec {
     pub labels: BTreeMap<String, String>,
     pub run: RunSpec,
     pub mode: Mode,
-    /// The grants, sorted by target so that equal specs have equal encodings.
+    /// The secrets that the service's tasks get as files. They are sorted by target (file name), so that equal specs
+    /// have equal encodings.
     pub grants: Vec<Grant>,
     /// A node must satisfy all of these to run a task of the service.
     pub constraints: Vec<Constraint>,
@@ -59,7 +63,8 @@ pub struct ServiceSpec {
     pub restart: RestartPolicy,
     pub update: RollSettings,
     pub rollback: RollSettings,
-    /// The service is removed once its task has ended, as with `wardroom run`.
+    /// Whether the service runs only once, and is removed when its task has ended. `wardroom run` creates such
+    /// services.
     pub one_off: bool,
 }
 
@@ -91,11 +96,11 @@ impl Default for ServiceSpec {
     }
 }
 
-/// The signals that a grant can send.
+/// The signals that a service can ask to receive when one of its secrets changes.
 pub const SIGNALS: [&str; 9] =
     ["SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGTERM", "SIGCONT", "SIGWINCH", "SIGALRM"];
 
-/// What one task runs. A change replaces the tasks.
+/// The part of a service's spec that says what each task runs. Any change to it replaces the service's tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunSpec {
     pub executor: Executor,
@@ -131,7 +136,8 @@ pub struct RunSpec {
     /// The time between the stop signal and SIGKILL. The default is ten seconds.
     pub stop_grace_ms: Option<u64>,
     pub health: Option<HealthCheck>,
-    /// How programs on the host learn that the files have changed, with [`Executor::Files`].
+    /// How to tell programs on the host that the secret files have changed. Only for [`Executor::Files`], whose tasks
+    /// run no program of their own.
     pub reload: Option<Reload>,
     /// `service update --force` increases this number, which replaces the tasks although nothing else has changed.
     pub force: u64,
@@ -143,10 +149,11 @@ pub enum Executor {
     Process,
     Files,
     Container,
-    /// A container with options that have no field here. The state only stores and compares them; workers decode them.
-    /// Since format 4.
+    /// A container with additional options, for which `RunSpec` has no fields. This crate only stores and compares the
+    /// encoded options; workers decode them. Since format 4.
     ContainerWith(Vec<u8>),
-    /// Keeps the task's files in a Docker Swarm, as its secrets and configs. Since format 7.
+    /// The task runs no program, but copies its files into a Docker Swarm as Docker secrets and configs, and keeps them
+    /// up to date. Since format 7.
     Swarm {
         /// Whether the task also manages secrets and configs that already exist in the Swarm.
         take_over: bool,
@@ -225,7 +232,7 @@ pub struct HealthCheck {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reload {
-    /// Sends this signal to the process whose id is in that file.
+    /// Sends `signal` to the process whose id is in the file at `path`.
     Pidfile { path: String, signal: String },
     /// Runs `systemctl reload UNIT`.
     Unit(String),
@@ -237,12 +244,15 @@ pub enum Reload {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
     pub condition: RestartCondition,
-    /// The delay before each restart. If the attempts are unlimited, it doubles with each consecutive failure, up to a
-    /// minute. A delay that is already longer stays the same.
+    /// The delay before a task is restarted.
+    ///
+    /// If `max_attempts` is 0 (unlimited), the delay doubles with each consecutive failure, up to a minute. A
+    /// configured delay of more than a minute is used as it is.
     pub delay_ms: u64,
-    /// The maximum number of restarts of one slot within the window; 0 means any number.
+    /// How often one replica may be restarted within `window_ms`; 0 means any number of times.
     pub max_attempts: u64,
-    /// How far back restarts are counted, from the slot's last exit; 0 means without a limit.
+    /// The period in which restarts count towards `max_attempts`, measured back from the replica's last exit. 0 means
+    /// that all restarts count.
     pub window_ms: u64,
 }
 
@@ -291,7 +301,8 @@ impl Default for RollSettings {
 pub enum FailureAction {
     Pause,
     Continue,
-    /// Rolls the update back. A rollback itself cannot have this action.
+    /// Rolls the update back. This is not allowed in the settings for rollbacks, because a failed rollback cannot be
+    /// rolled back again.
     Rollback,
 }
 
@@ -341,7 +352,7 @@ pub struct Grant {
     /// File name below the secrets directory, or an absolute path inside a container.
     pub target: String,
     pub secret: SecretId,
-    /// A version number, or `None` to follow the current one.
+    /// The number of the version that the service always gets, or `None` if it gets whichever version is current.
     pub pinned: Option<u32>,
     pub uid: u32,
     pub gid: u32,
@@ -358,7 +369,7 @@ pub enum OnChange {
     Restart,
     /// Like `Swap`, then sends this signal to the process, e.g. `SIGHUP`.
     Signal(String),
-    /// Like `Swap`, but replaces tasks that have read the old version and do not read the new one in time. Since format
-    /// 4.
+    /// Replaces the file's content like `Swap`. If a task has read the old version and does not read the new one in
+    /// time, the task is replaced as well. Since format 4.
     Auto,
 }

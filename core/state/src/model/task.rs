@@ -1,4 +1,4 @@
-//! Defines tasks: one slot of a service on one node, with exact versions.
+//! Defines tasks. A task is one replica of a service on one node, together with the exact secret versions that it gets.
 
 use serde::{Deserialize, Serialize};
 use wardroom_records::task::TaskActivity;
@@ -12,7 +12,8 @@ pub struct Task {
     pub service: ServiceId,
     /// A name such as `web.1`, or `web.<node id>` for a global service.
     pub name: String,
-    /// Slots are numbered from 1. The tasks of a global service have slot 0.
+    /// Which replica of its service this task is, counted from 1. It is 0 for a global service, which has one task on
+    /// each node.
     pub slot: u32,
     /// Generation of the service's run spec when the task was created.
     pub generation: u64,
@@ -39,12 +40,14 @@ pub struct TaskStatus {
     pub pid: u32,
     /// Directory of the task's files on the worker's host.
     pub secrets_dir: String,
-    /// `starting`, `healthy`, or the failure. Empty without a health check.
+    /// The result of the task's health check: `starting`, `healthy`, or a description of the failure. Empty if the task
+    /// has no health check.
     pub health: String,
 }
 
 impl TaskStatus {
-    /// What the task is doing about a change of its files, if its worker has reported that in the message.
+    /// Returns what the task is doing to apply a change of its secret files, such as reloading its program. Returns
+    /// `None` if the status message reports no such activity.
     pub fn activity(&self) -> Option<TaskActivity<'_>> {
         TaskActivity::parse(&self.message)
     }

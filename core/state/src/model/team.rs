@@ -9,21 +9,27 @@ use crate::model::ids::OperatorId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Teams {
-    /// The patterns of each team, by team name. The patterns of two teams never overlap.
+    /// For each team name, the patterns that say what the team owns, such as `shop_*`. No name can match the patterns
+    /// of two teams.
     pub patterns: BTreeMap<String, Vec<String>>,
     /// The team of each operator that has one.
     pub members: BTreeMap<OperatorId, String>,
-    /// The operator that each Unix user acts as. An entry stays after its operator is removed, because the user would
-    /// otherwise become an admin through the socket's group.
+    /// Maps the name of a Unix user to the operator that the user acts as on a manager's local socket.
+    ///
+    /// An entry stays after its operator is removed. Without the entry, a user in the socket's Unix group would become
+    /// an admin.
     pub unix_users: BTreeMap<String, OperatorId>,
-    /// Whether membership in the socket's Unix group no longer makes a user an admin.
+    /// By default, users in the Unix group that owns a manager's local socket are admins. If this is set, they are not.
     pub refuses_group_admins: bool,
 }
 
-/// The prefix of the subject of a Unix user who is an admin only through the socket's group. No id contains a colon, so
-/// such a subject cannot be mistaken for one.
+/// The prefix of the caller id of a Unix user who is an admin only through membership in the local socket's group, as
+/// in `unix:ada`.
+///
+/// The ids of nodes and operators contain no colon, so they cannot be confused with such a caller.
 pub const GROUP_ADMIN_PREFIX: &str = "unix:";
-/// The prefix of the uid that stands for a Unix user without a name. No real name contains a space.
+/// If a Unix user's name cannot be resolved, this prefix and the numeric id are used instead, as in `uid 1000`. Real
+/// user names contain no space, so the two cannot be confused.
 pub const NAMELESS_USER_PREFIX: &str = "uid ";
 
 impl Teams {
@@ -33,7 +39,8 @@ impl Teams {
         Some((name, self.patterns.get(name)?))
     }
 
-    /// The team that owns the secret, config or service with that name, by the rule of `wardroom_api::teams::owns`.
+    /// Returns the name of the team that owns the secret, config or service called `name`, if any team does. The rule
+    /// is the same as in `wardroom_api::teams::owns`.
     pub fn owner(&self, name: &str) -> Option<&str> {
         let name = name.to_lowercase();
         let name = name.strip_prefix("config/").unwrap_or(&name);
@@ -50,9 +57,11 @@ impl Teams {
         self.unix_users.iter().find(|(_, id)| *id == operator).map(|(user, _)| user.as_str())
     }
 
-    /// Whether this member of the socket's Unix group is an admin because of that membership.
+    /// Whether `user` is an admin by being in the Unix group of the local socket. The caller must have checked that the
+    /// user is in that group.
     pub fn is_group_admin(&self, user: &str) -> bool {
-        // A user whose name cannot be resolved might be one who has a lesser role, and so must not become an admin.
+        // If the user's name cannot be resolved, we cannot tell whether this is one of the users who were given a
+        // lesser role. If there are such users, do not make this one an admin.
         let may_have_other_role = user.starts_with(NAMELESS_USER_PREFIX) && self.restricts_group_admins();
         !self.refuses_group_admins && !self.unix_users.contains_key(user) && !may_have_other_role
     }
@@ -63,7 +72,8 @@ impl Teams {
     }
 }
 
-/// Whether the pattern matches paths at sources, such as `vault:kv/shop/*`, instead of names.
+/// Whether a team's pattern matches paths in an external secret store, as `vault:kv/shop/*` does. Other patterns match
+/// the names of secrets and services.
 pub(crate) fn is_source_pattern(pattern: &str) -> bool {
     pattern.contains(':')
 }

@@ -1,7 +1,10 @@
 //! Defines unconfirmed copies, which are copies of values whose erasure no worker will ever confirm. Since format 6.
 //!
-//! Each has a file record in the state `Unconfirmed`, and outlives its task, its version and its secret. It stays until
-//! the program that made the copy confirms the erasure, or an admin writes it off.
+//! An example is a file on a node that was removed while it was down.
+//!
+//! Each copy has a file record in the state `Unconfirmed`, which stays even if the task, version or secret is removed.
+//! It is deleted once the program that made the copy confirms the erasure, or an admin writes the copy off (accepts
+//! that it may still exist).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,14 +14,15 @@ use wardroom_records::file_record::SecretRemoved;
 use crate::model::file_record::{FileRecord, FileRecordKey};
 use crate::model::ids::SecretId;
 
-/// The label of a service whose program renders its secrets into other files. The value lists those files.
+/// The label that marks a service whose program writes its secrets into other files, such as configuration files. The
+/// label's value lists the paths of those files.
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";
-/// How many copies of one version get a record of their own. Further copies are only counted, so that jobs that are
-/// killed in a loop cannot fill the state.
+/// How many unconfirmed copies of one version get a record of their own. Further copies are only counted. Otherwise a
+/// CI job that is started and killed in a loop could fill the state with records.
 pub(crate) const NAMED_COPIES_MAX: usize = if cfg!(test) { 3 } else { 100 };
 
-/// The record of one unconfirmed copy. It stores names instead of ids, because the objects may be removed before the
-/// copy is closed.
+/// The record of a copy of a secret value whose erasure no worker will confirm. It stores names instead of ids, because
+/// it may outlive the secret, the node and the task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnconfirmedCopy {
     pub secret_name: String,
@@ -38,7 +42,8 @@ pub enum Holder {
     RenderedFiles {
         paths: String,
     },
-    /// All copies of one version beyond the limit of named ones. The audit log lists their deliveries.
+    /// Stands for all copies of one version beyond `NAMED_COPIES_MAX`, which are only counted. The audit log shows
+    /// where they were delivered.
     Others {
         count: u64,
     },
@@ -46,39 +51,44 @@ pub enum Holder {
     Swarm(SwarmCopy),
 }
 
-/// A value that a service of the swarm executor has put into a Docker Swarm, as Docker reports it.
+/// A secret value that wardroom has copied into a Docker Swarm, as Docker reports it. The copy is made by a sync
+/// service, which is a service with the swarm executor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmCopy {
-    /// The name of the sync service. If that service is recreated under the same name, the new one takes over the copy.
+    /// The name of the wardroom service that syncs the value into the Swarm. If that service is removed and created
+    /// again under the same name, the new service takes over the copy.
     pub service: String,
     /// Docker's id of the Swarm. It is empty until the first report about the copy.
     pub swarm_id: String,
     /// The secrets and configs in Docker's store that contain the value.
     pub names: Vec<String>,
-    /// Docker's ids of these secrets and configs, including removed ones.
+    /// Docker's ids of the secrets and configs that contain the value, including those that have since been removed.
     pub ids: Vec<String>,
     pub services: Vec<SwarmService>,
-    /// The nodes that may still have the value. Each is a [`wardroom_records::swarm::LostSwarmNode`].
+    /// The Swarm nodes that went down or were removed while they had the value, and so may still have it. Each entry is
+    /// the text form of a [`wardroom_records::swarm::LostSwarmNode`].
     pub unreachable: Vec<String>,
-    /// Whether the value was revoked, and must be taken away from the Swarm's services. A value that is merely
-    /// destroyed stays for as long as they use it.
+    /// Whether the value was revoked, and must therefore be taken away from the Swarm's services.
+    ///
+    /// If its version was only destroyed for being old, the value stays in the Swarm as long as services there use it.
     pub revoked: bool,
 }
 
-/// A service of a Docker Swarm whose spec or containers have a value.
+/// A service in a Docker Swarm that uses a synced value, either in its spec or in containers that still run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmService {
     pub name: String,
-    /// The number of its containers that have the value, on reachable nodes.
+    /// How many of the service's containers have the value. Containers on unreachable nodes are not counted.
     pub tasks: u32,
     pub hostnames: Vec<String>,
-    /// When the service was last found to have reverted to an earlier version, and was updated again; 0 means never.
+    /// When wardroom last found that this service had gone back to an earlier version of the secret, and updated it
+    /// again. 0 means never.
     pub reverted_at_ms: i64,
     /// Why the service still has a revoked value, or cannot be given a new one.
     pub problem: String,
 }
 
-/// What the new value of a secret waits for in a Docker Swarm. Since format 8.
+/// Why the new value of a secret has not reached all services of a Docker Swarm yet. Since format 8.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmProgress {
     /// A description of what the sync waits for. May be empty.
@@ -87,11 +97,12 @@ pub struct SwarmProgress {
     pub needs_operator: bool,
 }
 
-/// The secrets that a task of the swarm executor is still syncing. It has finished with all others.
+/// The secrets that a task is still copying into its Docker Swarm, each with what it is waiting for. A secret that is
+/// not listed is up to date in the Swarm.
 pub type Syncing = BTreeMap<SecretId, SwarmProgress>;
 
 impl SwarmCopy {
-    /// One of the Swarm's services whose containers run with the value.
+    /// Returns the name of the first Swarm service that has running containers with this value, if there is one.
     pub fn running_service(&self) -> Option<&str> {
         self.services.iter().find(|service| service.tasks > 0).map(|service| service.name.as_str())
     }
@@ -110,15 +121,18 @@ impl SwarmCopy {
     }
 }
 
-/// A machine that may have a copy of every value that was created up to `since_ms`. Since format 7.
+/// A machine that may hold secret values although the state has no record of them, such as a former manager that has
+/// not deleted its data. Since format 7.
 ///
-/// The record stays until the machine has shown that it has none, or an admin writes it off.
+/// It may have any value that was created up to `since_ms`. The record stays until the machine has shown that it has no
+/// such value, or until an admin writes it off (accepts the risk).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuspectMachine {
     pub hostname: String,
     pub since_ms: i64,
     pub suspicion: Suspicion,
-    /// The values for which an admin has written it off.
+    /// The values for which an admin has accepted that this machine may still have them. The machine is no longer
+    /// reported as a holder of these values.
     pub written_off: BTreeSet<SecretValues>,
 }
 
@@ -126,8 +140,8 @@ pub struct SuspectMachine {
 pub enum Suspicion {
     /// The machine has not deleted the state that it had as a manager.
     FormerManager,
-    /// The cluster was restored from a backup or from a single manager, so the state may lack deliveries to this
-    /// worker.
+    /// The cluster was restored from a backup or from a single manager, and this worker has not listed its files since.
+    /// It may have received files that the restored state knows nothing about.
     NotReported,
     /// The worker has reported these files, which have no record in the restored state, and has not erased them yet.
     UnknownFiles(BTreeSet<FileRecordKey>),
@@ -141,7 +155,8 @@ pub struct SecretValues {
 }
 
 impl SuspectMachine {
-    /// Whether an admin has written the machine off for this version, or for the whole secret.
+    /// Whether an admin has accepted that the machine may still have this version, either for the version alone or for
+    /// the whole secret.
     pub(crate) fn is_written_off(&self, secret: &SecretId, version: u32) -> bool {
         self.written_off.contains(&SecretValues { secret: secret.clone(), version: None })
             || self.written_off.contains(&SecretValues { secret: secret.clone(), version: Some(version) })
@@ -158,10 +173,10 @@ impl SuspectMachine {
     }
 }
 
-/// Why the records of unconfirmed copies are closed.
+/// Why an unconfirmed copy no longer needs to be tracked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Closure {
-    /// The program that has rendered the files has checked that they no longer contain the value.
+    /// The program that wrote the value into files has checked that those files no longer contain it.
     Erased,
     WrittenOff {
         reason: String,
@@ -189,13 +204,14 @@ impl UnconfirmedCopy {
 }
 
 impl FileRecord {
-    /// Records the name of the secret, which is being removed. It is stored in the message, because no other field for
-    /// it exists in every format.
+    /// Stores the name of this record's secret, which is being removed, so that the name can still be shown afterwards.
+    ///
+    /// The name goes into `message`, because the stored format of a file record has no field for it.
     pub(crate) fn note_removed_secret(&mut self, name: &str) {
         self.message = SecretRemoved { name }.to_string();
     }
 
-    /// The name of the secret, if it was removed.
+    /// Returns the name that `note_removed_secret` has stored, or `None` if the record has no such note.
     pub(crate) fn removed_secret(&self) -> Option<&str> {
         Some(SecretRemoved::parse(&self.message)?.name)
     }

@@ -33,7 +33,7 @@ impl State {
         self.format8.credentials.range(first..=last)
     }
 
-    /// The credentials of the secret that still have a step to do, except those of its current version.
+    /// The secret's credentials that have yet to be withdrawn, except those of its current version.
     pub fn old_credentials<'a>(
         &'a self,
         secret: &SecretId,
@@ -48,7 +48,8 @@ impl State {
         self.credential_of(secret, version, Kind::Key).is_some_and(|credential| credential.retained_value.is_some())
     }
 
-    /// Refuses a value that wardroom has withdrawn, or is withdrawing now.
+    /// Refuses the value with this fingerprint if wardroom has invalidated it in the system that issued it, or is doing
+    /// so now. An example is a database account that was disabled.
     pub fn check_value_works(&self, secret: &Secret, fingerprint: [u8; 32]) -> Result<(), Refusal> {
         for (key, credential) in self.credentials_of(&secret.id).rev() {
             if secret.versions.get(&key.version).is_some_and(|version| version.fingerprint == fingerprint) {
@@ -69,11 +70,12 @@ impl State {
     }
 }
 
-/// Refuses a credential that is withdrawn, revoked or being withdrawn. One that was written off is accepted.
+/// Refuses a credential that is withdrawn, revoked or being withdrawn. If an admin has given up on withdrawing it, it
+/// is accepted, because it may still work.
 fn check_not_withdrawn(key: &CredentialKey, credential: &Credential) -> Result<(), Refusal> {
     let secret = credential.secret_name.clone();
     let version = key.version;
-    // A revoked credential counts as withdrawn, because its withdrawal will not wait for anything that uses it.
+    // A revoked credential counts as withdrawn already. The leader is going to withdraw it even if something uses it.
     let is_withdrawn = match credential.stage {
         Stage::Disabled | Stage::Closed => true,
         Stage::InUse | Stage::Unused => credential.is_revoked,

@@ -10,7 +10,8 @@ impl State {
         self.file_records_of_version(secret, version).any(|(_, file_record)| file_record.erasure_pending)
     }
 
-    /// The files that the task's program has read at the same target as `key`, each with the time of the read.
+    /// Returns the versions that a task's program has read at the file path of `key`, each as its file record's key and
+    /// the time of the read.
     pub(crate) fn reads_at_same_target<'a>(
         &'a self,
         key: &'a FileRecordKey,

@@ -1,4 +1,5 @@
-//! Resolves a service's grants to exact versions, and counts the tasks that have verified them.
+//! Works out which exact secret versions a service's tasks get, and counts the tasks that have proved that they have a
+//! rotation's new version.
 
 use crate::model::file_record::FileRecordState;
 use crate::model::ids::SecretId;
@@ -52,8 +53,10 @@ impl State {
         !task.status.state.is_final() && self.nodes().get(node_id).is_none_or(|node| node.state == NodeState::Down)
     }
 
-    /// Whether tasks may stay on a node that is down. This needs format 7, because earlier managers would refuse to
-    /// finish a rotation without a receipt from those tasks.
+    /// Whether tasks may stay assigned to a node that is down.
+    ///
+    /// This needs format 7. Older managers would refuse to finish a rotation until those tasks had confirmed the new
+    /// version, which they cannot do.
     pub fn keeps_unreachable_tasks(&self) -> bool {
         self.format() >= 7
     }
@@ -97,8 +100,10 @@ impl State {
 }
 
 impl Service {
-    /// The targets that get the rotation's new version. These are the secret's unpinned grants, except those that would
-    /// have to restart a one-off service, whose task never runs again.
+    /// The targets (file names) at which this service gets the rotation's new version.
+    ///
+    /// A grant that is pinned to a version is left out. So is a grant that would restart a one-off service, because
+    /// such a service's task never runs a second time.
     pub fn rotated_targets<'a>(&'a self, rotation: &'a Rotation) -> impl Iterator<Item = &'a str> {
         self.spec
             .grants
@@ -108,8 +113,8 @@ impl Service {
             .map(|grant| grant.target.as_str())
     }
 
-    /// The targets of this task that get the rotation's new version. An outdated task gets it only at the targets at
-    /// which it already has the secret.
+    /// The targets (file names) at which `task` gets the rotation's new version. If the task still runs an earlier spec
+    /// of the service, these are only the targets at which it already has the secret.
     pub fn rotated_targets_of_task<'a>(
         &'a self,
         task: &'a Task,

@@ -10,8 +10,10 @@ use crate::model::task::{SecretFile, Task};
 use crate::store::State;
 
 impl State {
-    /// The copies of a file's value inside the task's templates. Each is returned as a `SecretFile` with the target of
-    /// its file record and the `on-change` action of its template, so that callers can treat it like any other file.
+    /// Returns the copies of `file`'s value that the worker has inserted into the task's templates.
+    ///
+    /// Each copy is returned as a `SecretFile`, so that callers can treat it like any other file. It has the target of
+    /// the copy's file record, and the `on-change` action of the template.
     pub fn insertions(&self, task: &Task, file: &SecretFile) -> Vec<SecretFile> {
         let mut by_target = BTreeMap::new();
         for (key, file_record) in self.file_records_of_task(&task.id) {
@@ -20,7 +22,8 @@ impl State {
                 continue;
             }
             let Some(template) = task.file_at(insertion.template) else { continue };
-            // If the copy is erased although the template was expanded, its new version no longer inserts this value.
+            // An erased copy normally means that the template no longer inserts this value, so it is skipped. But if
+            // the template failed to expand, the copy is only missing for now and still counts.
             if file_record.is_live() || self.is_failed_template(task, template) {
                 let copy =
                     SecretFile { target: key.target.clone(), on_change: template.on_change.clone(), ..file.clone() };
@@ -30,14 +33,15 @@ impl State {
         by_target.into_values().collect()
     }
 
-    /// The file and its [`Self::insertions`].
+    /// Returns `file` itself, followed by the copies of its value in the task's templates; see [`Self::insertions`].
     pub fn with_insertions(&self, task: &Task, file: &SecretFile) -> Vec<SecretFile> {
         let mut files = self.insertions(task, file);
         files.insert(0, file.clone());
         files
     }
 
-    /// The grants of the templates that insert the value of this grant in any live task of the service.
+    /// Returns the service's grants of those templates that contain the value of the grant `input`, in at least one
+    /// live task.
     pub fn templates_inserting<'a>(&self, service: &'a Service, input: &Grant) -> Vec<&'a Grant> {
         let templates = service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret));
         templates
@@ -47,7 +51,8 @@ impl State {
             .collect()
     }
 
-    /// Whether any live task of the service has this insertion.
+    /// Whether, in any live task of the service, the template in `insertion` currently contains the value that
+    /// `insertion` names.
     fn has_live_insertion(&self, service: &Service, insertion: Insertion<'_>) -> bool {
         self.tasks_of(&service.id)
             .filter(|task| task.is_live())

@@ -23,7 +23,8 @@ impl State {
             .collect()
     }
 
-    /// Whether the managers' disks should need the unlock key: autolock is on, and its first key has been confirmed.
+    /// Whether a manager should need the unlock key to start. That is the case once autolock is on and an operator has
+    /// confirmed the key that turned it on.
     pub fn disks_need_unlock_key(&self) -> bool {
         let is_autolock_on = self.cluster().is_some_and(|cluster| cluster.autolock);
         is_autolock_on && !self.keys().is_autolock_unconfirmed()

@@ -13,8 +13,10 @@ use crate::refusal::Refusal;
 use crate::store::State;
 use crate::store::indexes::Id;
 
-/// The shortest id prefix that selects an object for a grant or a change. Shorter input is more likely a mistyped name:
-/// with 1,000 secrets, a third of all two-letter names are the prefix of exactly one id.
+/// The minimum length of an id prefix that selects an object to be changed or granted.
+///
+/// Shorter input is more likely a mistyped name, and could select the wrong object: with 1,000 secrets, a third of all
+/// two-letter names are the prefix of exactly one id.
 const ID_PREFIX_MIN: usize = 6;
 
 /// Finds objects by what a user has typed.
@@ -35,11 +37,12 @@ impl<'a> Lookup<'a> {
         self.find(reference, ServiceId::new, |name| self.state.indexes.service_names.get(name).into_iter().collect())
     }
 
-    /// Finds a node. Several nodes can have the same hostname. Nodes that have left match only if no other node has the
-    /// name.
+    /// Finds a node. Several nodes can have the same hostname, in which case a node that has left the cluster is
+    /// ignored in favor of one that has not.
     pub fn node(self, reference: &str) -> Result<&'a Node, Refusal> {
         self.find(reference, NodeId::new, |name| {
-            // Runners are skipped, because they can have the hostname of a regular node.
+            // Skip runners. They are short-lived workers, and may run on the same machine as a regular node, with the
+            // same hostname.
             let nodes = self.state.base.nodes.values().filter(|node| !self.state.is_runner(&node.id));
             let namesakes = nodes.filter(|node| node.hostname.to_lowercase() == name);
             let (departed_nodes, members): (Vec<&Node>, Vec<&Node>) = namesakes.partition(|node| node.has_left());
@@ -51,7 +54,8 @@ impl<'a> Lookup<'a> {
         self.find(reference, OperatorId::new, |name| self.state.indexes.operator_names.get(name).into_iter().collect())
     }
 
-    /// Finds a task. If several tasks have the name, finished ones match only if none is live.
+    /// Finds a task. A task that replaces another has the same name, so finished tasks match only if no live task has
+    /// the name.
     pub fn task(self, reference: &str) -> Result<&'a Task, Refusal> {
         self.find(reference, TaskId::new, |name| {
             let namesakes = self.state.base.tasks.values().filter(|task| task.name.to_lowercase() == name);
@@ -105,7 +109,8 @@ impl State {
         Lookup { state: self, prefix_min: ID_PREFIX_MIN }
     }
 
-    /// Finds a secret that may be granted or changed. The other `find_` functions do the same for their objects.
+    /// Finds a secret by its id, its name or an id prefix, in order to change or grant it. Short prefixes are not
+    /// accepted. The other `find_` methods do the same for other kinds of object.
     pub fn find_secret(&self, reference: &str) -> Result<&Secret, Refusal> {
         self.for_change().secret(reference)
     }

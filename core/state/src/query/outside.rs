@@ -9,20 +9,23 @@ use crate::model::secret::Schedule;
 use crate::store::State;
 use crate::validate::SOURCE_PREFIX;
 
-/// The label that holds the kind of a source.
+/// The label, on the secret that stores a source's credentials, that says what kind of source it is.
 const KIND_LABEL: &str = "kind";
 /// The only kind of source that creates values without changing anything outside the cluster.
 const CERTIFICATE_KIND: &str = "certificate";
-/// For how long after a restore a state of format 3 or 4 is recognized as restored.
+/// How long after a restore a state of format 3 or 4 is treated as restored. These formats do not record a restore, so
+/// it has to be inferred; see `State::restored_at_ms`.
 const RECENT_RESTORE_MS: i64 = 600_000;
 
 impl State {
-    /// When changes outside the cluster were suspended because of a restore; `None` if they are not suspended.
+    /// If the cluster has stopped making changes in other systems because it was restored from a backup, returns since
+    /// when. Returns `None` if it may make such changes.
     pub fn outside_held_since_ms(&self) -> Option<i64> {
         if self.format() < 5 { self.restored_at_ms() } else { self.format5.outside_held_since_ms }
     }
 
-    /// When this schedule was suspended because of a restore; `None` if it may create values.
+    /// If this schedule must not create new values because the cluster was restored, returns since when. Returns `None`
+    /// if the schedule may run.
     pub fn schedule_suspended_since_ms(&self, schedule: &Schedule) -> Option<i64> {
         if !schedule.may_change_outside() {
             return None;
@@ -35,9 +38,11 @@ impl State {
         self.outside_held_since_ms()
     }
 
-    /// Whether alerts and heartbeats to this receiver are suspended after a restore, so that this cluster does not pose
-    /// as the old one. A receiver that has accepted a message since the restore was added to this cluster, and is not
-    /// suspended.
+    /// Whether no alerts or heartbeats may be sent to this receiver, because the cluster was restored and would pose as
+    /// the original cluster.
+    ///
+    /// This does not apply to a receiver that has accepted a message since the restore, because an admin must have
+    /// added it to this cluster.
     pub fn is_receiver_suspended(&self, receiver: &Receiver) -> bool {
         let Some(restored_at_ms) = self.outside_held_since_ms() else { return false };
         receiver.delivered.as_ref().is_none_or(|(delivered_at_ms, _)| *delivered_at_ms <= restored_at_ms)
@@ -50,8 +55,10 @@ impl State {
         source.labels.get(KIND_LABEL).is_some_and(|kind| kind == CERTIFICATE_KIND)
     }
 
-    /// Infers when the state was restored, for formats before 5, which do not record that. It was restored if its only
-    /// manager was created recently, by the command that forced a new cluster.
+    /// Infers when the state was restored from a backup, for formats before 5, which do not record that.
+    ///
+    /// The state counts as restored if it has a single manager, and that manager was added recently by
+    /// `Command::ForceNewCluster`.
     pub(crate) fn restored_at_ms(&self) -> Option<i64> {
         let mut managers = self.managers();
         let only_manager = managers.next()?;

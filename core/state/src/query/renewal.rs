@@ -1,7 +1,9 @@
 //! Decides when a secret's schedule creates the next value: at the maximum age, and well before the value expires.
 //!
-//! After a failure, the next attempt waits for as long as the secret has been overdue, so the delays double. They
-//! follow from the state alone, so a new leader continues them. They get shorter again as the expiry date approaches.
+//! After a failure, the next attempt waits for as long as the secret has been overdue, so the delay doubles each time.
+//!
+//! The delay is computed from the replicated state alone, so a new leader continues where the old one stopped. As the
+//! value's expiry date approaches, the delay gets shorter again.
 
 use crate::model::rotation::{RotationCause, RotationPhase};
 use crate::model::secret::Secret;
@@ -20,8 +22,10 @@ struct Validity {
 }
 
 impl Validity {
-    /// When the value should be renewed: after two thirds of its lifetime, as ACME clients do. It is at least a minute,
-    /// so that a value that expires at once is not renewed in a loop.
+    /// When the value should be renewed: after two thirds of its lifetime, as ACME clients do.
+    ///
+    /// That is never earlier than a minute after the value was created, so that a value that expires at once is not
+    /// renewed in a tight loop.
     fn renewal_ms(self) -> i64 {
         self.from_ms.saturating_add((self.lifetime_ms() / 3 * 2).max(MINUTE_MS))
     }
@@ -49,7 +53,10 @@ impl Validity {
 }
 
 impl State {
-    /// When the secret's next value is due, ignoring its rotation hours. `None` if it is not rotated by age.
+    /// When the secret's schedule should create the next value, including any delay after a failure. `None` if the
+    /// secret is not rotated by age.
+    ///
+    /// This does not take into account the hours to which the secret's rotation may be limited.
     pub fn renewal_due_ms(&self, secret: &Secret) -> Option<i64> {
         let max_age_ms = i64::try_from(secret.max_age_ms).ok()?;
         if max_age_ms == 0 || !secret.schedule.as_deref()?.needs_age() {
@@ -61,8 +68,8 @@ impl State {
             due_ms = due_ms.min(validity.renewal_ms());
         }
 
-        // Back off after a rotation that started and failed. Each attempt may restart services, so a value that does
-        // not expire waits for another maximum age.
+        // The last rotation started but failed, so wait before the next one. Each attempt may restart services. If the
+        // value does not expire there is no hurry, so wait for another full maximum age.
         if let Some(failed_at_ms) = self.failed_scheduled_rotation_ms(secret) {
             let delay_ms = match validity {
                 Some(validity) => validity.delay_after_failed_rotation(due_ms, failed_at_ms),
@@ -82,7 +89,8 @@ impl State {
         Some(due_ms)
     }
 
-    /// When the current value gets so close to its expiry that its renewal no longer waits for the rotation hours.
+    /// Returns the time from which the current value is so close to expiring that it is renewed even outside the
+    /// secret's rotation hours. `None` if the value has no expiry date.
     pub fn renewal_urgent_ms(&self, secret: &Secret) -> Option<i64> {
         self.validity(secret).map(Validity::renewal_ms)
     }

@@ -1,4 +1,5 @@
-//! Finds runners and their operators, and checks what their tokens still allow.
+//! Answers questions about runners, which are short-lived workers such as CI jobs: whose token they joined with, and
+//! what that token still allows.
 
 use crate::model::ids::{NodeId, OperatorId};
 use crate::model::node::Node;
@@ -8,21 +9,22 @@ use crate::model::service::{Executor, ServiceSpec};
 use crate::refusal::Refusal;
 use crate::store::State;
 
-/// How long the record of a removed runner is kept, so that its certificate is refused with a reason. After that, the
-/// certificate is refused as that of an unknown node.
+/// How long the state remembers a removed runner. During this time, the runner is told that it was removed if it
+/// connects. Afterwards, it is refused as an unknown node.
 const REMOVED_KEPT_MS: i64 = 3_600_000;
-/// The maximum number of runners per token, including recently removed ones. This keeps a job that joins in a loop from
-/// filling the state.
+/// How many runners may have joined with one token, counting those that were removed recently. Without a limit, a CI
+/// job that joins in a loop could fill the state.
 const ADMITTED_MAX: usize = if cfg!(test) { 4 } else { 10_000 };
 
 impl State {
-    /// What that operator's runners may do; `None` for operators with another role.
+    /// Returns the settings of the operator's runner token, such as the secrets that it can fetch. `None` if the
+    /// operator does not have the runner role.
     pub fn runner(&self, operator: &OperatorId) -> Option<&Runner> {
         self.format5.runners.get(operator)
     }
 
-    /// The extra CA certificates, in PEM format, that managers trust when they fetch the keys of this runner's identity
-    /// issuer.
+    /// The extra CA certificates, in PEM format, for an operator whose CI jobs must prove their identity. Managers
+    /// trust them when they download the signing keys of the CI system.
     pub fn issuer_ca(&self, operator: &OperatorId) -> Option<&str> {
         self.format6.issuer_cas.get(operator).map(String::as_str)
     }
@@ -67,7 +69,8 @@ impl State {
         tombstone.removed_at_ms.saturating_add(REMOVED_KEPT_MS) <= now_ms && self.tasks_on(node).next().is_none()
     }
 
-    /// Whether the node is a runner, also after its operator was removed.
+    /// Whether the node joined with a runner's token, as a short-lived worker. This stays true after the token's
+    /// operator is removed.
     pub fn is_runner(&self, node: &NodeId) -> bool {
         self.format5.runner_nodes.contains_key(node)
     }
@@ -109,13 +112,15 @@ impl State {
         Some((operator, is_expired))
     }
 
-    /// Whether tokens of runners are refused.
+    /// Whether an admin has turned runners off, so that no runner token is accepted.
     pub fn refuses_runners(&self) -> bool {
         self.format5.runners_refused_since_ms.is_some()
     }
 
-    /// Whether the node may run the service. A runner may run only a one-off service that holds files and is
-    /// constrained to that runner.
+    /// Whether the node may run the service. A regular node may run any service.
+    ///
+    /// A runner (a short-lived worker) may run only a one-off service that has the files executor and a `node.id`
+    /// constraint for that runner.
     pub fn admits_service(&self, node: &NodeId, spec: &ServiceSpec) -> bool {
         if !self.is_runner(node) {
             return true;

@@ -1,8 +1,10 @@
-//! Selects the secrets that may need attention, and only counts the others. The cost depends on the selected secrets
-//! and on the services, not on the total number of secrets.
+//! Builds a summary of all secrets for clients: the secrets that may need attention are included, and the others are
+//! only counted.
 //!
-//! The client derives the findings. A secret is left out only if it has no finding, or if an included secret has the
-//! same one.
+//! The cost depends on the number of included secrets and of services, not on the total number of secrets.
+//!
+//! The client works out the findings (problems) from the summary. A secret is therefore left out only if it has no
+//! problem, or if an included secret has the same problem and serves as an example.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +13,11 @@ use crate::model::secret::{Schedule, Secret};
 use crate::store::State;
 use crate::validate::SOURCE_PREFIX;
 
-/// How many secrets with the same finding are included. Clients name a few of them, and only count the others.
+/// How many overdue secrets, and how many unused ones, the summary includes as examples. The others are only counted,
+/// because clients name just a few.
 const EXAMPLES_MAX: usize = 10;
-/// A secret is included if its value expires within this time. Clients do not warn earlier than this.
+/// The summary includes every secret whose value expires within this time. Clients do not warn about an expiry any
+/// earlier.
 const EXPIRY_WARNING_MS: i64 = 15 * 86_400_000;
 
 #[derive(Debug, Default)]
@@ -23,19 +27,22 @@ pub struct SecretSummary<'a> {
     pub left_out: usize,
     /// How many of the secrets that are not included have a current version.
     pub left_out_current: usize,
-    /// For an included secret, the number of secrets that are left out because they have the same finding.
+    /// If more secrets have the same problem than the summary includes, maps the first example to the number of secrets
+    /// that were left out.
     pub alike: BTreeMap<SecretId, usize>,
 }
 
 impl State {
-    /// Builds the summary for a client whose clock shows `now_ms`. The credentials of sources do not count as secrets.
+    /// Builds the summary for a client whose clock shows `now_ms`. The login credentials of external sources are stored
+    /// as secrets too, but are neither included nor counted.
     pub fn secret_summary(&self, now_ms: i64) -> SecretSummary<'_> {
         let sources: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE_PREFIX, "").map(|source| &source.id).collect();
         let mut included = self.secrets_with_problems();
         included.extend(self.expiring_secrets(now_ms));
         included.retain(|id| self.secrets().contains_key(id) && !sources.contains(id));
 
-        // A secret with rotation hours may only be waiting for them, so it cannot be counted among the overdue ones.
+        // A secret that is past its maximum age is normally overdue. But if it may be rotated only during certain
+        // hours, it may just be waiting for them, so always include it and let the client decide.
         let past_max_age = self.indexes.secrets.aging.range(..(now_ms, SecretId::new(""))).map(|(_, id)| id);
         included.extend(past_max_age.clone().filter(|id| self.rotate_hours(id).is_some()));
         let overdue: Vec<&SecretId> =
@@ -71,7 +78,7 @@ impl State {
         let excluded_unused_count = excluded.iter().filter(|id| !granted.contains_key(**id)).count();
         let unused_count = self.secrets().len().saturating_sub(granted.len() + excluded_unused_count);
 
-        // Knowing the number in advance lets the search stop early.
+        // Stop as soon as all unused secrets are found. If there are none, this avoids scanning the secrets at all.
         let unused = self.secrets().keys().filter(|id| !granted.contains_key(*id) && !excluded.contains(id));
         (unused.take(unused_count.min(EXAMPLES_MAX)).collect(), unused_count)
     }
@@ -82,7 +89,8 @@ impl State {
         current_count - excluded.filter(|id| self.current_version_number(id).is_some()).count()
     }
 
-    /// The secrets whose current value expires soon or has expired, and the one that expires next after those.
+    /// Returns the secrets whose current value has expired or expires within `EXPIRY_WARNING_MS`. Of the remaining
+    /// secrets, the one that expires first is returned as well.
     fn expiring_secrets(&self, now_ms: i64) -> Vec<&SecretId> {
         let expiries =
             self.format6.value_expiries.keys().filter_map(|id| Some((self.reportable_expiry_ms(id, now_ms)?, id)));
@@ -94,8 +102,10 @@ impl State {
         selection.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// The expiry date of the secret's current value. If its schedule will replace the value in time, the date is
-    /// returned only once it has passed.
+    /// Returns when the secret's current value expires, if that is worth telling the user.
+    ///
+    /// If the secret's schedule is due to replace the value before it expires, this returns `None` until the value has
+    /// really expired.
     fn reportable_expiry_ms(&self, id: &SecretId, now_ms: i64) -> Option<i64> {
         let secret = self.secrets().get(id)?;
         let current = secret.current_version()?;

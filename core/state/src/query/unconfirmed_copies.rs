@@ -1,4 +1,5 @@
-//! Finds unconfirmed copies, including those in Docker Swarms, and suspect machines.
+//! Finds the places where a secret value may remain although no worker will confirm its erasure: unconfirmed copies,
+//! including those in Docker Swarms, and suspect machines.
 
 use std::collections::BTreeMap;
 
@@ -31,20 +32,22 @@ impl State {
         self.file_records_of_secret(secret).filter_map(|(key, _)| Some((key, self.unconfirmed_copy(key)?.swarm()?)))
     }
 
-    /// The sync service that manages the copy, unless it was removed.
+    /// Returns the service that keeps this copy in its Docker Swarm up to date, or `None` if that service was removed.
     pub fn service_of_copy(&self, copy: &SwarmCopy) -> Option<&Service> {
         let service = self.find_service(&copy.service).ok()?;
         let is_sync_service = service.spec.name == copy.service && service.spec.run.executor.is_swarm();
         if is_sync_service { Some(service) } else { None }
     }
 
-    /// The secrets that the task is still syncing. `None` if its last report did not list them; only the task's message
-    /// then says whether it is syncing.
+    /// Returns the secrets that the task is still copying into its Docker Swarm.
+    ///
+    /// Returns `None` if the task's last report had no such list. In that case, only the task's status message says
+    /// whether it is still syncing.
     pub fn syncing(&self, task: &TaskId) -> Option<&Syncing> {
         self.format8.syncing.get(task)
     }
 
-    /// Whether the task has the swarm executor.
+    /// Whether the task copies its secrets into a Docker Swarm, that is, whether it has the swarm executor.
     pub fn syncs_swarm(&self, task: &Task) -> bool {
         let Some(service) = self.services().get(&task.service) else { return false };
         service.run_spec_of(task.generation).is_some_and(|run| run.executor.is_swarm())
@@ -54,13 +57,16 @@ impl State {
         &self.format7.suspect_machines
     }
 
-    /// The suspect machines that were removed from the cluster, and will therefore never confirm an erasure.
+    /// The machines that may still hold secret values and were removed from the cluster, so that they will never
+    /// confirm an erasure.
     pub fn lost_machines(&self) -> impl Iterator<Item = (&NodeId, &SuspectMachine)> {
         self.suspect_machines().iter().filter(|(id, _)| !self.nodes().contains_key(*id))
     }
 
-    /// Whether the machine may have one of the values: a selected version existed when the machine became suspect, and
-    /// has not been written off for it.
+    /// Whether a suspect machine may hold any of the versions in `values`.
+    ///
+    /// It may if the version already existed when the machine became suspect, and no admin has written the machine off
+    /// for that version.
     pub fn machine_may_have(&self, machine: &SuspectMachine, values: &SecretValues) -> bool {
         let Some(secret) = self.secrets().get(&values.secret) else { return false };
         secret.versions.values().any(|version| {

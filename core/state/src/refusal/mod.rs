@@ -13,7 +13,7 @@ pub enum RefusalKind {
     Invalid,
     NotFound,
     AlreadyExists,
-    /// The current state does not allow it, e.g. because a secret is in use.
+    /// The current state does not allow the command, for example because a secret is still in use.
     Precondition,
     /// The object has changed since the caller read it.
     Conflict,
@@ -372,12 +372,14 @@ impl fmt::Display for Noun {
     }
 }
 
-/// Completes a noun to either `… is` or `…s are`.
+/// Returns what to append to a singular noun so that it agrees with `count`. For example, `certificate` becomes
+/// `certificate is` or `certificates are`.
 fn plural_suffix_and_verb(count: usize) -> &'static str {
     if count == 1 { " is" } else { "s are" }
 }
 
-/// Explains why a secret is in use if only a previous spec grants it.
+/// Returns the explanation to append to the "secret is in use" error if only a rollback could bring the secret back
+/// into use. Otherwise returns an empty string.
 fn rollback_note(only_previous: bool) -> &'static str {
     if only_previous { " (its update is still running and may be rolled back to it; wait for the update)" } else { "" }
 }

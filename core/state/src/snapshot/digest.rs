@@ -1,5 +1,6 @@
-//! Computes one hash of the replicated state, so that managers can be compared. The hash does not include the index, so
-//! an entry that changes nothing leaves it unchanged.
+//! Computes one hash of the replicated state, so that the states of two managers can be compared.
+//!
+//! The hash does not include the Raft index, so a log entry that changes nothing leaves the hash unchanged.
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -11,9 +12,11 @@ use crate::store::{BaseState, Format5, Format6, Format7, Format8, State};
 impl State {
     /// Returns a SHA-256 hash of the format and the content.
     ///
-    /// Since format 5, the objects are represented by their incremental hash, and the audit records by the head of
-    /// their chain, so the cost does not depend on their number. Earlier formats hash the whole encoding, as the
-    /// managers of those releases do.
+    /// Since format 5, this is cheap however large the state is.
+    ///
+    /// It uses the running hash of all objects, which each command keeps up to date, and the hash of the newest audit
+    /// record. For earlier formats it hashes the whole encoded state, because the managers of those releases do so and
+    /// must get the same result.
     pub fn digest(&self) -> [u8; 32] {
         if self.format() < 5 {
             let mut hash = Sha256::new();
@@ -21,8 +24,8 @@ impl State {
             return hash.finalize().into();
         }
 
-        // All fields are listed, so that a new one cannot be forgotten. Those that are ignored here are covered by the
-        // incremental hash or by an audit chain.
+        // Name every field, so that adding a field is a compile error here. The fields that are ignored with `_` are
+        // already covered by the running hash of all objects, or by the hash chain of the audit records.
         let BaseState {
             at_ms,
             cluster,

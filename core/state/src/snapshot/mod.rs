@@ -14,7 +14,7 @@ use crate::snapshot::pieces::{PIECE_SIZE, Reader, Writer};
 use crate::store::indexes::{Indexes, hash_all_entries};
 use crate::store::{BaseState, Format4, Format5, Format6, Format7, Format8, State};
 
-/// What decoding errors call the data.
+/// The word for the decoded data in error messages, as in "the snapshot is damaged".
 const WHAT: &str = "snapshot";
 
 /// A copy of a state that can only be encoded. It shares all objects with the state.
@@ -22,7 +22,8 @@ pub struct StateSnapshot(State);
 
 type Encoder<'a> = Serializer<Writer<'a>>;
 
-/// Runs `encode`, and passes its output to `sink` piece by piece.
+/// Runs `encode`, and passes the bytes that it writes to `sink` in chunks, so that they need not all be in memory at
+/// once.
 fn encode_pieces(sink: &mut dyn FnMut(&[u8]), encode: impl FnOnce(&mut Encoder<'_>) -> postcard::Result<()>) {
     let mut out = Serializer { output: Writer::new(sink) };
     let result = encode(&mut out).and_then(|()| out.output.finalize());
@@ -55,9 +56,10 @@ impl State {
         });
     }
 
-    /// Writes the base state, followed by the part of each later format up to the state's own.
+    /// Writes the fields that every format has, followed by the fields that each later format has added, up to the
+    /// format of this state.
     fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
-        // All fields are listed, so that a new one cannot be forgotten here.
+        // Name every field, so that adding a field is a compile error here until it is encoded too.
         let BaseState {
             at_ms,
             cluster,
@@ -99,7 +101,7 @@ impl State {
         Self::decode_pieces(&mut bytes.chunks(PIECE_SIZE).map(<[u8]>::to_vec))
     }
 
-    /// Decodes a state from pieces of any size, and frees each as soon as it is read.
+    /// Decodes a state whose bytes arrive in chunks of any size. Each chunk is freed as soon as it has been read.
     pub fn decode_pieces(pieces: &mut dyn Iterator<Item = Vec<u8>>) -> Result<Self, DecodeError> {
         let mut source = Deserializer::from_flavor(Reader::new(pieces));
         let format = u8::deserialize(&mut source).map_err(|_| DecodeError::Empty { what: WHAT })?;
@@ -112,8 +114,8 @@ impl State {
         Ok(state)
     }
 
-    /// Reads everything after the format byte, and builds the lookup indexes. The parts of later formats get their
-    /// defaults.
+    /// Decodes everything after the format byte, and builds the lookup indexes. Fields that were added after `format`
+    /// get their default values.
     fn decode_content<'de>(source: &mut Deserializer<'de, Reader<'de>>, format: u8) -> postcard::Result<Self> {
         let (index, base) = <(u64, BaseState)>::deserialize(&mut *source)?;
         let format4 = if format >= 4 { Format4::deserialize(&mut *source)? } else { Format4::default() };
@@ -143,7 +145,7 @@ impl State {
 }
 
 impl StateSnapshot {
-    /// Passes the state's encoding to `sink` piece by piece.
+    /// Encodes the state, and passes the bytes to `sink` in chunks.
     pub fn encode(&self, sink: &mut dyn FnMut(&[u8])) {
         encode_pieces(sink, |out| self.0.encode_whole(out));
     }

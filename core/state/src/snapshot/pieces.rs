@@ -1,11 +1,13 @@
-//! Encodes and decodes a state in pieces, so that the whole encoding is never in memory beside the state.
+//! Encodes and decodes a state in pieces (chunks of bytes), so that the whole encoding never has to be in memory next
+//! to the state itself.
 
 use postcard::{Error, Result, de_flavors, ser_flavors};
 
-/// The size of a piece in bytes. A piece is longer only if a single value does not fit.
+/// The size of one chunk of an encoded state, in bytes. A chunk is longer only if a single value does not fit into it.
 pub(crate) const PIECE_SIZE: usize = 64 << 10;
 
-/// A postcard output that passes each piece to `sink` as soon as it is full.
+/// An output for postcard that collects the encoded bytes in a buffer, and passes the buffer to `sink` whenever it is
+/// full.
 pub(crate) struct Writer<'a> {
     piece: Vec<u8>,
     sink: &'a mut dyn FnMut(&[u8]),
@@ -20,7 +22,8 @@ impl<'a> Writer<'a> {
 impl ser_flavors::Flavor for Writer<'_> {
     type Output = ();
 
-    /// This is a hot path, because hashes and audit records are written byte by byte.
+    /// Appends one byte. This is inlined because it is called very often: hashes and audit records are written byte by
+    /// byte.
     #[inline]
     fn try_push(&mut self, byte: u8) -> Result<()> {
         if self.piece.len() >= PIECE_SIZE {
@@ -45,7 +48,7 @@ impl ser_flavors::Flavor for Writer<'_> {
     }
 }
 
-/// A postcard input that reads from a sequence of pieces, and frees each as soon as it is read.
+/// An input for postcard that reads from a sequence of byte buffers, and frees each buffer as soon as it has been read.
 pub(crate) struct Reader<'a> {
     pieces: &'a mut dyn Iterator<Item = Vec<u8>>,
     piece: Vec<u8>,
@@ -90,7 +93,8 @@ impl<'de> de_flavors::Flavor<'de> for Reader<'de> {
         Ok(byte)
     }
 
-    /// Borrowing from the input is unsupported, because pieces are freed. No type in the state needs it.
+    /// Always fails. Postcard calls this to borrow from the input, which is impossible because each buffer is freed
+    /// once it has been read. No type in the state borrows.
     fn try_take_n(&mut self, _length: usize) -> Result<&'de [u8]> {
         Err(Error::WontImplement)
     }

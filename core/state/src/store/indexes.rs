@@ -1,7 +1,9 @@
-//! Maintains the lookup indexes and the incremental hash. They make the cost of a command depend on the size of its
-//! change instead of the size of the state.
+//! Maintains the state's lookup indexes, and a hash of all objects that is updated with each change.
 //!
-//! Neither is encoded. Decoding rebuilds them, and the invariant check compares the indexes with the objects.
+//! Thanks to both, the cost of a command depends on what it changes, and not on the size of the state.
+//!
+//! Neither is stored in snapshots. They are rebuilt when a snapshot is decoded, and the invariant check verifies that
+//! the indexes match the objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +40,7 @@ pub(crate) enum IndexChange {
 pub(crate) struct Indexes {
     /// The nodes by the fingerprint of their public key. Nodes without a fingerprint are omitted.
     pub(crate) nodes_by_key: Names<Node>,
-    /// See [`State::managers`].
+    /// The nodes that have a Raft id; see [`State::managers`].
     pub(crate) managers: BTreeSet<NodeId>,
     pub(crate) operator_names: Names<Operator>,
     /// The secrets by their own names. To also match the names of versions, use [`State::secret_named`].
@@ -66,7 +68,8 @@ pub(crate) struct Indexes {
 pub(crate) struct SecretIndexes {
     /// Secrets with a schedule.
     pub(crate) scheduled: BTreeSet<SecretId>,
-    /// The old versions of secrets with a retention time, sorted by when it expires.
+    /// The old versions of those secrets that keep old versions for a limited time, sorted by when each is due to be
+    /// destroyed.
     pub(crate) expiring: BTreeSet<ExpiringVersion>,
     /// Secrets with a maximum age, sorted by when their current version reaches it.
     pub(crate) aging: BTreeSet<(i64, SecretId)>,
@@ -135,7 +138,8 @@ impl Indexes {
         id.update_indexes(object, self, change);
     }
 
-    /// Adds an entry of the map with this name to the hash, or removes it.
+    /// Adds one key and value of a map in the state to the incremental hash, or removes them from it. `map` is the name
+    /// that identifies that map in the hash.
     pub(crate) fn hash_entry(&mut self, map: &str, key: &impl Serialize, value: &impl Serialize, change: IndexChange) {
         self.hash.update(&(map, key, value), change);
     }
@@ -251,8 +255,8 @@ fn update_set<V: Ord>(set: &mut BTreeSet<V>, value: V, change: IndexChange) {
     };
 }
 
-/// The id of a kind of object that has its own events. It tells generic code where such objects are stored and how they
-/// are indexed.
+/// The id type of one kind of object, such as nodes or secrets. It tells generic code in which map of the state those
+/// objects are stored, and how they are indexed.
 pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     type Object: Clone + Serialize + 'static;
     const NOUN: Noun;
@@ -269,7 +273,8 @@ pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     fn update_indexes(&self, object: &Arc<Self::Object>, indexes: &mut Indexes, change: IndexChange);
 }
 
-/// Implements the items of [`Id`] that follow from the field of [`BaseState`] and the variant of [`ObjectKey`].
+/// Implements the repetitive part of [`Id`], given the field of [`BaseState`] that stores the objects, their variant of
+/// [`ObjectKey`], and their name in the hash.
 macro_rules! stored_in {
     ($map:ident, $kind:ident, $name_in_digest:literal) => {
         const NOUN: Noun = Noun::$kind;
@@ -419,7 +424,8 @@ impl State {
         let Some(object) = I::objects_mut(&mut self.base).shared_mut(id) else {
             return false;
         };
-        // This also drops the name index's reference to the object, so `make_mut` usually need not clone it.
+        // The name index holds a second `Arc` to the object. Removing the object from the indexes first drops that
+        // `Arc`, so `make_mut` usually need not clone the object.
         self.indexes.update(id, object, IndexChange::Remove);
         edit(Arc::make_mut(object));
         self.indexes.update(id, object, IndexChange::Add);

@@ -73,7 +73,7 @@ pub(crate) struct BaseState {
     pub(crate) audit: AuditRecords,
     /// The number of audit records ever written.
     pub(crate) audit_length: u64,
-    /// Hash of the newest record.
+    /// The hash of the newest audit record, or zeros if there is none yet.
     pub(crate) audit_head: [u8; 32],
     pub(crate) keys: ClusterKeys,
 }
@@ -85,7 +85,8 @@ pub(crate) struct Format4 {
     pub(crate) reads: BTreeMap<FileRecordKey, Reading>,
     /// Rotations that destroy the previous version once they are done.
     pub(crate) erase_old: BTreeSet<RotationId>,
-    /// Data that nodes report about themselves, for constraints: `platform.os`, `engine.labels.disk`.
+    /// What each node has reported about itself, for placement constraints. The keys are names such as `platform.os`
+    /// and `engine.labels.disk`.
     pub(crate) node_info: BTreeMap<NodeId, BTreeMap<String, String>>,
 }
 
@@ -94,14 +95,17 @@ pub(crate) struct Format4 {
 pub(crate) struct Format5 {
     /// Networks that users have created, by name.
     pub(crate) networks: BTreeMap<String, Network>,
-    /// Whether operators may run programs with access to the machine on managers.
+    /// Whether operators who are not admins may run programs on manager nodes, if those programs would have access to
+    /// the machine itself.
     pub(crate) operators_on_managers: bool,
-    /// See [`State::outside_held_since_ms`].
+    /// Since when the cluster makes no changes in other systems because it was restored; see
+    /// [`State::outside_held_since_ms`].
     pub(crate) outside_held_since_ms: Option<i64>,
     pub(crate) earlier_changes: EarlierChanges,
-    /// What the token of each operator with the role runner allows.
+    /// The token of each operator with the runner role, and the secrets that the token can fetch.
     pub(crate) runners: BTreeMap<OperatorId, Runner>,
-    /// The operator whose token admitted each runner. An entry stays for some time after the runner is removed.
+    /// For each runner (a short-lived worker), the operator whose token it joined with. An entry stays for some time
+    /// after the runner is removed.
     pub(crate) runner_nodes: BTreeMap<NodeId, OperatorId>,
     /// When the cluster stopped allowing runners; `None` if it allows them.
     pub(crate) runners_refused_since_ms: Option<i64>,
@@ -110,14 +114,16 @@ pub(crate) struct Format5 {
 /// The part of the state that format 6 added. It keeps its default until every manager supports that format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format6 {
-    /// Each copy has a file record with the same key, which cannot be removed while the copy is listed here.
+    /// The copies of secret values whose erasure no worker will confirm. Each also has a file record under the same
+    /// key, which is kept as long as the copy is listed here.
     pub(crate) unconfirmed_copies: BTreeMap<FileRecordKey, UnconfirmedCopy>,
-    /// See [`crate::command::Command::SetIssuerCa`].
+    /// Extra CA certificates for verifying the identity of an operator's CI jobs; see
+    /// [`crate::command::Command::SetIssuerCa`].
     pub(crate) issuer_cas: BTreeMap<OperatorId, String>,
     /// The expiry dates of values, by secret and version number. A secret without any has no entry.
     pub(crate) value_expiries: BTreeMap<SecretId, BTreeMap<u32, ValueExpiry>>,
     pub(crate) monitoring: Monitoring,
-    /// The number of refused calls.
+    /// How many API requests have been denied since the cluster reached format 6.
     pub(crate) refusals: u64,
     pub(crate) teams: Teams,
 }
@@ -125,7 +131,8 @@ pub(crate) struct Format6 {
 /// The part of the state that format 7 added. It keeps its default until every manager supports that format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format7 {
-    /// The machines that may have values without a file record, including nodes that were removed.
+    /// The machines that may hold secret values although no file record says so, such as former managers. An entry
+    /// stays after its node is removed.
     pub(crate) suspect_machines: BTreeMap<NodeId, SuspectMachine>,
     pub(crate) access: AccessHistory,
     pub(crate) retire_hooks: BTreeMap<SecretId, RetireHook>,
@@ -135,16 +142,19 @@ pub(crate) struct Format7 {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format8 {
     pub(crate) credentials: BTreeMap<CredentialKey, Credential>,
-    /// The removed secrets that still have open credentials, each with the time of its removal. Clients receive these
-    /// credentials as part of the cluster object.
+    /// The removed secrets whose database accounts or keys have yet to be withdrawn, each with the time of its removal.
+    ///
+    /// Clients receive those credentials as part of the cluster object, since the secret no longer exists.
     pub(crate) removed_with_credentials: BTreeMap<SecretId, i64>,
-    /// See [`State::restore_confirmed_at_ms`].
+    /// When an admin last confirmed, after a restore, that the original cluster is gone; see
+    /// [`State::restore_confirmed_at_ms`].
     pub(crate) restore_confirmed_at_ms: i64,
-    /// See [`crate::command::Command::SetRotateHours`].
+    /// The hours to which each secret's automatic rotation is limited; see [`crate::command::Command::SetRotateHours`].
     pub(crate) rotate_hours: BTreeMap<SecretId, String>,
-    /// For versions whose value equals an earlier one after trimming, the fingerprint of that earlier version.
+    /// By secret and version number: if a version has the same value as an earlier one, apart from a byte order mark or
+    /// a trailing newline (see `--trim`), the fingerprint of that earlier version.
     pub(crate) same_values: BTreeMap<SecretId, BTreeMap<u32, [u8; 32]>>,
-    /// See [`State::syncing`].
+    /// The secrets that each task is still copying into its Docker Swarm; see [`State::syncing`].
     pub(crate) syncing: BTreeMap<TaskId, Syncing>,
 }
 
@@ -185,7 +195,8 @@ impl State {
         &self.format5.networks
     }
 
-    /// Whether operators without the role admin may run programs with access to the machine on managers.
+    /// Whether operators who are not admins may run programs on manager nodes, if those programs would have access to
+    /// the machine itself. Before format 5, they always may.
     pub fn operators_on_managers(&self) -> bool {
         self.format() < 5 || self.format5.operators_on_managers
     }
@@ -222,7 +233,7 @@ impl State {
         version.fingerprint
     }
 
-    /// When an admin last confirmed that the cluster from before a restore is gone; 0: never.
+    /// When an admin last confirmed, after a restore, that the original cluster no longer runs. 0 means never.
     pub fn restore_confirmed_at_ms(&self) -> i64 {
         self.format8.restore_confirmed_at_ms
     }
@@ -232,7 +243,7 @@ impl State {
         self.format8.rotate_hours.get(secret).map(String::as_str)
     }
 
-    /// The number of calls that were refused since the cluster reached format 6.
+    /// How many API requests have been denied since the cluster reached format 6.
     pub fn refused_call_count(&self) -> u64 {
         self.format6.refusals
     }
@@ -261,7 +272,8 @@ impl State {
         &self.base.operators
     }
 
-    /// Removed nodes and operators, by id. They are kept forever.
+    /// The removed nodes and operators, by id. They are kept forever, except for runners (short-lived workers), whose
+    /// records are deleted after a while.
     pub fn removed(&self) -> &BTreeMap<String, Tombstone> {
         &self.base.removed
     }
@@ -286,12 +298,12 @@ impl State {
         &self.base.file_records
     }
 
-    /// The newest records, oldest first; at most [`crate::model::audit::AUDIT_KEPT`].
+    /// The newest audit records, oldest first. There are at most [`crate::model::audit::AUDIT_KEPT`].
     pub fn audit(&self) -> impl DoubleEndedIterator<Item = AuditRecord> + ExactSizeIterator {
         self.base.audit.iter()
     }
 
-    /// Changes by operators that are older than [`Self::audit`].
+    /// The archived audit records of changes by operators, which are too old to be among [`Self::audit`].
     pub fn earlier_changes(&self) -> &EarlierChanges {
         &self.format5.earlier_changes
     }
@@ -303,12 +315,12 @@ impl State {
         self.base.audit.get(newest_position.checked_sub(newer_count)?)
     }
 
-    /// The number of audit records ever written, which is also the newest sequence.
+    /// The number of audit records ever written, which is also the sequence number of the newest one.
     pub fn audit_length(&self) -> u64 {
         self.base.audit_length
     }
 
-    /// Hash of the newest record. Zeros before the first.
+    /// The hash of the newest audit record, or zeros if there is none yet.
     pub fn audit_head(&self) -> [u8; 32] {
         self.base.audit_head
     }
@@ -326,7 +338,8 @@ impl State {
         self.indexes.secrets.scheduled.iter().filter_map(|id| self.base.secrets.get(id))
     }
 
-    /// The old versions of secrets with a retention time, starting with the one whose retention expires first.
+    /// The old versions of those secrets that keep old versions for a limited time, starting with the version that is
+    /// due to be destroyed first.
     pub fn expiring_versions(&self) -> impl Iterator<Item = &ExpiringVersion> {
         self.indexes.secrets.expiring.iter()
     }
@@ -351,7 +364,7 @@ impl State {
         self.objects_in_group(&self.indexes.rotations_by_secret, secret)
     }
 
-    /// The objects whose ids an index lists under `key`.
+    /// Looks up `key` in the index `groups`, and returns the objects whose ids are listed there.
     fn objects_in_group<'a, K: Ord, I: Id>(
         &'a self,
         groups: &'a Groups<K, I>,
@@ -393,7 +406,8 @@ impl State {
         self.tasks_on(node).flat_map(|task| self.file_records_of_task(&task.id))
     }
 
-    /// The file records of all versions at the same target of the same task as `key`, including that of `key` itself.
+    /// Returns the file records for the same task and file path as `key`, one for each version that was assigned there.
+    /// The record of `key` itself is included.
     pub(crate) fn file_records_at_same_target<'a>(
         &'a self,
         key: &'a FileRecordKey,
@@ -428,8 +442,10 @@ impl State {
         self.rotations_of(secret).find(|rotation| !rotation.phase.is_final())
     }
 
-    /// Whether the subject has lost its access: a node or an operator that was removed, or a Unix user whom the
-    /// socket's group no longer makes an admin.
+    /// Whether the caller with this id has lost its access to the cluster.
+    ///
+    /// That is true for a removed node or operator. It is also true for a Unix user who was an admin through the local
+    /// socket's group, and no longer is.
     pub fn is_subject_removed(&self, id: &str) -> bool {
         match id.strip_prefix(GROUP_ADMIN_PREFIX) {
             Some(user) => !self.teams().is_group_admin(user),
@@ -454,7 +470,7 @@ impl State {
         tokens.find(|(_, token)| token.has_digest(digest))
     }
 
-    /// The node with that public key (sha256 of its DER form, hex).
+    /// Returns the node whose public key has this fingerprint, which is the SHA-256 hash of the key's DER form in hex.
     pub fn node_by_key(&self, fingerprint: &str) -> Option<&Node> {
         self.indexes.nodes_by_key.get(fingerprint)
     }
@@ -470,8 +486,8 @@ impl State {
             .collect()
     }
 
-    /// Whether the root with this key id has issued the certificate. A certificate from before issuers were recorded is
-    /// attributed to the oldest root.
+    /// Whether the root CA with this key id has issued the certificate. Old certificate records do not name their
+    /// issuer, and are assumed to come from the oldest root.
     fn is_issued_by(&self, certificate: &Certificate, key_id: &str) -> bool {
         certificate.issuer == key_id || (certificate.issuer.is_empty() && self.oldest_root_key_id() == Some(key_id))
     }

@@ -1,7 +1,9 @@
 //! Finds objects by their names.
 //!
-//! The index points directly to each object instead of storing its id. Ids are random, so listing objects by name would
-//! otherwise need a search in a different part of the memory for each one.
+//! The index points directly to each object instead of storing its id.
+//!
+//! With ids, listing the objects by name would need a second lookup for each one. Ids are random, so those lookups
+//! would jump all over memory.
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -18,7 +18,8 @@ const PAGE_GROWTH: usize = 8;
 type Page<K, V> = Vec<(K, V)>;
 
 pub(crate) struct PagedMap<K, V> {
-    /// The pages, each under a lower bound of its keys. That bound is greater than all keys of the previous page.
+    /// The pages of entries. Each page is stored under a key that is less than or equal to all of its own keys, and
+    /// greater than all keys of the previous page.
     pages: BTreeMap<K, Arc<Page<K, V>>>,
     length: usize,
 }
@@ -93,7 +94,8 @@ impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) {
-        // A key below all pages goes into the first page, whose lower bound must then be lowered.
+        // If the key is smaller than every key so far, it goes into the first page. That page must then be stored under
+        // the new key, so that its key stays a lower bound of its entries.
         if self.pages.first_key_value().is_some_and(|(page_key, _)| key < *page_key)
             && let Some((_, page)) = self.pages.pop_first()
         {

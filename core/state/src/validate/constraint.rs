@@ -18,7 +18,8 @@ impl Constraint {
         let equal = text[position..].starts_with("==");
         let value = text[position + 2..].to_owned();
 
-        // Normalizing `a! ==b` would remove the space, and the result would be read as `a != =b`.
+        // Refuse input such as `a! ==b`. Normalizing it would remove the space, and `a!==b` would then be parsed
+        // differently, as the key `a`, the operator `!=` and the value `=b`.
         if equal && key.trim_end().ends_with('!') {
             return Err(invalid_constraint(text, "it has a ! before =="));
         }

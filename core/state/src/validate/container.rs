@@ -20,8 +20,8 @@ const NETWORKS_MAX: usize = 64;
 pub const PREDEFINED_NETWORKS: [&str; 4] = ["bridge", "host", "none", "default"];
 /// The maximum number of networks that users can create in a cluster.
 const CLUSTER_NETWORKS_MAX: usize = 1_000;
-/// The maximum size of one network's settings. It is small because every message about the cluster contains all
-/// networks.
+/// The maximum size of one network's encoded settings. It is small, because all networks are sent to clients whenever
+/// the cluster object changes.
 const NETWORK_BYTES_MAX: usize = 4 * 1024;
 const MOUNTS_MAX: usize = 200;
 const PORTS_MAX: usize = 1_000;
@@ -113,7 +113,7 @@ fn check_mounts(mounts: &[Mount]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses a mount on the secrets directory or inside it.
+/// Refuses a mount on the secrets directory or inside it, because it would hide the container's secret files.
 pub(super) fn check_secrets_are_visible(mounts: &[Mount]) -> Result<(), Refusal> {
     for mount in mounts {
         let target = normalize_mount_target(&mount.target)?;

@@ -15,7 +15,8 @@ const TEAM_PATTERNS_MAX: usize = 32;
 pub const RUNNER_LIFETIME_MAX_MS: u64 = 90 * 86_400_000;
 
 pub const CERTIFICATE_LIFETIME_MIN_MS: u64 = 3_600_000;
-/// Ten years, which is less than the lifetime of a root.
+/// The longest lifetime that can be configured for the certificates of nodes and operators. It is ten years, which is
+/// less than the lifetime of a root certificate.
 pub const CERTIFICATE_LIFETIME_MAX_MS: u64 = 3_650 * 86_400_000;
 pub const HEARTBEAT_MIN_MS: u64 = 1_000;
 pub const HEARTBEAT_MAX_MS: u64 = 60_000;
@@ -48,8 +49,9 @@ fn is_host_and_port(text: &str) -> bool {
     is_valid_host && port.parse::<u16>().is_ok_and(|port| port != 0)
 }
 
-/// Checks an operator's name: letters, digits, `-`, `_`, `.` and `@`, with a letter or digit first. A colon is not
-/// allowed, because actors are written `admin:NAME`.
+/// Checks an operator's name: letters, digits, `-`, `_`, `.` and `@`, with a letter or digit first.
+///
+/// A colon is not allowed, because it separates the role from the name in audit records, as in `admin:ada`.
 pub fn operator_name(name: &str) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(Refusal::NameMissing);
@@ -60,7 +62,7 @@ pub fn operator_name(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks the patterns for the secrets that a runner may get.
+/// Checks the name patterns that say which secrets a runner's token can fetch.
 pub fn secret_patterns(patterns: &[String]) -> Result<(), Refusal> {
     let is_valid = (1..=SECRET_PATTERNS_MAX).contains(&patterns.len())
         && patterns.iter().all(|pattern| is_valid_pattern(pattern, b"-_.*/"));
@@ -76,7 +78,8 @@ pub fn new_team(name: &str, team_count: usize) -> Result<(), Refusal> {
     require_setting("the number of teams", team_count < TEAMS_MAX, "at most 1,000")
 }
 
-/// Checks the patterns of a team, each of which matches either names or paths at sources.
+/// Checks the patterns that say what a team owns. A pattern matches either names, like `shop_*`, or paths in an
+/// external secret store, like `vault:kv/shop/*`.
 pub fn team_patterns(patterns: &[String]) -> Result<(), Refusal> {
     let is_valid = (1..=TEAM_PATTERNS_MAX).contains(&patterns.len())
         && patterns.iter().all(|pattern| is_valid_team_pattern(pattern));
@@ -123,7 +126,8 @@ pub fn snapshot_every(entries: u64) -> Result<(), Refusal> {
     require_setting("snapshot interval", entries >= SNAPSHOT_EVERY_MIN, "at least 100 entries")
 }
 
-/// Checks the duration of a lease. 0 means that the lease never expires.
+/// Checks a secret's lease, which is how long a worker keeps the secret's files while it cannot reach a manager. 0
+/// means without a limit.
 pub fn lease(ms: u64) -> Result<(), Refusal> {
     if ms == 0 || (LEASE_MIN_MS..=LEASE_MAX_MS).contains(&ms) { Ok(()) } else { Err(Refusal::LeaseInvalid) }
 }

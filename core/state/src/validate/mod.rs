@@ -36,7 +36,8 @@ pub const REPLICAS_MAX: u32 = 1_000;
 /// Prefix of a config's name. A config is stored like a secret but is not secret, and its name need only be unique
 /// among configs. Since format 4.
 pub const CONFIG_PREFIX: &str = "config/";
-/// Prefix of the name of a secret that stores a source's credentials. No service can use it. Since format 4.
+/// The name prefix of the secrets that store the login credentials for sources, which are external systems such as
+/// Vault. No service can use such a secret. Since format 4.
 pub const SOURCE_PREFIX: &str = "source/";
 
 /// The name without the prefix of a config or a source.
@@ -44,8 +45,8 @@ fn without_prefix(name: &str) -> &str {
     [CONFIG_PREFIX, SOURCE_PREFIX].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
 }
 
-/// Checks a secret's name: `^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$`, at most 64 characters, after the prefix of
-/// a config or a source.
+/// Checks a secret's name. Not counting a `config/` or `source/` prefix, it must have at most 64 characters and match
+/// `^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$`.
 pub fn secret_name(name: &str) -> Result<(), Refusal> {
     let name = without_prefix(name);
     if name.is_empty() {
@@ -111,13 +112,15 @@ pub fn signal(name: &str) -> Result<(), Refusal> {
     Err(Refusal::SignalUnknown { signal: name.escape_default().take(40).collect() })
 }
 
-/// Checks everything in a spec that does not depend on the state. Of the grants, checks only that the executor supports
-/// their targets; [`grants`] checks the rest.
+/// Checks everything in a service spec that does not depend on the state.
+///
+/// For the service's secret grants, this only checks that the executor supports their file paths. Call [`grants`] to
+/// check the rest.
 pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
     service_name(&spec.name)?;
     run_spec::check(&spec.run)?;
-    // Since format 6, a service without grants may mount a volume on the secrets directory, for another service to
-    // fill.
+    // A mount on the secrets directory would hide the service's own secret files. Since format 6, it is allowed if the
+    // service has none, so that the service can read a volume that another service fills.
     if format < 6 || !spec.grants.is_empty() {
         container::check_secrets_are_visible(&spec.run.mounts)?;
     }

@@ -64,10 +64,11 @@ fn check_executor_requirements(run: &RunSpec) -> Result<(), Refusal> {
     }
 }
 
-/// Refuses the settings that an executor without containers does not support, instead of ignoring them.
+/// Refuses settings such as an image or mounts in a run spec that does not run a container. Otherwise they would be
+/// silently ignored.
 fn check_no_container_settings(run: &RunSpec) -> Result<(), Refusal> {
-    // The environment is not listed. Even the files executor has one, because templates read it, and `wardroom run`
-    // stores the owner of the files in it.
+    // Environment variables are deliberately missing from this list. Even a task that runs no program may have them:
+    // templates can read them, and `wardroom run` uses them to say who owns the files.
     let unsupported_settings = [
         ("image", !run.image.is_empty()),
         ("entrypoint", !run.entrypoint.is_empty()),

@@ -10,14 +10,17 @@ pub const SECRETS_DIR: &str = "/run/secrets";
 const TARGET_MAX: usize = 1_024;
 const TARGET_PART_MAX: usize = 255;
 
-/// Checks a target, and returns its normal form, which has no empty components and no `.`. A path below the secrets
-/// directory becomes relative to it, and other absolute paths stay absolute.
+/// Checks the path (target) of a secret file, and returns it in normal form, without empty components or `.`.
+///
+/// A path below the secrets directory is made relative, so `/run/secrets/db` becomes `db`. Other absolute paths stay
+/// absolute.
 pub fn target(text: &str) -> Result<String, Refusal> {
     if text.chars().any(char::is_control) {
         return Err(unsafe_target(text, "contains a control character"));
     }
     let parts: Vec<&str> = text.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
-    // The agent's own links in this directory have names such as `..data`.
+    // Refuse every component that starts with `..`, not just `..` itself. The agent keeps its own symbolic links in the
+    // secrets directory, under names such as `..data`.
     if parts.iter().any(|part| part.starts_with("..")) {
         return Err(unsafe_target(text, "has a component that starts with '..'"));
     }
@@ -38,7 +41,8 @@ fn unsafe_target(text: &str, problem: &'static str) -> Refusal {
     Refusal::TargetUnsafe { target: escape_input(text), problem }
 }
 
-/// Refuses absolute targets, because only a container has its own file system.
+/// Refuses secret files with an absolute path outside the secrets directory. Call it for services that run no
+/// container: only a container has its own file system in which to place such a file.
 pub(super) fn check_targets_are_relative(grants: &[Grant]) -> Result<(), Refusal> {
     for grant in grants {
         if target(&grant.target)?.starts_with('/') {
@@ -74,8 +78,8 @@ pub fn grants(grants: &[Grant], name_of: impl Fn(&Grant) -> String) -> Result<Ve
     Ok(canonical)
 }
 
-/// Two targets conflict if they are the same path, or if one is a directory that contains the other. Returns the target
-/// with the shorter path in that case.
+/// Checks whether two secret files would collide, because they have the same path or one path is a directory that
+/// contains the other. If so, returns the target with the shorter path.
 fn conflicting_target(one: &str, other: &str) -> Option<String> {
     let one_path = absolute_path(one);
     let other_path = absolute_path(other);

@@ -1,4 +1,4 @@
-//! Stores findings, mutes and receivers, and the messages that wait for each receiver.
+//! Stores findings, muted findings and alert receivers, and the queue of messages for each receiver.
 
 use wardroom_records::audit::{Event, Outcome};
 
@@ -8,7 +8,8 @@ use crate::command::FindingChanges;
 use crate::model::monitoring::{Delivery, Destination, Message, MessageKind, Monitoring, Mute, Receiver, Severity};
 use crate::refusal::{Noun, Refusal};
 
-/// The name of the alert for a change that could hide other alerts, such as a mute or the removal of a receiver.
+/// The name of the alert that is raised when somebody changes the alerting itself, for example by muting a finding or
+/// removing a receiver. Such a change could be used to hide other alerts.
 pub(super) const ALERTS_CHANGED: &str = "alerts-changed";
 const RECEIVERS_MAX: usize = 16;
 const MUTES_MAX: usize = 200;
@@ -66,7 +67,8 @@ impl Monitoring {
         }
     }
 
-    /// Queues a message for a new receiver about each open finding of which the other receivers have been notified.
+    /// Brings a new receiver up to date: queues a message for it about each open finding that has already been
+    /// announced to the existing receivers.
     fn enqueue_open_findings(&mut self, receiver: &mut Receiver, now_ms: i64) {
         let notified_findings = self.findings.values().filter(|finding| finding.notified_severity.is_some());
         let messages: Vec<Message> =
@@ -78,7 +80,8 @@ impl Monitoring {
 }
 
 impl Transaction<'_> {
-    /// Notifies all receivers of something that the actor has just done.
+    /// Queues a one-time alert for every receiver about something that the author of the current command has done, such
+    /// as adding an admin. The alert names the author and where the request came from.
     pub(in crate::apply) fn alert(&mut self, name: &str, description: &str) {
         if self.state.monitoring().receivers.is_empty() {
             return;
@@ -98,8 +101,8 @@ impl Transaction<'_> {
         self.edit_monitoring(|monitoring| monitoring.notify_receivers(message));
     }
 
-    /// Raises an alert for an audited access that can reveal values or keys, and for an unlock after several wrong
-    /// keys.
+    /// Raises an alert if an audited action can reveal secret values or keys, such as reading a backup. Also raises one
+    /// if a manager was unlocked only after several wrong keys had been tried.
     pub(in crate::apply) fn alert_if_sensitive_access(&mut self, action: &str, object: &str, detail: &str) {
         match action {
             "unlock-key.read" => self.alert("unlock-key-read", "the unlock key was read"),

@@ -9,8 +9,8 @@ use crate::refusal::{Noun, Refusal};
 
 /// The maximum number of records of manual backups.
 const MANUAL_KEPT: usize = 50;
-/// The maximum number of records of scheduled backups. There can be more than the schedule keeps, because the files on
-/// a former leader are not deleted.
+/// How many records of scheduled backups are kept. There can be more backups than the schedule is set to keep, because
+/// old backup files on a manager that is no longer the leader are not deleted.
 const SCHEDULED_KEPT: usize = 500;
 
 /// Sets the backup schedule, or turns scheduled backups off if `new` is `None`.
@@ -27,7 +27,8 @@ pub(super) fn set_schedule(transaction: &mut Transaction<'_>, new: Option<&Backu
     };
     transaction.edit_monitoring(|monitoring| monitoring.backup_schedule = schedule);
     transaction.audit("backup.schedule", transaction.cluster_name(), &detail);
-    // This raises an alert, because whoever chooses the recipients can read all later backups.
+    // Every change of the schedule raises an alert. Backups are encrypted for the recipients in the schedule, so
+    // whoever chooses those recipients can read all later backups.
     transaction.alert("backups-changed", &format!("the schedule of backups is now: {detail}"));
 }
 
@@ -54,7 +55,8 @@ pub(super) fn record(transaction: &mut Transaction<'_>, backup: &Backup) {
         }
     });
 
-    // A manual backup was already audited when its content was read.
+    // Only a scheduled backup needs an audit record here. A manual backup already got one when the client downloaded
+    // it.
     if backup.is_scheduled {
         transaction.audit_event(&Event::BackupWritten {
             cluster: &transaction.cluster_name(),

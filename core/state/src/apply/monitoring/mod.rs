@@ -79,8 +79,10 @@ fn or_any(text: &str) -> &str {
     if text.is_empty() { "any" } else { text }
 }
 
-/// Records up to which audit record a forwarder has got. This is not audited, because that record would have to be
-/// forwarded too, endlessly.
+/// Records that the forwarder `name` has copied the audit log to another system up to record number `sequence`.
+///
+/// This writes no audit record. The forwarder would have to forward that record too and report it, which would write
+/// another one, and so on forever.
 fn note_forwarding(transaction: &mut Transaction<'_>, name: &str, sequence: u64) -> Result<(), Refusal> {
     let forwarders = &transaction.state.monitoring().forwarders;
     if !forwarders.contains_key(name) && forwarders.len() >= FORWARDERS_MAX {
@@ -91,6 +93,8 @@ fn note_forwarding(transaction: &mut Transaction<'_>, name: &str, sequence: u64)
     Ok(())
 }
 
+/// Stops expecting progress from an audit forwarder. This raises an alert, because it could be used to hide that audit
+/// records are no longer forwarded.
 fn remove_forwarder(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
     if !transaction.state.monitoring().forwarders.contains_key(name) {
         return Err(Refusal::NotFound { noun: Noun::Forwarder, reference: name.to_owned() });

@@ -1,7 +1,9 @@
 //! Records who had which access, and when.
 //!
-//! After every command, the access of the changed operators and services is compared with their open periods. No
-//! command can therefore end an access without leaving a record.
+//! After every command, this module works out what access the changed operators and services have now, and compares
+//! that with the history.
+//!
+//! Because this happens in one place, no command can end an access without leaving a record.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +18,11 @@ use crate::store::indexes::{ACCESS_SINCE, ENDED_ACCESS, OPEN_ACCESS};
 /// The maximum number of ended periods in the history.
 const ENDED_KEPT: usize = if cfg!(test) { 8 } else { 5_000 };
 
-/// Starts the history when the cluster reaches format 7. The current access of each operator and service is dated from
-/// its creation, because nothing else is known. After an upgrade, the history is complete only from now on.
+/// Starts the access history when the state reaches format 7.
+///
+/// Nothing is known about the past, so the current access of each operator and service is assumed to date from its
+/// creation. If an existing cluster is being upgraded (`is_upgrade`), the history is marked as complete only from now
+/// on.
 pub(in crate::apply) fn begin(transaction: &mut Transaction<'_>, is_upgrade: bool) {
     if is_upgrade {
         set_complete_since(transaction, transaction.now_ms);
@@ -28,8 +33,9 @@ pub(in crate::apply) fn begin(transaction: &mut Transaction<'_>, is_upgrade: boo
     transaction.emit_change(ObjectKey::Teams);
 }
 
-/// Updates the periods of every operator and service that the command has changed. A change of teams may affect them
-/// all.
+/// Updates the access history of every operator and service that the current command has changed.
+///
+/// If it has changed a team, all operators and services are checked, because any of them may be affected.
 pub(in crate::apply) fn record_access_changes(transaction: &mut Transaction<'_>) {
     if transaction.state.format() < 7 {
         return;
@@ -50,7 +56,8 @@ pub(in crate::apply) fn record_access_changes(transaction: &mut Transaction<'_>)
     }
 }
 
-/// Sets the history's times that are in the future to the present.
+/// Moves every time in the access history that lies in the future back to the present. This is needed after a wrong
+/// clock has been corrected.
 pub(in crate::apply) fn set_back(transaction: &mut Transaction<'_>) {
     let now_ms = transaction.now_ms;
     let history = transaction.state.access_history().clone();
@@ -83,7 +90,9 @@ fn all_subjects(state: &State) -> Vec<(Subject, i64)> {
     operators.chain(services).collect()
 }
 
-/// Ends the subject's periods whose access no longer exists, and opens a period at `from_ms` for each new access.
+/// Brings the history of one operator or service in line with the access that it has now.
+///
+/// Periods for access that it has lost are ended, and a period starting at `from_ms` is opened for each new access.
 fn update_periods(transaction: &mut Transaction<'_>, subject: &Subject, from_ms: i64) {
     let accesses = current_accesses(transaction.state, subject);
     let old_periods = transaction.state.access_history().open.get(subject).cloned().unwrap_or_default();
@@ -102,7 +111,8 @@ fn update_periods(transaction: &mut Transaction<'_>, subject: &Subject, from_ms:
     }
 }
 
-/// The accesses that follow from an operator or a service now. A removed one has none.
+/// Returns the current rights of an operator, or the secrets that a service currently shares with its team. The list is
+/// empty if the operator or service was removed.
 fn current_accesses(state: &State, subject: &Subject) -> Vec<Access> {
     match subject {
         Subject::Operator(id) => match state.operators().get(id) {
@@ -121,7 +131,8 @@ fn operator_rights(state: &State, operator: &Operator) -> Rights {
         Some(runner) => (runner.secrets.clone(), runner.expires_at_ms),
         None => (Vec::new(), operator.certificate.not_after_ms),
     };
-    // The time is 0 for a Unix user, who has no certificate, and the maximum for a token that never expires.
+    // Two values mean "never expires": 0, for a Unix user, who has no certificate, and `i64::MAX`, for a token without
+    // an expiry date.
     let never_expires = expires_ms == 0 || expires_ms == i64::MAX;
     Rights {
         name: operator.name.clone(),
@@ -132,7 +143,8 @@ fn operator_rights(state: &State, operator: &Operator) -> Rights {
     }
 }
 
-/// The secrets that a team can access through this service although it does not own them.
+/// Returns the secrets that the service uses but its team does not own. The team can access them through the service.
+/// The list is empty if the service belongs to no team.
 fn shared_secrets(state: &State, service: &Service) -> Vec<Access> {
     let Some(team) = state.teams().owner(&service.spec.name) else { return Vec::new() };
     // Until an update has finished, some tasks still have the secrets of the previous spec.
@@ -149,8 +161,10 @@ fn shared_secrets(state: &State, service: &Service) -> Vec<Access> {
     accesses
 }
 
-/// Adds a period to the ended ones. If there are too many, drops the oldest, and the history is then complete only
-/// since the end of that one.
+/// Ends a period of access now, and adds it to the list of ended periods.
+///
+/// If that list is full, its oldest period is dropped, and the history is marked as complete only since the end of the
+/// dropped period.
 fn end_period(transaction: &mut Transaction<'_>, period: Period) {
     let history = transaction.state.access_history();
     let number = match history.ended.last_key_value() {

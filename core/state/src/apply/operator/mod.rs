@@ -16,7 +16,7 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
-/// Adds an operator. `runner` is given for the role runner, and says what its token allows.
+/// Adds an operator. If it has the runner role, `runner` describes its token and the secrets that the token can fetch.
 pub(super) fn add(
     transaction: &mut Transaction<'_>,
     operator: &Operator,
@@ -28,7 +28,8 @@ pub(super) fn add(
     }
     check_id_is_unused(transaction.state, &operator.id)?;
 
-    // The name of a runner whose token has expired can be reused, which removes that runner.
+    // Names are unique, with one exception: if the name belongs to a runner whose token has expired, that runner is
+    // removed to free the name.
     if let Some((namesake, is_expired)) = transaction.state.operator_named(&operator.name, transaction.now_ms) {
         if !is_expired {
             return Err(Refusal::NameTaken { noun: Noun::Operator, name: operator.name.clone() });
@@ -68,7 +69,8 @@ fn check_id_is_unused(state: &State, id: &OperatorId) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Describes what a runner's token allows, such as `for prod.*, ends in 30d`.
+/// Describes a runner's token for the audit log: the secrets that it can fetch, and what limits its use. For example,
+/// `for prod.*, ends in 30d`.
 fn describe_runner(runner: &Runner, now_ms: i64) -> String {
     let remaining_ms = u64::try_from(runner.expires_at_ms.saturating_sub(now_ms)).unwrap_or(0);
     let limit = match &runner.identity {

@@ -38,8 +38,10 @@ impl Transaction<'_> {
         self.set_part(TEAMS, |state| &mut state.format6.teams, ObjectKey::Teams, teams);
     }
 
-    /// Emits an event for every service and task. This is needed after teams change, because the team that owns a
-    /// service determines what members see of it and which nodes may run it.
+    /// Marks every service and task as changed, so that subscribers read them again.
+    ///
+    /// This is needed after a change of teams. The team that owns a service determines who can see the service and
+    /// which nodes may run it.
     fn emit_all_services_and_tasks(&mut self) {
         let services = self.state.services().keys().cloned().map(ObjectKey::Service);
         let tasks = self.state.tasks().keys().cloned().map(ObjectKey::Task);
@@ -83,8 +85,8 @@ fn update(transaction: &mut Transaction<'_>, name: &str, add: &[String], remove:
     Ok(())
 }
 
-/// Checks the `additions`, and stores them together with `patterns` as the patterns of the team. Duplicates are
-/// skipped.
+/// Sets the name patterns of the team `name` to `patterns` plus `additions`, skipping duplicates. Fails if an addition
+/// is invalid or overlaps a pattern of another team.
 fn set_patterns(
     transaction: &mut Transaction<'_>,
     name: &str,
@@ -184,7 +186,8 @@ fn set_unix_user(transaction: &mut Transaction<'_>, id: &OperatorId, user: &str)
     Ok(())
 }
 
-/// Changes the role of an operator who is a Unix user. Other operators have their role in their certificate.
+/// Changes the role of an operator who is a local Unix user. This is refused for other operators, because their role is
+/// written into their certificate.
 fn set_role(transaction: &mut Transaction<'_>, id: &OperatorId, role: OperatorRole) -> Result<(), Refusal> {
     let operator = transaction.state.require(id)?.clone();
     if operator.role == role {
@@ -204,7 +207,8 @@ fn set_role(transaction: &mut Transaction<'_>, id: &OperatorId, role: OperatorRo
     Ok(())
 }
 
-/// Sets whether members of the socket's Unix group are admins if they have no role of their own.
+/// Sets whether users in the Unix group of a manager's local socket are admins, unless they were given a role of their
+/// own.
 fn allow_group_admins(transaction: &mut Transaction<'_>, allowed: bool) {
     let was_allowed = !transaction.state.teams().refuses_group_admins;
     if was_allowed == allowed {

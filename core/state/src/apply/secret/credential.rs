@@ -1,4 +1,5 @@
-//! Records the withdrawal of credentials: database accounts, and keys with a retire hook (invariant I13).
+//! Records the withdrawal of credentials, that is, disabling a database account, or revoking a key at its provider with
+//! a retire hook (invariant I13).
 //!
 //! The leader performs each step at the other system. It proposes `Begin`, waits until that is applied, calls the other
 //! system, and then proposes `End` with the result.
@@ -61,8 +62,10 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
     Ok(())
 }
 
-/// Creates the record of a version's credential, unless it exists. A key is tracked only if the secret has a retire
-/// hook.
+/// Starts to track the database account or key in a version, so that it can be withdrawn later.
+///
+/// Does nothing if the credential is tracked already, or if it is a key and the secret has no retire hook that could
+/// withdraw it.
 fn track(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
@@ -95,11 +98,12 @@ fn track(
     Ok(())
 }
 
-/// Makes earlier records that still claim the newly `issued` account refer to the role's other account instead.
+/// Corrects earlier credential records when the database account that they name has just been `issued` again. They are
+/// changed to name the role's other account.
 ///
-/// Versions normally alternate between the two accounts. The same account is issued twice in a row only after a
-/// restore, when the old cluster had already moved to the other account. That other account is then the one that must
-/// be disabled.
+/// A database role has two accounts, and versions normally alternate between them. The same account is issued twice in
+/// a row only after a restore, if the original cluster had already moved on to the other account. That other account is
+/// then the one that must be disabled.
 fn move_earlier_records_to_other_account(transaction: &mut Transaction<'_>, id: &SecretId, issued: &Identity) {
     for key in keys_where(transaction, id, |_, earlier| earlier.works() && issued.covers(&earlier.identity)) {
         edit(transaction, &key, |earlier| {
@@ -110,7 +114,8 @@ fn move_earlier_records_to_other_account(transaction: &mut Transaction<'_>, id: 
     }
 }
 
-/// Returns the credential if it still has a step to do. Otherwise the leader has planned with an outdated state.
+/// Returns the credential if its withdrawal is unfinished. Otherwise refuses the command, because the leader must have
+/// based it on an outdated state.
 fn require_open<'a>(state: &'a State, key: &CredentialKey) -> Result<&'a Credential, Refusal> {
     match state.credential(key) {
         Some(credential) if credential.is_open() => Ok(credential),
@@ -118,13 +123,14 @@ fn require_open<'a>(state: &'a State, key: &CredentialKey) -> Result<&'a Credent
     }
 }
 
-/// Records what still uses the credential, and therefore delays its next step.
+/// Records what still uses the credential. Its withdrawal waits until these uses have ended.
 fn record_uses(transaction: &mut Transaction<'_>, key: &CredentialKey, uses: &[Use]) -> Result<(), Refusal> {
     require_open(transaction.state, key)?;
     let now_ms = transaction.now_ms;
     edit(transaction, key, |credential| {
         credential.uses = uses.to_vec();
-        // After a failed step the value still works, so a service may have pinned it again.
+        // An earlier attempt to withdraw the credential has failed, so its value still works, and a service may have
+        // started to use it again. Move it back to `InUse`.
         if credential.stage == Stage::Unused && !credential.is_running && !credential.is_revoked {
             credential.stage = Stage::InUse;
             credential.since_ms = now_ms;
@@ -133,8 +139,11 @@ fn record_uses(transaction: &mut Transaction<'_>, key: &CredentialKey, uses: &[U
     Ok(())
 }
 
-/// Records that the leader is about to withdraw the credential, and with it all others that it covers. Refused if it is
-/// still in use, or if the cluster from before a restore may still run.
+/// Records that the leader is about to withdraw a credential. Other versions with the same key or account are marked
+/// too, because the withdrawal affects them as well.
+///
+/// This is refused if the credential is still in use. It is also refused after a restore, while the original cluster
+/// may still be running.
 fn begin_step(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
     let identity = require_open(transaction.state, key)?.identity.clone();
     let old_cluster_may_run = transaction.state.outside_held_since_ms().is_some();
@@ -168,8 +177,10 @@ fn is_identity_in_use(state: &State, id: &SecretId, identity: &Identity) -> bool
     })
 }
 
-/// Records the result of a step for the credential and for all others that it covers. If they have stopped working,
-/// also destroys their values.
+/// Records the result of an attempt to withdraw a credential, both for `key` and for other versions with the same key
+/// or account.
+///
+/// If the credential has stopped working, also destroys the values of those versions.
 fn end_step(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &StepResult) -> Result<(), Refusal> {
     let credential = require_open(transaction.state, key)?;
     if !credential.is_running {
@@ -203,10 +214,11 @@ fn end_step(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &Ste
     Ok(())
 }
 
-/// Removes the accounts that were just closed from the disabled credentials that also list them.
+/// Removes the database accounts in `closed`, whose sessions have just been ended, from other credentials that are
+/// disabled and still list them.
 ///
-/// The credential of a revoked secret lists both accounts of the role. If their sessions could not be ended, later
-/// versions reuse the accounts and close them one at a time.
+/// When a whole secret is revoked, one credential lists both accounts of its database role. If their sessions cannot be
+/// ended, that credential stays `Disabled`. Later versions then reuse the two accounts, and close them one at a time.
 fn remove_closed_accounts_from_disabled(transaction: &mut Transaction<'_>, id: &SecretId, closed: &Identity) {
     let partly_closed_keys = keys_where(transaction, id, |_, credential| {
         credential.stage == Stage::Disabled && closed.overlaps(&credential.identity)
@@ -220,7 +232,8 @@ fn remove_closed_accounts_from_disabled(transaction: &mut Transaction<'_>, id: &
     }
 }
 
-/// Records that a step has failed, together with the SQL with which an admin can perform it by hand.
+/// Records a failed attempt to withdraw a credential, together with the SQL statements that an admin can run to do it
+/// by hand.
 fn record_failure(transaction: &mut Transaction<'_>, key: &CredentialKey, error: &str, statements: &Statements) {
     let Some(credential) = transaction.state.credential(key).cloned() else { return };
     let error = shorten(error, 500);
@@ -308,7 +321,8 @@ fn delete_retained_value(transaction: &mut Transaction<'_>, key: &CredentialKey)
     edit(transaction, key, |credential| credential.retained_value = None);
     version::finish_revocation(transaction, &key.secret, key.version);
 
-    // Snapshots written since the shred contain the copy, so the managers must replace their DEKs once more.
+    // The version was shredded, but the copy kept for the retire hook has since been written to snapshots under the new
+    // DEKs. To make that copy unreadable too, the managers must replace their DEKs once more.
     if retained_value.is_shredded {
         let name = credential.secret_name;
         let reason =
@@ -328,7 +342,8 @@ fn destroy_withdrawn_version(transaction: &mut Transaction<'_>, key: &Credential
         return Ok(());
     }
 
-    // A worker may have reported the file again during the step. A revoke waits until that file is erased.
+    // The version may be in use again, for example because a worker reported its file during the withdrawal. In that
+    // case revoke it instead, which waits until the file is erased.
     if transaction.state.reason_in_use(secret, *version).is_some() {
         return revoke::apply(transaction, secret, Some(*version), None);
     }
@@ -340,15 +355,18 @@ fn destroy_withdrawn_version(transaction: &mut Transaction<'_>, key: &Credential
     Ok(())
 }
 
-/// Clears the failures of the secret's open credentials, so that the leader retries them without waiting.
+/// Forgets the failed attempts to withdraw the secret's credentials, so that the leader tries again at once instead of
+/// backing off.
 pub(super) fn clear_failures(transaction: &mut Transaction<'_>, id: &SecretId) {
     for key in keys_where(transaction, id, |_, credential| credential.is_open()) {
         edit(transaction, &key, |credential| credential.failure = None);
     }
 }
 
-/// Resumes the withdrawal of the written-off accounts of the secret's database role. This happens only if the secret
-/// has no current version, because no program may use its accounts then.
+/// Resumes the withdrawal of the secret's database accounts that an admin had given up on.
+///
+/// This happens only if the secret has no current version, because only then is no program supposed to use any of its
+/// accounts.
 fn reopen_written_off_accounts(transaction: &mut Transaction<'_>, id: &SecretId) {
     let Some(secret) = transaction.state.secrets().get(id) else { return };
     if secret.current.is_some() {
@@ -368,8 +386,10 @@ fn reopen_written_off_accounts(transaction: &mut Transaction<'_>, id: &SecretId)
     }
 }
 
-/// Stops managing the keys of a secret whose retire hook is being removed. The current key is forgotten. Old keys are
-/// written off instead, so that the record shows that they may still work.
+/// Stops managing the keys of a secret whose retire hook is being removed.
+///
+/// The record of the current key is simply deleted. Old keys that the hook has not revoked are marked as `WrittenOff`,
+/// so that users can see that they may still work.
 pub(super) fn give_up_keys(transaction: &mut Transaction<'_>, id: &SecretId) {
     if let Some(current) = transaction.state.current_version_number(id)
         && let Some(current_key) = transaction.state.credential_of(id, current, Kind::Key)
@@ -382,7 +402,10 @@ pub(super) fn give_up_keys(transaction: &mut Transaction<'_>, id: &SecretId) {
     }
 }
 
-/// Gives up on the remaining steps of an open credential, which may therefore keep working.
+/// Gives up on withdrawing a credential, which may therefore keep working. Does nothing if its withdrawal is already
+/// finished.
+///
+/// The version no longer has to be kept for the withdrawal, so this may also destroy it.
 fn write_off(transaction: &mut Transaction<'_>, key: &CredentialKey, reason: &str) {
     let Some(credential) = transaction.state.credential(key) else { return };
     if !credential.is_open() {
@@ -403,8 +426,11 @@ fn write_off(transaction: &mut Transaction<'_>, key: &CredentialKey, reason: &st
     version::destroy_surplus_versions(transaction, &key.secret);
 }
 
-/// Marks the open credentials of the selected versions as revoked, so that their withdrawal no longer waits for
-/// programs. Must be called before the values are deleted, because it retains a copy of each key for the retire hook.
+/// Marks the credentials of the versions that `is_revoked` selects as revoked. The leader then withdraws them even if
+/// programs still use them.
+///
+/// Call it before the versions' values are deleted. The retire hook needs each key as its input, so this keeps an
+/// encrypted copy.
 pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, id: &SecretId, is_revoked: impl Fn(u32) -> bool) {
     for key in keys_where(transaction, id, |key, credential| credential.is_open() && is_revoked(key.version)) {
         let retained_value = copy_value_for_hook(transaction.state, &key);
@@ -419,8 +445,10 @@ pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, id: &SecretId,
     }
 }
 
-/// Copies the encrypted value that the retire hook needs. Returns `None` if the value is already deleted, and for an
-/// account, which is disabled by its name.
+/// Copies a key's encrypted value, so that it can be passed to the retire hook after a revoke.
+///
+/// Returns `None` if the value is already deleted. Also returns `None` for a database account, because disabling an
+/// account needs only its name.
 fn copy_value_for_hook(state: &State, key: &CredentialKey) -> Option<RetainedValue> {
     if key.kind != Kind::Key {
         return None;
@@ -430,8 +458,10 @@ fn copy_value_for_hook(state: &State, key: &CredentialKey) -> Option<RetainedVal
     Some(RetainedValue { version: version.id.clone(), encrypted, is_shredded: false })
 }
 
-/// Adds the role's other account to the credential of the current version, so that both accounts are withdrawn. A
-/// rotation that failed before its version was stored may have left the other account enabled.
+/// Makes the current version's credential list both accounts of its database role, so that both are withdrawn.
+///
+/// The second account may be enabled although no version uses it: a rotation can enable it, and then fail before the
+/// new version is stored.
 pub(in crate::apply) fn include_other_account(transaction: &mut Transaction<'_>, id: &SecretId) {
     let Some(current) = transaction.state.current_version_number(id) else { return };
     let key = CredentialKey { secret: id.clone(), version: current, kind: Kind::Account };
@@ -442,7 +472,8 @@ pub(in crate::apply) fn include_other_account(transaction: &mut Transaction<'_>,
     });
 }
 
-/// Marks the retained values of these versions as shredded, so that deleting them orders new DEKs again.
+/// Notes that these versions were shredded on the copies of their values that are kept for the retire hook. When such a
+/// copy is deleted later, the managers are ordered to replace their DEKs again.
 pub(in crate::apply) fn mark_shredded(transaction: &mut Transaction<'_>, id: &SecretId, versions: &[u32]) {
     for key in keys_where(transaction, id, |key, _| versions.contains(&key.version)) {
         edit(transaction, &key, |credential| {
@@ -453,8 +484,10 @@ pub(in crate::apply) fn mark_shredded(transaction: &mut Transaction<'_>, id: &Se
     }
 }
 
-/// Refuses to remove a secret while one of its keys is not retired. Unlike a database account, a key cannot be issued
-/// again, so the current key is passed to the hook only after an explicit revoke.
+/// Refuses the removal of a secret while its retire hook has not revoked all of its keys at the provider.
+///
+/// Removing a secret does not revoke its current key automatically, because a key, unlike a database account, cannot be
+/// issued again. An operator has to revoke the secret explicitly first.
 pub(super) fn check_keys_are_retired(transaction: &Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let mut credentials = transaction.state.credentials_of(id);
     let newest_open_key = credentials.rfind(|(key, credential)| key.kind == Kind::Key && credential.is_open());
@@ -469,7 +502,7 @@ pub(super) fn check_keys_are_retired(transaction: &Transaction<'_>, id: &SecretI
     Err(Refusal::KeyStillWorks { secret, version: key.version })
 }
 
-/// Deletes the records of a secret that was just removed, except those that still have a step to do.
+/// Deletes the credential records of a secret that was just removed, except those whose withdrawal is unfinished.
 pub(super) fn keep_only_open(transaction: &mut Transaction<'_>, id: &SecretId) {
     for key in keys_where(transaction, id, |_, _| true) {
         let credential = transaction.state.credential(&key).cloned();
@@ -489,7 +522,7 @@ pub(in crate::apply) fn forget(
     }
 }
 
-/// The keys of the secret's credentials that `is_selected` accepts, oldest version first.
+/// Returns the map keys of those of the secret's credentials that `is_selected` accepts, oldest version first.
 fn keys_where(
     transaction: &Transaction<'_>,
     id: &SecretId,
@@ -508,8 +541,10 @@ fn edit(transaction: &mut Transaction<'_>, key: &CredentialKey, change: impl FnO
     }
 }
 
-/// Stores a credential, or deletes it if `credential` is `None`. The secret's `version_index` stays the same, so that
-/// the leader's retries do not invalidate a plan that an operator is reviewing.
+/// Stores a credential, or deletes it if `credential` is `None`.
+///
+/// The secret's `version_index` is left unchanged. Otherwise each retry of a withdrawal would look like a change of the
+/// secret, and a change that an operator is about to confirm would be refused as out of date.
 fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Option<Credential>) {
     if transaction.state.secrets().contains_key(&key.secret) {
         transaction.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential);
@@ -519,8 +554,8 @@ fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Opt
     }
 }
 
-/// Stores a credential of a removed secret if it still has a step to do, and deletes it otherwise. The secret is listed
-/// in `removed_with_credentials` for as long as it has any credential left.
+/// Stores a credential whose secret has been removed, or deletes it if its withdrawal is finished. The secret's id is
+/// listed in `removed_with_credentials` as long as any of its credentials remains.
 fn store_for_removed_secret(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Option<Credential>) {
     let open_credential = match credential {
         Some(credential) if credential.is_open() => Some(credential),

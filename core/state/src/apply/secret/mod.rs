@@ -103,6 +103,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result
     transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
 
     credential::include_other_account(transaction, id);
+    // Withdraw the credentials of all versions, since nothing may use them any more.
     credential::revoke(transaction, id, |_| true);
     transaction.remove(id);
     credential::keep_only_open(transaction, id);
@@ -138,8 +139,11 @@ fn check_unused_by_services(state: &State, secret: &Secret) -> Result<(), Refusa
     Err(Refusal::SecretInUse { secret: secret.name.to_string(), services: names.into_iter().collect(), only_previous })
 }
 
-/// Refuses if containers in a Docker Swarm run with a value of the secret that is not revoked. They keep running after
-/// the secret is no longer synced, and removing the secret would disable their database accounts.
+/// Refuses the removal of a secret while containers in a Docker Swarm run with one of its values, unless that value is
+/// revoked.
+///
+/// Those containers keep running even if wardroom no longer syncs the secret, and removing the secret would disable the
+/// database accounts that they use.
 fn check_unused_in_swarms(state: &State, secret: &Secret) -> Result<(), Refusal> {
     for (_, copy) in state.swarm_copies_of(&secret.id) {
         if !copy.revoked
@@ -151,8 +155,10 @@ fn check_unused_in_swarms(state: &State, secret: &Secret) -> Result<(), Refusal>
     Ok(())
 }
 
-/// Deletes the previous specs that grant the secret, so that a later rollback is refused instead of restoring an
-/// incomplete spec. Returns a note for the audit record, such as `, no way back for web`.
+/// Deletes the previous spec of each service whose previous spec uses the secret. A later rollback is then refused,
+/// instead of restoring a spec with a missing secret.
+///
+/// Returns a note for the audit record that names these services, such as `, no way back for web`.
 fn drop_previous_specs(transaction: &mut Transaction<'_>, id: &SecretId) -> String {
     let services = transaction.state.services_with(id).map(|service| (service.id.clone(), service.spec.name.clone()));
     let (service_ids, mut names): (Vec<ServiceId>, Vec<String>) = services.unzip();
@@ -183,8 +189,11 @@ fn remove_rotations(transaction: &mut Transaction<'_>, id: &SecretId) {
     }
 }
 
-/// Orders the erasure of all files of a secret that is being removed, and deletes the file records that need no
-/// receipt. The other records outlive the secret, so they store its name. Returns how many receipts are pending.
+/// Orders the erasure of all files of a secret that is being removed, and returns how many erasures workers still have
+/// to confirm.
+///
+/// The records of those files outlive the secret, so its `name` is stored in them. The other file records are deleted,
+/// unless they belong to an unconfirmed copy.
 fn order_erasure_of_all_files(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> usize {
     let keys: Vec<_> = transaction.state.file_records_of_secret(id).map(|(key, _)| key.clone()).collect();
     let mut pending_count = 0;
@@ -232,7 +241,8 @@ fn describe_update(secret: &Secret, new: &UpdateSecret, format: u8) -> ChangeLis
         && *labels != secret.labels
     {
         changes.push("new labels".to_owned());
-        // Audit records are hashed, so this text must not appear in the formats that did not have it.
+        // Releases before format 8 do not mention this change. All managers must write identical audit records, so
+        // mention it only once they all support format 8.
         if format >= 8 {
             changes.push_if_changed("sensitive", is_sensitive(&secret.labels), Some(is_sensitive(labels)), |flag| {
                 flag.to_string()
@@ -284,7 +294,7 @@ pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRe
     Ok(())
 }
 
-/// Whether both schedules get their values from the same role at the same source.
+/// Whether both schedules fetch their values from the same database role at the same source.
 fn follow_same_role(old: Option<&Schedule>, new: Option<&Schedule>) -> bool {
     match (old, new) {
         (Some(Schedule::Follow { from: old_path, .. }), Some(Schedule::Follow { from: new_path, .. })) => {
@@ -294,8 +304,10 @@ fn follow_same_role(old: Option<&Schedule>, new: Option<&Schedule>) -> bool {
     }
 }
 
-/// Stops managing the database accounts of the current version and of the version that a running rotation may return
-/// to. These accounts keep working after the secret stops following their role.
+/// Stops tracking the database accounts that are in use, so that wardroom will not disable them. Call it when the
+/// secret stops getting its values from their database role.
+///
+/// These are the accounts of the current version, and of the version that a running rotation may roll back to.
 fn forget_accounts_in_use(transaction: &mut Transaction<'_>, id: &SecretId) {
     let current = transaction.state.current_version_number(id);
     let rollback_target = transaction.state.running_rotation(id).and_then(|rotation| rotation.from);
@@ -304,7 +316,8 @@ fn forget_accounts_in_use(transaction: &mut Transaction<'_>, id: &SecretId) {
     });
 }
 
-/// Sets the hours in which the secret may be rotated because of its age. `None` allows any time.
+/// Sets the hours during which the secret may be rotated automatically when it reaches its maximum age. `None` allows
+/// any time.
 pub(super) fn set_rotate_hours(
     transaction: &mut Transaction<'_>,
     id: &SecretId,

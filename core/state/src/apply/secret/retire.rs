@@ -57,34 +57,40 @@ impl State {
             newest_by_value.remove(&current.fingerprint);
         }
 
-        // A key whose credential is closed or written off needs no further run.
+        // Leave out the keys that the hook has already revoked, and those that an admin has given up on.
         newest_by_value
             .into_values()
             .filter(|number| self.credential_of(id, *number, Kind::Key).is_none_or(Credential::is_open))
             .collect()
     }
 
-    /// Whether the version must be kept until its account is disabled or its key is retired. The hook needs its value,
-    /// and its file records show which programs still use the credential.
+    /// Whether a version must be kept because its database account is not disabled yet, or its key is not revoked at
+    /// the provider yet.
+    ///
+    /// The retire hook needs the version's value, and the version's file records show which programs still use the
+    /// credential.
     pub(in crate::apply) fn awaits_withdrawal(&self, id: &SecretId, number: u32) -> bool {
         self.credential_of(id, number, Kind::Account).is_some_and(Credential::works)
             || self.credential_of(id, number, Kind::Key).is_some_and(Credential::works)
             || self.unretired_versions(id).contains(&number)
     }
 
-    /// Whether a run of the hook for this version has begun and not ended. Format 7 only.
+    /// Whether the retire hook has been started for this version and has not finished. Only state format 7 records runs
+    /// in this way.
     fn is_retire_attempt_running(&self, id: &SecretId, number: u32) -> bool {
         let Some(hook) = self.retire_hooks().get(id) else { return false };
         hook.attempts.get(&number).is_some_and(|attempt| attempt.is_running)
     }
 
-    /// Whether the hook may run for this version now. Format 7 only.
+    /// Whether the retire hook may revoke this version's key at its provider now. This applies only to state format 7;
+    /// later formats decide it in the `credential` module.
     pub(in crate::apply) fn may_retire(&self, id: &SecretId, number: u32) -> bool {
         let Some(secret) = self.secrets().get(id) else { return false };
         if self.outside_held_since_ms().is_some() || !self.unretired_versions(id).contains(&number) {
             return false;
         }
-        // An earlier leader has begun the run, and nothing could start to use the value since.
+        // An earlier leader has already started the hook for this version. Nothing was allowed to start using the value
+        // since then, so it is safe to run the hook again.
         if self.is_retire_attempt_running(id, number) {
             return true;
         }
@@ -125,13 +131,14 @@ impl State {
         }
     }
 
-    /// The old versions for which the hook is running. Format 7 only.
+    /// The old versions for which the retire hook is running now. Only state format 7 records runs in this way.
     fn versions_being_retired<'a>(&'a self, secret: &'a Secret) -> impl Iterator<Item = &'a Version> {
         let old_versions = secret.versions.values().filter(|version| version.is_old());
         old_versions.filter(|version| self.is_retire_attempt_running(&secret.id, version.number))
     }
 
-    /// Refuses a value that has been withdrawn at another system, or is being withdrawn.
+    /// Refuses the value with this fingerprint if wardroom has invalidated it in the system that issued it, or is doing
+    /// so now. An example is a database account that was disabled.
     pub(in crate::apply) fn check_value_not_withdrawn(
         &self,
         secret: &Secret,
@@ -188,7 +195,8 @@ fn set_hook(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> Res
     Ok(())
 }
 
-/// The versions that a new hook will not retire: all old ones, except those that the running rotation involves.
+/// Returns the versions that a newly set retire hook will leave alone. These are all old versions, except those that
+/// the running rotation is moving from or to.
 fn exempt_versions(state: &State, secret: &Secret) -> BTreeSet<u32> {
     let old_versions = secret.versions.values().filter(|version| version.is_old());
     let mut exempt: BTreeSet<u32> = old_versions.map(|version| version.number).collect();
@@ -202,7 +210,8 @@ fn exempt_versions(state: &State, secret: &Secret) -> BTreeSet<u32> {
 fn remove_hook(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
-    // After a restore, a recorded run belongs to the old cluster and would never end here, so it does not count.
+    // Wait for a running hook, except after a restore. The run was then started by the original cluster, and this
+    // cluster would never see it end.
     if let Some(version) = version_with_running_hook(transaction.state, secret)
         && transaction.state.outside_held_since_ms().is_none()
     {
@@ -229,7 +238,8 @@ fn version_with_running_hook(state: &State, secret: &Secret) -> Option<u32> {
     credentials.find(|(key, credential)| key.kind == Kind::Key && credential.is_running).map(|(key, _)| key.version)
 }
 
-/// Records that the leader is about to run the hook for a version. Format 7 only.
+/// Records that the leader is about to run the retire hook for a version. Since format 8 this is refused, because runs
+/// are recorded in the version's credential instead.
 fn begin_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
     if transaction.state.format() >= 8 || !transaction.state.may_retire(id, number) {
         return Err(Refusal::OutOfSequence);
@@ -238,7 +248,10 @@ fn begin_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) 
     Ok(())
 }
 
-/// Records the result of a run of the hook. After a success, destroys every old version with that value. Format 7 only.
+/// Records the result of a run of the retire hook. If it succeeded (`error` is `None`), destroys every old version with
+/// the retired value.
+///
+/// Since format 8 this is refused, because runs are recorded in the version's credential instead.
 fn end_attempt(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
@@ -276,7 +289,8 @@ fn destroy_retired_value(
     let old_versions = versions_with_same_value(secret, retired_number).filter(|version| version.is_old());
     let numbers: Vec<u32> = old_versions.map(|version| version.number).collect();
 
-    // The versions are exempted first, so that a revoke below does not report them as unretired.
+    // Mark the versions as exempt from the hook first. Otherwise `revoke::apply` below would warn in the audit log that
+    // the hook has not retired them.
     hook.exempt.extend(&numbers);
     store_hook(transaction, id, Some(hook.clone()));
 
@@ -284,7 +298,8 @@ fn destroy_retired_value(
         if !is_old_version(transaction.state, id, number) {
             continue;
         }
-        // A worker may have reported the file again during the run. A revoke waits until that file is erased.
+        // The version may be in use again, for example because a worker reported its file while the hook ran. In that
+        // case revoke it instead, which waits until the file is erased.
         if transaction.state.reason_in_use(id, number).is_some() {
             revoke::apply(transaction, id, Some(number), None)?;
         } else {
@@ -313,8 +328,11 @@ pub(super) fn remove_hook_with_secret(transaction: &mut Transaction<'_>, id: &Se
     Ok(())
 }
 
-/// Warns in the audit log that the hook will never retire the selected versions, if they are current or wait for it.
-/// `cause` says what has happened to them, such as `revoked`. Does nothing for a secret without a hook.
+/// Warns in the audit log about keys that the retire hook will never get to revoke, and that may therefore still work.
+/// Does nothing for a secret without a hook.
+///
+/// It looks at the current version and the versions that wait for the hook, as far as `is_selected` accepts them.
+/// `cause` says what has happened to them, such as `revoked`.
 pub(in crate::apply) fn audit_unretired_versions(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
@@ -330,7 +348,8 @@ pub(in crate::apply) fn audit_unretired_versions(
     }
 
     for number in numbers {
-        // A key with a credential needs no warning, because the credential records what becomes of it.
+        // If the key has a credential record, no warning is needed, because that record keeps tracking whether the key
+        // gets revoked.
         let has_credential = transaction.state.credential_of(id, number, Kind::Key).is_some();
         if is_selected(number) && !has_credential {
             let name = transaction.state.secret_name(id).to_owned();
@@ -347,8 +366,10 @@ fn edit_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, e
     store_hook(transaction, id, Some(hook));
 }
 
-/// Stores or deletes the secret's hook, and returns whether that has changed anything. The secret's `version_index`
-/// stays the same, so that the leader's retries do not invalidate a plan that an operator is reviewing.
+/// Stores the secret's retire hook, or deletes it if `hook` is `None`. Returns whether anything has changed.
+///
+/// The secret's `version_index` is left unchanged. Otherwise each retry of the hook would look like a change of the
+/// secret, and a change that an operator is about to confirm would be refused as out of date.
 fn store_hook(transaction: &mut Transaction<'_>, id: &SecretId, hook: Option<RetireHook>) -> bool {
     let is_changed = transaction.state.retire_hooks().get(id) != hook.as_ref();
     if is_changed {

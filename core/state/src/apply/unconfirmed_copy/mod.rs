@@ -29,10 +29,12 @@ use crate::store::State;
 use crate::store::indexes::UNCONFIRMED_COPIES;
 
 const PATHS_CHARACTERS_MAX: usize = 4_096;
-/// The target in the key of a rendered copy. No real target contains `..`, so no receipt can refer to such a key.
+/// The placeholder that is used as the target (file name) in the record of a copy in rendered files. No real target
+/// contains `..`, so a worker's receipt can never refer to this record.
 const RENDERED_TARGET: &str = "../rendered";
 
-/// Opens the record of a file whose node is removed. The caller marks the file record as unconfirmed.
+/// Starts to track a file as an unconfirmed copy, because its node is being removed and will never confirm the erasure.
+/// The caller must set the file record to `Unconfirmed`.
 pub(super) fn open_for_removed_node(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let holder = match transaction.state.format5.runner_nodes.get(&key.node) {
         Some(operator) => Holder::LostRunner { operator: operator_name(transaction.state, operator) },
@@ -49,7 +51,8 @@ fn operator_name(state: &State, id: &OperatorId) -> String {
     state.removed().get(id.as_str()).map(|tombstone| tombstone.name.clone()).unwrap_or_default()
 }
 
-/// During the upgrade to format 6, opens records for the files that are still listed on removed nodes.
+/// Starts to track the files on nodes that were removed earlier as unconfirmed copies. This is done during the upgrade
+/// to format 6, which introduces such copies.
 pub(super) fn backfill_removed_nodes(transaction: &mut Transaction<'_>) {
     let keys: Vec<FileRecordKey> = transaction
         .state
@@ -63,7 +66,8 @@ pub(super) fn backfill_removed_nodes(transaction: &mut Transaction<'_>) {
     }
 }
 
-/// If the task of the `source` file belongs to `wardroom render`, opens a record for the files that it writes.
+/// If the file `source` is delivered to a task of `wardroom render`, starts to track the files into which that command
+/// writes the value. Does nothing for other tasks.
 pub(super) fn open_for_rendered_files(transaction: &mut Transaction<'_>, source: &FileRecordKey) {
     let Some(task) = transaction.state.tasks().get(&source.task) else { return };
     let Some(service) = transaction.state.services().get(&task.service) else { return };
@@ -80,8 +84,10 @@ pub(super) fn open_for_rendered_files(transaction: &mut Transaction<'_>, source:
     }
 }
 
-/// Opens the record of a copy, and returns whether it has created one under `key`. It has not if the record exists, if
-/// the format is too old, or if the version has so many copies that this one is only counted.
+/// Starts to track an unconfirmed copy, and returns whether a new record was created under `key`.
+///
+/// Returns `false` if the record exists already, if the state's format is older than 6, or if the version has so many
+/// copies that this one is only counted.
 fn open(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) -> bool {
     let state = &*transaction.state;
     if state.format() < 6 || state.unconfirmed_copy(key).is_some() {
@@ -102,8 +108,10 @@ fn open(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) 
     true
 }
 
-/// Counts a copy in the one record that stands for all copies of its version beyond the limit. The key of that record
-/// has an empty node, task and target.
+/// Counts a copy without giving it a record of its own, because its version already has `NAMED_COPIES_MAX` such
+/// records.
+///
+/// The count is kept in one extra record for the version, whose key has an empty node, task and target.
 fn count_unnamed_copy(transaction: &mut Transaction<'_>, copy_key: &FileRecordKey, secret_name: String) {
     let counter_key = FileRecordKey::new(&copy_key.secret, copy_key.version, &NodeId::new(""), &TaskId::new(""), "");
     let old_count = match transaction.state.unconfirmed_copy(&counter_key) {
@@ -116,8 +124,10 @@ fn count_unnamed_copy(transaction: &mut Transaction<'_>, copy_key: &FileRecordKe
     file_record::insert(transaction, counter_key, FileRecordState::Unconfirmed);
 }
 
-/// Closes the records of these copies. Skips those that are already closed, and those that are reported as erased but
-/// cannot count as erased yet.
+/// Stops tracking these unconfirmed copies, and writes an audit record for each.
+///
+/// A copy is skipped if it is not tracked, or if `closure` says that it is erased but `can_count_as_erased` does not
+/// accept that.
 pub(super) fn close(transaction: &mut Transaction<'_>, keys: &[FileRecordKey], closure: &Closure) {
     for key in keys {
         let Some(copy) = transaction.state.unconfirmed_copy(key) else { continue };
@@ -139,8 +149,10 @@ pub(super) fn close(transaction: &mut Transaction<'_>, keys: &[FileRecordKey], c
     }
 }
 
-/// Whether a report that the copy is erased can be accepted. Only rendered files can be checked, and only once their
-/// task no longer has the version, because it could render the value again until then.
+/// Whether to accept a client's claim that an unconfirmed copy is erased.
+///
+/// A client can check that only for rendered files. Even then, the task must no longer have the version, because it
+/// could otherwise write the value into the files again.
 fn can_count_as_erased(transaction: &Transaction<'_>, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
     if !matches!(copy.holder, Holder::RenderedFiles { .. }) {
         return false;

@@ -1,4 +1,5 @@
-//! Tracks the values that sync services, which have the swarm executor, put into a Docker Swarm.
+//! Tracks the secret values that wardroom has copied into a Docker Swarm. The copies are made by sync services, which
+//! are services with the swarm executor.
 //!
 //! # Guarantees
 //!
@@ -25,7 +26,8 @@ use crate::model::ids::{NodeId, TaskId};
 use crate::model::task::TaskState;
 use crate::model::unconfirmed_copy::{Holder, SwarmCopy, UnconfirmedCopy};
 
-/// The target in the key of a Swarm copy. No real target contains `..`, so no receipt can refer to such a key.
+/// The placeholder that is used as the target (file name) in the record of a copy in a Docker Swarm. No real target
+/// contains `..`, so a worker's receipt can never refer to this record.
 const SWARM_TARGET: &str = "../swarm";
 
 /// If the task of a newly assigned file syncs it into a Docker Swarm, opens a record for that copy. Does nothing if the
@@ -43,13 +45,15 @@ pub(in crate::apply) fn open_for_assigned_file(transaction: &mut Transaction<'_>
     store_swarm_copy(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, None);
 }
 
-/// If the task was rejected, deletes its records that no report has confirmed, because it never wrote to the Swarm.
+/// If the worker has rejected the task, stops tracking the Swarm copies that were expected from it but never reported.
+/// A rejected task never ran, so it wrote nothing to the Swarm.
 pub(in crate::apply) fn forget_if_rejected(transaction: &mut Transaction<'_>, task: &TaskId) {
     let is_rejected = transaction.state.tasks().get(task).is_some_and(|task| task.status.state == TaskState::Rejected);
     if !is_rejected {
         return;
     }
     for key in transaction.file_record_keys_of(task) {
+        // The id of the Swarm is empty until the first report about the copy.
         if swarm_copy(transaction, &key).is_some_and(|copy| copy.swarm_id.is_empty()) {
             remove(transaction, &key);
         }
@@ -78,7 +82,8 @@ struct RecordedCopy {
     copy: SwarmCopy,
 }
 
-/// Updates the records of a sync service from one report. Ignores the report unless its task is live on this node.
+/// Updates the records of a service's copies in a Docker Swarm from what one of its tasks has found there. Ignores the
+/// report unless that task is live and runs on the reporting node.
 fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
     let Some(task) = transaction.state.tasks().get(&report.task) else { return };
     if !task.is_live() || task.node.as_ref() != Some(node) {
@@ -91,7 +96,8 @@ fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &Swarm
         let key = FileRecordKey::new(secret, *version, node, &report.task, SWARM_TARGET);
         let position = unreported.iter().position(|recorded| recorded.key.has_same_version(&key));
         let recorded = position.map(|position| unreported.swap_remove(position));
-        // If a deleted value has no record, an admin has written the copy off, so it must not be recorded again.
+        // A copy that has no record and whose value is deleted must be one that an admin has told us to stop tracking.
+        // Do not start to track it again.
         if recorded.is_none() && transaction.state.version_with_value(secret, *version).is_none() {
             continue;
         }
@@ -109,7 +115,8 @@ fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &Swarm
     }
 }
 
-/// The copies that the service has in this Swarm, including those whose Swarm has not been reported yet.
+/// Returns the recorded copies that `service` has made in the Swarm `swarm_id`. Copies that no report has mentioned yet
+/// are included, because their Swarm is not known.
 fn recorded_copies(transaction: &Transaction<'_>, service: &str, swarm_id: &str) -> Vec<RecordedCopy> {
     transaction
         .state
@@ -131,7 +138,8 @@ fn update_record(
         None => (None, SwarmCopy::default()),
     };
 
-    // Only the managers decide what is revoked, and a new task does not know what its predecessor has observed.
+    // Keep two things from the old record. `revoked` is decided by the managers, not by the reporting task. And
+    // `reverted_at_ms` may have been observed by an earlier task, which a new task knows nothing about.
     copy.revoked = old_copy.revoked;
     for service in &mut copy.services {
         let old_reverted_at_ms = match old_copy.services.iter().find(|old| old.name == service.name) {
@@ -147,7 +155,7 @@ fn update_record(
     }
 }
 
-/// The name of the task's service, if the task has the swarm executor.
+/// Returns the name of the task's service if the task syncs secrets into a Docker Swarm, and `None` for any other task.
 fn sync_service_name(transaction: &Transaction<'_>, task: &TaskId) -> Option<String> {
     let task = transaction.state.tasks().get(task)?;
     if !transaction.state.syncs_swarm(task) {
@@ -160,13 +168,15 @@ fn swarm_copy<'a>(transaction: &'a Transaction<'_>, key: &FileRecordKey) -> Opti
     transaction.state.unconfirmed_copy(key)?.swarm()
 }
 
-/// Whether the copy's value is still being delivered to the task, whose report may therefore predate it.
+/// Whether the version in `copy_key` is still being delivered to the task. If so, a report that does not mention the
+/// copy may simply have been made too early.
 fn is_on_its_way(transaction: &Transaction<'_>, task: &TaskId, copy_key: &FileRecordKey) -> bool {
     let mut file_records = transaction.state.file_records_of_task(task);
     file_records.any(|(key, file_record)| key.has_same_version(copy_key) && file_record.is_on_its_way())
 }
 
-/// Stores the record of a Swarm copy under `key`. If it was stored under `old_key`, moves it and keeps its start time.
+/// Stores the record of a copy in a Docker Swarm under `key`. If `old_key` is given, the record is moved from there,
+/// and keeps the time at which the copy was first recorded.
 fn store_swarm_copy(
     transaction: &mut Transaction<'_>,
     key: &FileRecordKey,

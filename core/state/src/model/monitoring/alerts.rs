@@ -1,4 +1,5 @@
-//! Defines findings, and the messages about them that wait for each receiver.
+//! Defines findings (problems that the leader has detected), the receivers to which alerts about them are sent, and
+//! each receiver's queue of messages.
 
 use std::collections::VecDeque;
 
@@ -10,7 +11,8 @@ use crate::model::ids::SecretId;
 /// One problem that the leader has detected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// A stable name of the form `CHECK` or `CHECK/OBJECT`.
+    /// A name that stays the same as long as the problem lasts. It is the name of the check that found the problem,
+    /// followed by `/` and the name of the affected object if there is one.
     pub name: String,
     /// The highest severity that the finding has had.
     pub severity: Severity,
@@ -27,7 +29,8 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Builds a message about this finding. Its number is assigned when it is queued.
+    /// Builds an alert message about this finding. The message's `number` is left at 0, and is assigned when the
+    /// message is queued.
     pub fn message(&self, kind: MessageKind, at_ms: i64) -> Message {
         Message {
             number: 0,
@@ -81,26 +84,26 @@ pub enum ReceiverKind {
     Hook,
 }
 
-/// How a receiver is reached.
+/// Where and how alerts are sent to one receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
     pub kind: ReceiverKind,
-    /// The host of the address, or the name of the hook.
+    /// The host name in the receiver's URL, or the name of the hook program if the receiver is a hook.
     pub target: String,
     /// The address, encrypted with the cluster's master key.
     pub encrypted_address: Vec<u8>,
     /// The key that signs the messages, encrypted with the cluster's master key.
     pub encrypted_key: Option<Vec<u8>>,
     pub ca_pem: String,
-    /// The time between two heartbeats; 0 turns them off.
+    /// The time between two heartbeat messages, which tell the receiver that the cluster is alive. 0 turns them off.
     pub heartbeat_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
     pub destination: Destination,
-    /// The queued messages, oldest first. A message stays until the receiver accepts it, so that a new leader sends it
-    /// again.
+    /// The messages that the receiver has not accepted yet, oldest first. They are part of the replicated state, so
+    /// that a new leader can send them if the old one fails.
     pub waiting: VecDeque<Message>,
     /// The number of messages that were dropped, because the queue was full or the receiver refused them.
     pub dropped: u64,

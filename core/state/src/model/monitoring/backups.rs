@@ -11,7 +11,8 @@ pub struct BackupSchedule {
     /// How many backups to keep.
     pub keep: u32,
     pub since_ms: i64,
-    /// The Raft index at which the schedule was set. Backups of earlier states do not count for this schedule.
+    /// The Raft index at which this schedule was set. A backup of the state at an earlier index does not count as a run
+    /// of this schedule.
     pub index: u64,
     /// When and why the last backup failed.
     pub failure: Option<(i64, String)>,
@@ -20,7 +21,7 @@ pub struct BackupSchedule {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFile {
     pub hostname: String,
-    /// Empty for a backup that was written to standard output.
+    /// The path of the backup file. Empty if the backup was written to standard output.
     pub path: String,
 }
 

@@ -11,7 +11,7 @@ pub use self::alerts::{Delivery, Destination, Finding, Message, MessageKind, Mut
 pub use self::backups::{Backup, BackupFile, BackupSchedule};
 use crate::model::ids::SecretId;
 
-/// The alert delay, unless an admin has set another one.
+/// How long a problem must last before it is reported as a finding, unless an admin has set another delay.
 const DEFAULT_DELAY_MS: u64 = 30_000;
 
 /// All monitoring data. The maps are keyed by name, and the lists are sorted oldest first.
@@ -22,7 +22,7 @@ pub struct Monitoring {
     pub mutes: BTreeMap<String, Mute>,
     pub receivers: BTreeMap<String, Receiver>,
     pub forwarders: BTreeMap<String, Forwarder>,
-    /// The number of the newest message.
+    /// The number of the newest alert message. The next message gets the number after it.
     pub last_message: u64,
     pub backup_schedule: Option<BackupSchedule>,
     pub backups: Vec<Backup>,
@@ -46,21 +46,22 @@ pub struct MonitoringSettings {
     pub networks: Option<Vec<String>>,
 }
 
-/// The progress of a program that forwards audit records to another system.
+/// The progress of a forwarder, which is a program that copies audit records to another system. `sequence` is the
+/// number of the last record that it has forwarded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forwarder {
     pub sequence: u64,
     pub at_ms: i64,
 }
 
-/// A removed operator or runner, with the secrets that it could read.
+/// An operator that was removed, together with the secrets that it could read until then.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerOperator {
     pub name: String,
-    /// Its name in audit records and versions.
+    /// The name under which the operator appears in audit records and as the creator of versions.
     pub actor: String,
     pub removed_at_ms: i64,
     pub patterns: Vec<String>,
-    /// The secrets that it could read although they do not match `patterns`.
+    /// The secrets that the operator could read although their names do not match `patterns`.
     pub shared: Vec<SecretId>,
 }

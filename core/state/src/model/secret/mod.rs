@@ -28,7 +28,7 @@ pub struct Secret {
     pub keep_versions: u32,
     /// A worker that cannot reach a manager for this long erases the secret's files; 0 means never.
     pub lease_ms: u64,
-    /// Superseded versions older than this are destroyed; 0: no limit by age.
+    /// How long a superseded version is kept before it is destroyed. 0 means that there is no time limit.
     pub keep_ms: u64,
     /// How the worker processes a value before it writes the file.
     pub template: Template,
@@ -53,7 +53,8 @@ impl Secret {
         self.versions.get(&self.current?)
     }
 
-    /// Whether the last rotation failed or could not begin, or a revoked version is not erased everywhere.
+    /// Whether the secret needs attention: its newest version was rolled back, its schedule could not create a new
+    /// value, or the revocation of one of its versions is unfinished.
     pub(crate) fn has_problem(&self) -> bool {
         let has_newest_failed =
             self.versions.values().next_back().is_some_and(|newest| newest.state == VersionState::Failed);
@@ -77,18 +78,21 @@ pub enum Template {
 pub enum Schedule {
     /// The leader generates this number of characters of `[A-Za-z0-9]`.
     Generate(u32),
-    /// The output of this program in the leader's hooks directory.
+    /// The new value is the output of the program with this name in the leader's hooks directory.
     Hook(String),
-    /// The value of an entry at a source: `NAME:PATH`, or `NAME:PATH#FIELD`. Since format 4.
+    /// The value is fetched from a source, which is an external system such as Vault. `from` has the form `SOURCE:PATH`
+    /// or `SOURCE:PATH#FIELD`. Since format 4.
     Follow {
         from: String,
-        /// Time between two checks of the source; 0 for a source that creates a new value each time.
+        /// How often the source is polled for a changed value. 0 means that it is not polled, because it creates a new
+        /// value on every request, as a database does.
         every_ms: u64,
     },
 }
 
 impl Schedule {
-    /// Whether the next value is created when the current one has reached its maximum age.
+    /// Whether this schedule depends on the secret's maximum age to decide when to create the next value. Only a
+    /// schedule that polls a source does not.
     pub fn needs_age(&self) -> bool {
         !matches!(self, Self::Follow { every_ms: 1.., .. })
     }
@@ -116,10 +120,11 @@ pub struct Version {
     pub created_by: CompactString,
     /// The encrypted value together with its data key; `None` once the version is revoked or destroyed.
     pub encrypted: Option<EncryptedValue>,
-    /// HMAC-SHA256 of the plaintext under the version's receipt key. A correct receipt has the same digest.
+    /// The digest that a worker must send in its receipt to prove that it has this value. It is an HMAC-SHA256 of the
+    /// plaintext under the version's receipt key.
     pub receipt_digest: [u8; 32],
-    /// HMAC-SHA256 of the plaintext under a key of the secret. Shows whether two versions have the same value, and
-    /// nothing else.
+    /// An HMAC-SHA256 of the plaintext, under a key that all versions of the secret share. It shows whether two
+    /// versions have the same value, without revealing the value.
     pub fingerprint: [u8; 32],
 }
 
@@ -136,7 +141,7 @@ pub struct EncryptedValue {
     /// The wrapped key followed by the ciphertext. One allocation for both saves memory.
     bytes: Box<[u8]>,
     key_length: u32,
-    /// First 4 bytes of a check value of the data key.
+    /// Four bytes that identify the data key without revealing it.
     pub key_check: [u8; 4],
 }
 
@@ -184,7 +189,7 @@ pub enum VersionState {
     Revoked,
     /// The value is deleted and no erasure is pending. Unconfirmed copies may still exist.
     Destroyed,
-    /// A rotation to it was rolled back.
+    /// The rotation to this version was rolled back.
     Failed,
 }
 
@@ -195,7 +200,7 @@ impl VersionState {
     }
 }
 
-/// An old version with the time at which its retention expires. These are ordered by that time.
+/// An old version of a secret, with the time at which it is due to be destroyed. Values of this type sort by that time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ExpiringVersion {
     pub expires_at_ms: i64,
@@ -211,22 +216,25 @@ pub struct ValueExpiry {
     pub names: Vec<String>,
 }
 
-/// The hook that revokes the replaced values of a secret at their provider. Since format 7.
+/// A secret's retire hook: a program that revokes the secret's replaced values at the provider that issued them. Since
+/// format 7.
 ///
-/// A version is destroyed once its value is retired, so an old version that still has its value is normally waiting for
-/// the hook.
+/// A version is destroyed once the hook has succeeded for it. So an old version that still has its value is normally
+/// waiting for the hook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetireHook {
     pub name: String,
     /// The versions that the hook does not retire, because they were replaced before the secret got a hook.
     pub exempt: BTreeSet<u32>,
-    /// The last run of the hook for each version. Only format 7 uses this.
+    /// The last run of the hook for each version number. Only state format 7 uses this field; later formats record the
+    /// runs in the version's `Credential`.
     pub attempts: BTreeMap<u32, RetireAttempt>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetireAttempt {
-    /// While the hook runs, the value can neither become current nor be pinned.
+    /// Whether the hook is running for this version. While it runs, the value cannot become current again, and no
+    /// service can be pinned to it.
     pub is_running: bool,
     pub failures: u32,
     /// The time and the reason of the last failure.

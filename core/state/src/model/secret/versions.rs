@@ -1,4 +1,5 @@
-//! Stores the versions of a secret. Most secrets have one version, and a `BTreeMap` would reserve space for eleven.
+//! Stores the versions of a secret compactly. A `BTreeMap` would waste memory, because it allocates space for eleven
+//! entries at once, and most secrets have only one version.
 
 use std::ops::Index;
 use std::{fmt, mem, slice};
@@ -106,7 +107,8 @@ impl Versions {
             Content::One(first) => vec![first],
             Content::Many(versions) => versions,
         };
-        // A plain insert would reserve space for more versions than most secrets ever get.
+        // Grow by exactly one element. By default, the vector would reserve space for more versions than most secrets
+        // ever get.
         versions.reserve_exact(1);
         versions.insert(position, version);
         self.0 = Content::Many(versions);
