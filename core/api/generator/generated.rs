@@ -109,8 +109,8 @@ fn generate() -> [(&'static str, String); 2] {
         .skip_debug(PLAINTEXT)
         // Boxed, because few services have options and every request with a service contains this field.
         .boxed(".wardroom.v1.RunSpec.options")
-        // Each object of a list needs as much memory as the largest kind. These are several times larger than the
-        // others.
+        // An enum is as large as its largest variant, and these three are several times larger than the others. Boxing
+        // them keeps every object in a list small.
         .boxed(".wardroom.v1.Object.kind.cluster")
         .boxed(".wardroom.v1.Object.kind.service")
         .boxed(".wardroom.v1.Object.kind.monitoring")
@@ -133,7 +133,8 @@ fn renamed(mut code: String) -> String {
     code
 }
 
-/// Lets the servers handle requests without a stream through `encoded/`, which describes why.
+/// Rewrites the generated servers so that they handle unary and server-streaming methods through `src/encoded/`. That
+/// shrinks the compiled code; see the header of that module.
 fn with_encoded_calls(code: &str) -> String {
     let arm_indent = " ".repeat(16);
     let arm_start = format!("{arm_indent}\"/wardroom.v1.");

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// A pause that doubles after each failure, up to a limit. It never sleeps itself, so that pure code can use it.
+/// Exponential backoff: the pause between retries doubles after each failure, up to a limit. This type only computes
+/// the pauses, and the caller does the sleeping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     first: Duration,

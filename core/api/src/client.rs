@@ -68,9 +68,10 @@ impl Client {
         Self { deadline, ..self }
     }
 
-    /// Returns a client of the same manager with a separate connection, which closes when that client is dropped. Use
-    /// it for a call that contains a value or a passphrase, because closing the connection frees the buffers on both
-    /// ends.
+    /// Returns a client for the same manager that opens its own connection, and closes it when the client is dropped.
+    ///
+    /// Use this to send a secret value or a passphrase. A long-lived connection could keep the plaintext in its
+    /// buffers, and closing the connection frees those on both ends.
     #[must_use]
     pub fn with_own_connection(&self) -> Self {
         Self { channel: (self.new_channel)(), ..self.clone() }

@@ -5,19 +5,23 @@ use std::path::{Path, PathBuf};
 
 use crate::v1::{Ability, Node, Reload, ReloadCommand, Trial, reload};
 
-/// The name of the node fact that contains the directory in which each service of the files executor has a stable path.
+/// The key of the node fact (an attribute that a node reports about itself) that names the node's directory for host
+/// secrets. Each service with the `files` executor has a fixed subdirectory there.
 pub const SERVICE_PATHS_FACT: &str = "files.folder";
 /// The time limit of a reload hook. It is long enough for programs that are reloaded by a script.
 pub const RELOAD_TIMEOUT_MS: u64 = 30_000;
-/// The time limit to stop or start a unit. It is longer than the 90 s that systemd allows by default.
+/// The time limit for stopping or starting a systemd unit. It is longer than systemd's own default of 90 seconds.
 pub const UNIT_TIMEOUT_MS: u64 = 100_000;
-/// The name of the node fact that is `true` if the node's Docker Engine is a manager of a Docker Swarm.
+/// The key of the node fact (an attribute that a node reports about itself) that is `true` if the node's Docker Engine
+/// is a manager of a Docker Swarm.
 pub const SWARM_MANAGER_FACT: &str = "engine.swarm.manager";
 /// The content of the file that a daemon delivers to test itself.
 pub const SELF_TEST_CONTENT: &[u8] = b"the daemon has delivered this file to test itself\n";
-/// The size limit for the name and the value of a node fact together. Managers drop a longer fact.
+/// The maximum size of a node fact (an attribute that a node reports about itself), counting its name and its value.
+/// Managers drop longer facts.
 const FACT_BYTES_MAX: usize = 256;
-/// The abilities that a daemon tests when it starts, each with the name of the fact that it reports if the test fails.
+/// The abilities that a daemon tests when it starts. Each is paired with the node attribute in which the daemon reports
+/// a failure of that test.
 const PROBLEM_FACTS: [(Ability, &str); 5] = [
     (Ability::Files, "problem.files"),
     (Ability::Host, "problem.host"),
@@ -48,7 +52,8 @@ impl Trial {
     pub fn problem_fact(&self) -> Option<(String, String)> {
         let &(_, name) = PROBLEM_FACTS.iter().find(|(ability, _)| *ability == self.ability())?;
         let mut problem = self.problem.as_str();
-        // Shorten a long text by dropping words from its beginning, because its end says what to change.
+        // If the text is too long for a node fact, drop words from its beginning. The end is more useful, because it
+        // says how to fix the problem.
         while name.len() + problem.len() > FACT_BYTES_MAX {
             let (_first_word, other_words) = problem.split_once(' ')?;
             problem = other_words;
@@ -67,7 +72,8 @@ impl Node {
         })
     }
 
-    /// Returns the stable path for the files of a service of the files executor, if this node provides such paths.
+    /// The directory on this node that holds the secrets of `service`, a service with the `files` executor. Returns
+    /// `None` if the node does not report such a directory.
     pub fn service_path(&self, service: &str) -> Option<PathBuf> {
         self.attributes.get(SERVICE_PATHS_FACT).map(|directory| Path::new(directory).join(service))
     }

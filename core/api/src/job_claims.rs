@@ -1,7 +1,8 @@
-//! Decides whether the claims that a CI identity requires are strict enough to exclude the jobs of other users.
+//! Decides whether a runner's rules for CI jobs are strict enough to keep out the jobs of strangers.
 //!
-//! All projects of a CI system share its issuer, and a job chooses its own audience, branch and environment. Only a
-//! claim that contains the owner or the project distinguishes the jobs of one user from those of another.
+//! A CI job proves its identity with a token that contains claims, such as its repository and branch. All projects on a
+//! CI system get their tokens from the same issuer, and anybody can choose the audience, branch and environment of
+//! their own jobs. So a runner is only safe if it requires a claim that names the owner or the project.
 
 use crate::v1::JobIdentity;
 
@@ -63,8 +64,10 @@ impl JobIdentity {
         })
     }
 
-    /// Returns whether a tag could pass as the required branch. That is possible if `ref` is a short name such as
-    /// `main`, as in GitLab, and no other claim says whether it is a branch or a tag.
+    /// Returns whether a job for a git tag could pass a check that was meant for a branch of the same name.
+    ///
+    /// That happens if the required `ref` claim is a short name such as `main`, as GitLab uses, and no other required
+    /// claim distinguishes branches from tags.
     pub fn accepts_tag_as_branch(&self) -> bool {
         let Some(ref_pattern) = self.claims.get("ref") else { return false };
         let is_short_name = !ref_pattern.starts_with("refs/") && !ref_pattern.starts_with('*');
@@ -86,8 +89,8 @@ fn claim_effect(name: &str, pattern: &str) -> ClaimEffect {
     if name != "sub" {
         return simple_claim_effect(name, pattern);
     }
-    // `sub` is a list of names and values, such as `repo:org/app:ref:refs/heads/main`. Only the first pair counts,
-    // because anything later could also be matched by the name of a branch.
+    // The `sub` claim is a list of names and values, such as `repo:org/app:ref:refs/heads/main`. We trust only the
+    // first pair. A later part of the pattern could be matched by a branch name, which anybody can choose.
     let mut parts = pattern.split(':');
     let first_name = parts.next().unwrap_or_default();
     let first_value = parts.next().unwrap_or("*");

@@ -67,7 +67,8 @@ pub const CONFIG: &str = "config/";
 pub const MONITORING_FORMAT: u32 = 6;
 /// The first state format in which a cluster has [`v1::Credential`]s and can limit rotations to certain hours.
 pub const CREDENTIALS_FORMAT: u32 = 8;
-/// The label that marks a service of `wardroom run` that restarts its program for every new value.
+/// The label on the temporary service that a `run` command creates, if that command restarts its program whenever a
+/// secret gets a new value.
 pub const RESTARTS_LABEL: &str = "wardroom.restarts";
 /// The minimum number of characters in the passphrase of a backup.
 pub const PASSPHRASE_MIN: usize = 12;

@@ -23,7 +23,8 @@ pub trait Method: RpcRequest + Plaintext + Clone + 'static {
     /// Whether the request or the answer may contain plaintext.
     const IS_CONFIDENTIAL: bool = Self::HAS_PLAINTEXT || Self::Answer::HAS_PLAINTEXT;
 
-    /// Returns the request's fields `plan_only` and `plan_basis`, or `None` if the leader cannot plan this change.
+    /// Gives mutable access to the request's `plan_only` and `plan_basis` fields, with which a client previews a change
+    /// and then confirms it. Returns `None` if this kind of request has no preview.
     fn plan_fields(&mut self) -> Option<(&mut bool, &mut String)> {
         None
     }
@@ -84,12 +85,12 @@ pub struct Outcome {
     pub index: u64,
     pub id: String,
     pub rotation_id: String,
-    /// The number of the DEK rotation that the change started; 0 for none.
+    /// The number of the disk key (DEK) rotation that the change started, or 0 if it started none.
     pub order: u64,
     pub epoch: u32,
     pub destroyed: Vec<String>,
     pub leader: String,
-    /// How long changes had to wait for the new leader.
+    /// After a handover of the leadership, how long the cluster could not accept changes.
     pub gap_ms: u64,
     pub plan: Option<Plan>,
 }

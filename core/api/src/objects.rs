@@ -69,13 +69,15 @@ impl FileRecord {
         format!("{node_id}/{task_id}/{secret_id}/{version}/{target}")
     }
 
-    /// If this record is about a value inside the expanded file of a template, returns the targets of both.
+    /// If this record is about a secret value that a template has inserted into its file, returns the file names of the
+    /// template and of that secret.
     pub fn insertion(&self) -> Option<Insertion<'_>> {
         let (template, input) = self.target.split_once(Insertion::SEPARATOR)?;
         Some(Insertion { template, input })
     }
 
-    /// Returns the target of the file that contains the value. For an inserted value, that is the template's file.
+    /// The name of the file that actually contains the value. For a value that a template has inserted, that is the
+    /// template's file.
     pub fn file_target(&self) -> &str {
         match self.insertion() {
             Some(insertion) => insertion.template,
@@ -84,20 +86,23 @@ impl FileRecord {
     }
 }
 
-/// A value that a template has inserted into its file. It is a copy of the value, with receipts of its own.
+/// A secret value that a template has inserted into its expanded file. That makes another copy of the value, so workers
+/// report on it separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Insertion<'a> {
-    /// The target of the template.
+    /// The file name (target) of the template.
     pub template: &'a str,
-    /// The target whose value was inserted.
+    /// The file name (target) of the secret whose value was inserted.
     pub input: &'a str,
 }
 
 impl Insertion<'_> {
-    /// Separates the two targets. It is unambiguous, because no component of a target can start with `..`.
+    /// Joins the two file names into one string. It cannot occur inside either name, because no path component of a
+    /// target may start with `..`.
     const SEPARATOR: &'static str = "/../";
 
-    /// Returns the combined target that identifies the insertion in its receipts and in its file record.
+    /// Returns the pseudo file name, such as `app.conf/../db_password`, under which this insertion appears in workers'
+    /// reports and in file records.
     pub fn target(self) -> String {
         [self.template, self.input].join(Self::SEPARATOR)
     }

@@ -1,6 +1,7 @@
 //! Determines how a user has referred to an object: by its name, by its id, or by a prefix of its id.
 
-/// The minimum length of an id prefix that may select an object for a grant or a change. Managers use the same limit.
+/// The minimum length of an abbreviated id that is accepted for granting a secret or changing an object. Managers
+/// enforce the same limit.
 pub const ID_PREFIX_MIN: usize = 6;
 
 /// Returns whether the reference matches the object only as a prefix of its id, and not as its full id or its name.

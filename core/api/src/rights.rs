@@ -15,8 +15,9 @@ pub struct Rights {
     pub action: Option<&'static str>,
 }
 
-/// Who may call a method. Each role also admits the higher roles, so `Viewers` admits operators and admins. Only
-/// viewers and operators can be members of a team, so only they have a [`TeamRule`].
+/// Who may call a method. A role includes the higher roles, so `Viewers` also admits operators and admins.
+///
+/// Admins cannot be in a team, so only `Viewers` and `Operators` carry a [`TeamRule`] for callers that are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Callers {
     Viewers(TeamRule),
@@ -27,7 +28,8 @@ pub enum Callers {
     /// Workers and managers.
     Nodes,
     Managers,
-    /// Callers without a certificate, and nodes, because a node that joins again may still have one.
+    /// Machines that want to join the cluster. These are callers without a certificate, but also existing nodes,
+    /// because a node that joins again may still have its old certificate.
     Joiners,
 }
 
@@ -73,7 +75,8 @@ impl Rpc {
             Self::PruneVersions => changes(Operators(OwnSecrets), "destroy old versions"),
             Self::ReadConfig => reads(Viewers(OwnOrShared), "read configs"),
             Self::RecordBackup => changes(Admins, "record backups"),
-            // Each call in the request is checked with its own row.
+            // Even viewers may ask for a dry run, because each request inside it is authorized separately with this
+            // table.
             Self::Rehearse => reads(Viewers(AnyRequest), "plan changes"),
             Self::RemoveNode => changes(Admins, "remove nodes"),
             Self::RemoveOperator => changes(Admins, "remove operators"),
@@ -150,8 +153,8 @@ const fn changes(callers: Callers, action: &'static str) -> Rights {
     Rights { is_change: true, callers, action: Some(action) }
 }
 
-/// Returns the rules of a method that only wardroom itself calls. The method counts as a change, because that is the
-/// safe assumption if its answer is lost.
+/// Returns the rules for a method that only wardroom's own nodes call. We treat it as a change, so that a caller whose
+/// answer gets lost does not assume that nothing happened.
 const fn internal(callers: Callers) -> Rights {
     Rights { is_change: true, callers, action: None }
 }

@@ -11,19 +11,22 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-/// The number of bytes that are hashed for a mark.
+/// The number of consecutive bytes of a password that are hashed, so that clients can search for it without knowing it.
 pub const WINDOW: usize = 8;
-/// The number of bytes that a passage includes on each side of its window.
+/// When a client finds a hash match, it sends the matching bytes to the manager for checking, along with this many
+/// bytes on each side.
 pub const CONTEXT_BYTES: usize = 56;
-/// The maximum length of a passage. With longer passages, a client could test many guessed values at once.
+/// The maximum length of a text excerpt (passage) that a client submits for checking. With longer excerpts, a client
+/// could test many guessed values at once.
 pub const PASSAGE_BYTES_MAX: usize = 2 * CONTEXT_BYTES + WINDOW;
-/// The maximum number of passages in one request.
+/// The maximum number of text excerpts (passages) that a client can submit for checking in one request.
 pub const PASSAGES_MAX: usize = 4_000;
 
 /// The label that excludes a secret from searches for leaked values.
 pub const NOT_SENSITIVE: &str = "wardroom.sensitive=false";
 
-/// The minimum number of distinct bytes in a window. Text with fewer, such as a row of dots, is not a password.
+/// We search for a password by its most distinctive eight bytes. If those have fewer than this many different bytes, as
+/// a row of dots does, we assume that the text is not a password.
 const DISTINCT_BYTES_MIN: usize = 6;
 /// The minimum length of a password that consists only of lower-case words. Shorter texts of that kind, such as
 /// `postgres`, `verify-full` or `service_account`, are taken for ordinary words.
@@ -66,13 +69,15 @@ const PUBLIC_SETTINGS: [&str; 31] = [
 
 /// A secret part of a value, such as a password or one line of a private key.
 pub struct Piece {
-    /// The secret text, shortened if necessary so that it fits into a passage.
+    /// The secret text. A long text is cut down to the part around `window`, so that it fits into the excerpts that
+    /// clients submit for checking.
     pub text: Zeroizing<Vec<u8>>,
-    /// The most distinctive bytes of the text, from which its mark is computed.
+    /// The most distinctive bytes of `text`. Clients get a short hash of these bytes, and search for that.
     pub window: [u8; WINDOW],
 }
 
-/// Hashes the window with `key`, and returns the highest `bits` bits of the hash.
+/// Computes the short hash (mark) by which clients search for a secret: the highest `bits` bits of a hash of `window`,
+/// keyed with `key`.
 #[inline] // Clients call this for every byte, and their crate is compiled with more optimization than this one.
 pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
     // Two rounds of multiply and shift are fast enough to hash every byte of an image, and distribute well enough for a
@@ -82,9 +87,11 @@ pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
     u32::try_from(hash >> (64 - bits.clamp(1, 32))).unwrap_or(u32::MAX)
 }
 
-/// Returns each password, key and long line of a secret's value separately, because a leak often contains only one of
-/// them. Hosts, users and certificates are skipped, because they are not secret. They are recognized by the names
-/// inside the value, since the name of the secret says nothing reliable about its value.
+/// Splits a secret's value into the passwords, keys and long lines to search for. They are searched separately, because
+/// a leak often contains only one of them.
+///
+/// Hostnames, user names and certificates are skipped, because they are not secret. We recognize them by field names
+/// inside the value, such as `host=`, since the secret's own name says nothing reliable about its content.
 pub fn extract_pieces(value: &[u8]) -> Vec<Piece> {
     let mut pieces = Vec::new();
     match (serde_json::from_slice(value), std::str::from_utf8(value)) {
@@ -99,7 +106,8 @@ pub fn extract_pieces(value: &[u8]) -> Vec<Piece> {
     pieces
 }
 
-/// Adds the pieces of every string in a JSON value. `name` is the name of the field that contains the value.
+/// Walks a JSON value, and adds the passwords and keys in its strings to `pieces`. `name` is the name of the field that
+/// contains `value`.
 fn collect_from_json(name: &str, value: Value, pieces: &mut Vec<Piece>) {
     match value {
         Value::String(text) => collect_from_text(name, &Zeroizing::new(text), pieces),
@@ -117,8 +125,8 @@ fn collect_from_json(name: &str, value: Value, pieces: &mut Vec<Piece>) {
     }
 }
 
-/// Adds the pieces of a text, which may be a single line, a configuration file or a PEM file. `name` is the name of the
-/// JSON field that contains the text, or empty.
+/// Adds the passwords and keys in `text` to `pieces`. The text may be a single line, a configuration file or a PEM
+/// file. `name` is the name of the JSON field that contains the text, or empty.
 fn collect_from_text(name: &str, text: &str, pieces: &mut Vec<Piece>) {
     // Only files have comments and sections. A single line is the secret itself, whatever it looks like.
     let is_file = text.trim().contains('\n');
@@ -156,13 +164,14 @@ fn collect_from_text(name: &str, text: &str, pieces: &mut Vec<Piece>) {
 
 const ALL_LINES: Range<usize> = 0..usize::MAX;
 
-/// Returns the indexes of the secret lines that follow a PEM boundary such as `BEGIN PRIVATE KEY`.
+/// Returns which lines after a PEM boundary such as `BEGIN PRIVATE KEY` are secret, as a range of line numbers counted
+/// from 0.
 fn secret_lines_after(boundary: &str) -> Range<usize> {
     let is_public_block = ["CERTIFICATE", "PUBLIC KEY", "PARAMETERS"].iter().any(|kind| boundary.contains(kind));
     match boundary {
-        // All keys of this type begin with the same line.
+        // The first line is the same in many OpenSSH keys, so searching for it would find unrelated keys.
         "BEGIN OPENSSH PRIVATE KEY" => 1..usize::MAX,
-        // The lines after the first contain the public key.
+        // The private key is in the first line. The other lines hold the public key.
         "BEGIN EC PRIVATE KEY" => 0..1,
         _ if boundary.starts_with("BEGIN") && is_public_block => 0..0,
         _ => ALL_LINES,
@@ -182,8 +191,11 @@ fn is_alphanumeric_or(text: &str, punctuation: &str) -> bool {
     text.chars().all(|character| character.is_ascii_alphanumeric() || punctuation.contains(character))
 }
 
-/// Returns whether a line of a configuration file contains no value, so that unrelated files may have the same line.
-/// Examples are a comment, `database:`, `PASSWORD=`, and inside a section also an option such as `skip-name-resolve`.
+/// Returns whether a line of a configuration file contains no value. We skip such lines, because unrelated files may
+/// contain them too.
+///
+/// Examples are a comment, `database:`, `PASSWORD=`, and inside a section also a bare option such as
+/// `skip-name-resolve`.
 fn has_no_value(line: &str, is_in_section: bool) -> bool {
     if line.starts_with("# ") || line.starts_with("; ") {
         return parse_setting(uncomment_setting(line)).is_none();
@@ -265,8 +277,8 @@ fn is_public_setting(name: &str) -> bool {
         return true;
     }
 
-    // Otherwise the last word decides, as in `db_host`. But `db_password_user` is a password, whereas `secret_name` is
-    // only a name.
+    // Otherwise we go by the last word, so `db_host` is public. If the name also mentions a secret, as
+    // `db_password_user` does, we play safe, unless the last word is `name`, as in `secret_name`.
     let last_word = name.rsplit(['_', '-', '.', ' ']).next().unwrap_or_default();
     let mentions_secret = ["pass", "pwd", "secret", "token"].iter().any(|word| name.contains(word));
     PUBLIC_SETTINGS.contains(&last_word) && (last_word == "name" || !mentions_secret)
@@ -320,22 +332,23 @@ fn password_in_authority(authority: &str, is_http: bool) -> Option<&str> {
     }
 }
 
-/// Adds the text as a piece, unless it does not look like a secret.
+/// Adds `text` to the strings to search for, unless it does not look like a password or key.
 fn collect_piece(text: &[u8], pieces: &mut Vec<Piece>) {
     if let Some(piece) = cut_piece(text) {
         pieces.push(piece);
     }
 }
 
-/// Finds the most distinctive window of the text, and cuts a piece around it. Returns `None` if the text does not look
-/// like a secret.
+/// Turns a possible password or key into a `Piece` to search for: picks its eight most distinctive bytes, and keeps the
+/// text around them. Returns `None` if the text does not look like a secret.
 fn cut_piece(text: &[u8]) -> Option<Piece> {
     let text = text.trim_ascii();
     if is_word_or_path(text) {
         return None;
     }
 
-    // Prefer the window with the most distinct bytes, then one with digits, then the last one.
+    // Prefer the window with the most distinct bytes. Break ties by the number of digits (up to three), and then by
+    // taking the last window.
     let (window_start, window) = text.windows(WINDOW).enumerate().max_by_key(|(start, window)| {
         let digits = window.iter().filter(|byte| byte.is_ascii_digit()).count();
         (count_distinct_bytes(window), digits.min(3), *start)

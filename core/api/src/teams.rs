@@ -23,7 +23,8 @@ pub fn owns(patterns: &[String], name: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TeamAccess<'a> {
     Owned,
-    /// An admin has granted it to these services of the team. Whoever changes a service can read its secrets.
+    /// An admin has granted the secret to these services of the team. That lets the team read it, because anyone who
+    /// can change a service can read its secrets.
     Shared(Vec<&'a str>),
 }
 
@@ -41,8 +42,10 @@ pub fn access<'a>(
     if team_services.is_empty() { None } else { Some(TeamAccess::Shared(team_services)) }
 }
 
-/// Returns whether a team with these patterns may use the value at `SOURCE:PATH#FIELD`. The path of a certificate is a
-/// comma-separated list of names, and each of them must match.
+/// Returns whether a team with these patterns may use the value at `from`, a location in an external source of the form
+/// `SOURCE:PATH#FIELD`.
+///
+/// For a source that issues certificates, the path is a comma-separated list of names, and each name must match.
 pub fn owns_path(patterns: &[String], from: &str) -> bool {
     let without_field = from.split('#').next().unwrap_or_default().to_lowercase();
     let Some((source, paths)) = without_field.split_once(':') else { return false };

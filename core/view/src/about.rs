@@ -1,4 +1,4 @@
-//! Identifies the subject of a finding or a due date, so that the console can open it.
+//! Identifies what a finding (a reported problem) or a due date is about, so that the console can open that object.
 
 /// The subject of a finding or a due date: a list, or a single object identified by its id.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +14,8 @@ pub enum About {
     Audit {
         refused: bool,
     },
-    /// The list of nodes, with a filter in the syntax of the console's `/` key. The next two variants work alike.
+    /// The list of nodes, narrowed by a filter such as `state=down`, as typed after the console's `/` key. `Secrets`
+    /// and `Services` carry the same kind of filter.
     Nodes(&'static str),
     Secrets(&'static str),
     Services(&'static str),

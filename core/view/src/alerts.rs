@@ -1,4 +1,4 @@
-//! Describes the receivers of alerts, the forwarders of audit records, and mutes.
+//! Formats the status of alert receivers, audit log forwarders and muted findings for display.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Forwarder, Mute, Receiver};

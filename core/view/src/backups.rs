@@ -26,8 +26,10 @@ pub fn describe_schedule(schedule: &BackupSchedule) -> String {
     format!("{every} into {}, {} kept", schedule.folder, schedule.keep)
 }
 
-/// The scheduled backups in `directory` that the leader removes, which are all but the newest `keep`. Backups from
-/// before a restore at `held_since_ms` are left alone, because they still belong to the old cluster.
+/// The scheduled backups in `directory` that the leader should delete: all but the newest `keep`.
+///
+/// `held_since_ms` is when this cluster was restored from a backup. Older backups are left out, because they belong to
+/// the original cluster.
 pub fn surplus<'a>(
     backups: &'a [BackupRecord],
     directory: &'a str,
@@ -68,10 +70,12 @@ impl BackupWithValue {
         }
     }
 
-    /// Whether the state in this backup may be from one of the periods in which the managers stored a value.
+    /// Whether this backup may have been taken during one of `stored_periods`, the times when the managers stored a
+    /// value.
     fn may_be_from(&self, stored_periods: &[Range<i64>], records: &[&AuditRecord]) -> bool {
-        // A backup is recorded some time after its state was captured. That moment lies between the audit records
-        // before and after the backup's Raft index, and the creation and the deletion of a value are such records.
+        // `at_ms` is when the backup was recorded, which is later than when its state was captured. We narrow down the
+        // real moment with the audit records just before and after the backup's Raft index. That is precise enough,
+        // because creating and deleting a value each write an audit record.
         let (before, after) = records.split_at(records.partition_point(|record| record.index <= self.index));
         let earliest_ms = match before.last() {
             Some(record) => record.at_ms,
@@ -167,7 +171,8 @@ fn deleted_at_ms(view: &ClusterView, secret: &Secret, version: &Version, records
     if secrets::is_value_stored(view, &secret.id, version.number) || version.state_since_ms == 0 {
         return i64::MAX;
     }
-    // A revocation deletes the value, but the version's state changes again later, when the last receipt arrives.
+    // For a revoked version, `state_since_ms` is too late: it changes again when the last worker confirms the erasure.
+    // The managers deleted the value at the revocation, so look that up in the audit log.
     for record in records.iter().filter(|record| record.at_ms > version.created_at_ms) {
         if let Some(Event::Revoked { versions, .. }) = record.event()
             && versions.includes(&secret.name, version.number)

@@ -3,8 +3,10 @@
 
 use wardroom_api::ClusterView;
 
-/// The software that runs a cluster. Only code that is about Docker itself asks for it: code that calls the Docker
-/// Engine, prints a `docker` command, or follows a convention of Docker.
+/// The software that runs a cluster.
+///
+/// Check this only in code that is about Docker itself, such as code that calls the Docker Engine or prints a `docker`
+/// command. Other code should check a field of `Capabilities`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Backend {
     Wardroom,
@@ -40,9 +42,10 @@ pub struct Capabilities {
     pub runs_rotations: bool,
     /// The leader can check a change without making it.
     pub checks_plans: bool,
-    /// Values are encrypted under a master key, with keys of their own that can be shredded.
+    /// Each value is encrypted with its own key, which a master key protects. Destroying that key makes the value
+    /// unreadable.
     pub has_master_key: bool,
-    /// Each manager reports its disk key, and how far it is with a change of keys.
+    /// Each manager reports the state of its disk encryption key, including its progress in a key rotation.
     pub reports_disk_keys: bool,
     /// A new unlock key takes effect only after an admin has confirmed it, instead of at once.
     pub confirms_unlock_key: bool,
@@ -60,7 +63,7 @@ pub struct Capabilities {
     pub has_monitoring: bool,
     /// The cluster can create and verify backups.
     pub has_backups: bool,
-    /// Secrets can follow values in external stores.
+    /// A secret can get its value from an external store, such as Vault, and pick up changes made there.
     pub has_sources: bool,
     /// A secret can have a maximum age, a schedule and hooks.
     pub has_rotation_policies: bool,
@@ -132,8 +135,10 @@ impl Capabilities {
         has_expiry_dates: false,
     };
 
-    /// The capabilities of the cluster in `view`. A Docker Swarm is recognized by reporting no keys. A view that does
-    /// not include the cluster object counts as a wardroom cluster.
+    /// The capabilities of the cluster in `view`.
+    ///
+    /// We recognize a Docker Swarm because its cluster object has no information about encryption keys. A view without
+    /// a cluster object counts as a wardroom cluster.
     pub fn of(view: &ClusterView) -> Self {
         match &view.cluster {
             Some(cluster) if cluster.keys.is_none() => Self::DOCKER_SWARM,

@@ -1,13 +1,18 @@
-//! Describes how far the withdrawal of a credential has come, and what has to happen next. A credential is a database
-//! account, or a key with a retire hook. Errors, findings and leak reports all use these texts.
+//! Describes the progress of withdrawing an old credential, that is, making it stop working at its database or
+//! provider.
+//!
+//! A credential is a database account, or a key that a retire hook (a user's program) revokes. Errors, findings and
+//! leak reports all use these texts.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Credential, CredentialFailure, CredentialStage, CredentialUseEnd, Secret};
 
 use crate::secrets::matches_version;
 
-/// The secret's credentials, oldest first. Managers of earlier releases report only the keys that wait for the retire
-/// hook, so those keys are converted to credentials and appended.
+/// The database accounts and keys that wardroom manages for the secret, oldest first.
+///
+/// Managers of earlier releases do not fill in `credentials`. They list only the keys that the retire hook has yet to
+/// revoke, so we convert those keys and append them.
 pub fn of_secret(secret: &Secret) -> Vec<Credential> {
     let mut credentials = secret.credentials.clone();
     let Some(hook) = &secret.retire_hook else { return credentials };
@@ -34,7 +39,7 @@ pub fn of_secret(secret: &Secret) -> Vec<Credential> {
     credentials
 }
 
-/// The credentials of the secret's earlier versions whose withdrawal has not finished.
+/// The accounts and keys of the secret's earlier versions that wardroom has not finished disabling.
 pub fn pending_withdrawals(secret: &Secret) -> Vec<Credential> {
     let mut credentials = of_secret(secret);
     credentials.retain(|credential| is_open(credential) && credential.version != secret.current);
@@ -65,7 +70,8 @@ pub fn is_key(credential: &Credential) -> bool {
     credential.accounts.is_empty()
 }
 
-/// Whether the credential has been neither closed nor written off.
+/// Whether wardroom is still responsible for withdrawing the credential. That ends when the database or provider
+/// confirms the withdrawal, or when an admin gives up on it.
 pub fn is_open(credential: &Credential) -> bool {
     credential.stage() < CredentialStage::Closed
 }
@@ -75,12 +81,14 @@ pub fn still_works(credential: &Credential) -> bool {
     credential.stage() < CredentialStage::Disabled
 }
 
-/// Whether the withdrawal will not continue within seconds, because a step has failed or the credential stays in use.
+/// Whether disabling the credential is held up for more than a few seconds, because a step has failed or something
+/// keeps using the credential.
 pub fn is_blocked(credential: &Credential) -> bool {
     credential.failure.is_some() || credential.uses.iter().any(|usage| usage.end() != CredentialUseEnd::Soon)
 }
 
-/// Whether the current version uses the same key or account, and no step has failed. This is not a problem by itself.
+/// Whether this old version's key or account is also the one that the current version uses, and no step has failed. It
+/// has to keep working until the next rotation, so it is not a problem.
 pub fn is_current_again(credential: &Credential) -> bool {
     credential.failure.is_none() && credential.uses.iter().any(|usage| usage.end() == CredentialUseEnd::NextRotation)
 }

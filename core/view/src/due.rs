@@ -8,7 +8,8 @@ use crate::about::About;
 use crate::sources::{self, Source};
 use crate::{Capabilities, format, members, secrets, time};
 
-/// The calendar lists at most this many manually renewed secrets, and as many automatically renewed ones.
+/// The maximum number of secrets in the calendar of due dates. The limit applies separately to secrets that are renewed
+/// by hand and to those that are renewed automatically.
 const MAX_LISTED_SECRETS: usize = 200;
 /// An item that a person must renew causes a warning this long before it is due.
 pub const WARNING_PERIOD_MS: i64 = 14 * time::DAY_MS;
@@ -121,7 +122,8 @@ pub fn calendar_with_dates<'a>(view: &ClusterView, dates: impl Iterator<Item = S
     calendar
 }
 
-/// A secret that has a due date. Only those that are listed become items, because an item is costly to build.
+/// A candidate for the calendar. Building a `DueItem` is costly, so we first use this small type to select the secrets
+/// that are due soonest.
 struct DatedSecret<'a> {
     id: &'a String,
     at_ms: i64,

@@ -1,4 +1,5 @@
-//! Recognizes the secrets that are the variables of an environment.
+//! Recognizes secrets that stand for an environment variable of a named environment. For example, the secret
+//! `prod.DB_URL` with the label `env=prod` is the variable `DB_URL` of the environment `prod`.
 
 use wardroom_api::v1::Secret;
 

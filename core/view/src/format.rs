@@ -17,7 +17,7 @@ pub fn task_problem(task: &Task) -> Option<&str> {
     if is_health_ok(&task.health) { None } else { Some(&task.health) }
 }
 
-/// Whether a task's health shows no problem. A task without a health check has an empty health.
+/// Whether a task's health status shows no problem. The status is an empty string if the task has no health check.
 pub fn is_health_ok(health: &str) -> bool {
     matches!(health, "" | "starting" | "healthy")
 }
@@ -76,7 +76,7 @@ pub fn with_hostnames(view: &ClusterView, text: &str) -> String {
     let mut result = String::with_capacity(text.len());
     for part in text.split_inclusive(is_id_separator) {
         let word = part.trim_end_matches(is_id_separator);
-        // A word that is not the id of a node is returned unchanged.
+        // `hostname` returns the word unchanged if it is not the id of a node.
         result.push_str(view.hostname(word));
         result.push_str(&part[word.len()..]);
     }

@@ -53,7 +53,7 @@ pub fn effective_version(secret: &Secret, grant: &Grant) -> u32 {
     if grant.pinned == 0 { secret.current } else { grant.pinned }
 }
 
-/// Counts the tasks whose worker has verified that the grant's file contains `version`.
+/// Counts the `tasks` that are known to have `version` of the granted secret, because their worker has confirmed it.
 pub fn count_verified_tasks(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> usize {
     tasks.iter().filter(|task| has_verified_file(view, task, grant, version)).count()
 }

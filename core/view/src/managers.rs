@@ -7,7 +7,7 @@ use wardroom_api::v1::{Election, ManagerStatus, Node, Role};
 
 use crate::order::natural_order;
 
-/// A manager that is this many log entries behind the leader is reported.
+/// We warn about a manager once it is this many Raft log entries behind the leader.
 pub const LAG_WARNING_ENTRIES: u64 = 100;
 
 /// A manager's node, together with its state in Raft.
@@ -32,7 +32,7 @@ impl Manager<'_> {
         self.unreachable_reason.is_none() && self.status.is_some()
     }
 
-    /// Whether this manager is reachable, but too few others are to form a quorum.
+    /// Whether we can reach this manager, but the cluster has lost its quorum.
     pub fn lacks_quorum(&self) -> bool {
         self.is_reachable() && !self.has_quorum
     }
@@ -73,8 +73,8 @@ pub fn managers(view: &ClusterView) -> Vec<Manager<'_>> {
     managers
 }
 
-/// The number of the leader's log entries that a manager does not have, or 0 if that is unknown. The leader's record
-/// of the manager's progress is preferred over the manager's own `status`.
+/// How many Raft log entries a manager is behind the leader, or 0 if that is unknown. We use the leader's record of the
+/// manager's progress if there is one, and otherwise the manager's own `status`.
 fn entries_behind(leader: Option<&ManagerStatus>, node_id: &str, status: Option<&ManagerStatus>) -> u64 {
     let Some(leader) = leader else { return 0 };
     // A new leader does not know the progress of its followers yet, and reports 0 for them.
@@ -90,14 +90,17 @@ fn entries_behind(leader: Option<&ManagerStatus>, node_id: &str, status: Option<
     }
 }
 
-/// Whether a node is becoming a manager and has no vote yet. It may already have a manager's certificate. Until the
-/// node sends its own status, it counts as a learner if the leader does not list it as a follower.
+/// Whether a node is a Raft learner: it is becoming a manager but has no vote yet, even if it already has a manager's
+/// certificate.
+///
+/// If the node has not sent us its status yet, we assume it is a learner unless the leader lists it as a follower.
 pub fn is_learner(view: &ClusterView, node: &Node) -> bool {
     if node.desired_role() != Role::Manager {
         return false;
     }
     if let Some(status) = view.managers.get(&node.id) {
-        // Every manager reports the role "learner" in term 0, before its first contact with the cluster.
+        // A manager that has not contacted the cluster yet reports the role "learner" with term 0. That does not make
+        // it a real learner.
         return status.role == "learner" && status.term > 0;
     }
     if view.unreachable_managers.contains_key(&node.id) {
@@ -114,13 +117,14 @@ pub fn elections(view: &ClusterView) -> Vec<Election> {
     let mut by_term: BTreeMap<u64, Election> = BTreeMap::new();
     for election in view.managers.values().flat_map(|status| &status.elections) {
         let merged = by_term.entry(election.term).or_insert_with(|| election.clone());
-        // A restarted manager dates the current term from its own restart, so the earliest time is the right one.
+        // A manager that restarted reports its restart as the start of the current term. So the earliest time that any
+        // manager reports is the real one.
         merged.at_ms = merged.at_ms.min(election.at_ms);
         merged.gap_ms = merged.gap_ms.max(election.gap_ms);
     }
 
-    // Each manager measures the time without a leader by itself. The winner's measurement is preferred over the longest
-    // one, because it is available as soon as there is a leader.
+    // Each manager measures on its own how long the cluster had no leader, and above we took the longest time. If the
+    // election's winner has a measurement, use that instead, because it is available as soon as there is a leader.
     for status in view.managers.values() {
         for election in &status.elections {
             if election.leader == status.node_id && election.gap_ms > 0 {

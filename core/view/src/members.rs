@@ -5,8 +5,8 @@ use wardroom_api::{ClusterView, Labeled};
 
 use crate::managers;
 
-/// The nodes that belong to the cluster. This leaves out nodes that have left, and runners, which exist only as long as
-/// their programs.
+/// The nodes that are lasting members of the cluster. This leaves out nodes that have left. It also leaves out runners,
+/// the temporary nodes that exist only while one program runs.
 pub(crate) fn permanent_nodes(view: &ClusterView) -> impl Iterator<Item = &Node> {
     view.nodes.values().filter(|node| !node.has_left() && !node.runner)
 }
@@ -66,7 +66,8 @@ pub fn raft_status(view: &ClusterView, node: &Node) -> RaftStatus {
     }
 }
 
-/// Whether `issuer` is the fingerprint of a root other than the current one. Returns false if either is unknown.
+/// Whether a certificate's `issuer` fingerprint differs from that of the cluster's current root CA. Returns false if
+/// either fingerprint is unknown.
 pub fn is_old_root(view: &ClusterView, issuer: &str) -> bool {
     let Some(cluster) = &view.cluster else { return false };
     !issuer.is_empty() && !cluster.root_fingerprint.is_empty() && issuer != cluster.root_fingerprint
@@ -86,7 +87,7 @@ pub fn is_task_running(view: &ClusterView, task: &Task) -> bool {
     task.state() == TaskState::Running && !is_task_unreachable(view, task)
 }
 
-/// Whether the node is a runner that is down. The cluster removes such a node soon.
+/// Whether the node is a runner (a temporary node for one program) that is down. The cluster soon removes such a node.
 pub fn is_unreachable_runner(node: &Node) -> bool {
     node.runner && is_down(node)
 }

@@ -13,8 +13,8 @@ const ERASURE_GRACE_MS: i64 = 30_000;
 /// If more services than this are failing, a list of obstacles counts them instead of naming them.
 const MAX_NAMED_SERVICES: usize = 3;
 
-/// The finished rotations of a secret that should have erased an old value which the managers still store. If several
-/// rotations started from the same version, only the newest is returned.
+/// The secret's finished rotations that were asked to erase the old value, although the managers still store that
+/// value. If several rotations started from the same version, only the newest is returned.
 pub fn rotations_with_unerased_value<'a>(view: &'a ClusterView, secret_id: &str) -> Vec<&'a Rotation> {
     let mut newest_by_old_version: BTreeMap<u32, &Rotation> = BTreeMap::new();
     for rotation in view.rotations.owned_by(secret_id) {
@@ -30,7 +30,9 @@ pub fn rotations_with_unerased_value<'a>(view: &'a ClusterView, secret_id: &str)
     newest_by_old_version.into_values().collect()
 }
 
-/// The newest version from before the rotation in which the managers still store the value that the rotation replaced.
+/// Finds the version in which the managers still store the value that `rotation` replaced, or `None` if the value is
+/// gone. A rollback can put the same value in several versions. In that case this is the newest one before the
+/// rotation.
 pub fn version_with_old_value(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
     let secret = view.secrets.get(&rotation.secret_id)?;
     let old_version = secret.version(rotation.from)?;
@@ -38,8 +40,10 @@ pub fn version_with_old_value(view: &ClusterView, rotation: &Rotation) -> Option
     numbers.rev().find(|number| *number < rotation.to && secrets::is_value_stored(view, &secret.id, *number))
 }
 
-/// The time from which the old value of a finished rotation is reported if it still exists. After a successful
-/// rotation, the erasure gets a grace period. After any other, the value is reported at once.
+/// The time from which we warn if a finished rotation has left its old value behind.
+///
+/// A successful rotation gets a grace period to erase the value. For one that failed or was rolled back, this returns
+/// 0, so that we warn at once.
 pub fn reported_from_ms(rotation: &Rotation) -> i64 {
     if rotation.phase() == RotationPhase::Done { rotation.finished_at_ms.saturating_add(ERASURE_GRACE_MS) } else { 0 }
 }
@@ -97,7 +101,8 @@ struct BlockedVersion {
     obstacles: Vec<Obstacle>,
 }
 
-/// Among the versions that a rotation of the secret would have to erase, finds the first that has obstacles.
+/// Finds the first version that a rotation of the secret would have to erase but could not erase right now, for example
+/// because a service pins it.
 fn first_blocked_version(view: &ClusterView, secret: &Secret, now_ms: i64) -> Option<BlockedVersion> {
     let with_current_value = secret
         .versions_with_value_of(secret.current_version()?)

@@ -7,10 +7,11 @@ use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, ServiceSp
 
 use crate::secrets;
 
-/// The values that the task's program is using. For each file, and for each value inside a template, this is the record
-/// of the version that the program has read most recently.
+/// The secret values that the task's program is presumably using. For each file, and for each value inside a template,
+/// this returns the record of the version that the program read last.
 pub fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
-    // A systemd unit that wardroom restarts is stopped before a file is erased, so it no longer has that file's value.
+    // If wardroom restarts the service's systemd unit on changes, it stops the unit before erasing a file. So that
+    // program cannot still be using the value of an erased file.
     let forgets_erased_values = restarts_unit_on_reload(view, task);
 
     let mut latest_by_target: BTreeMap<&str, &FileRecord> = BTreeMap::new();

@@ -93,8 +93,10 @@ pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
     total
 }
 
-/// Converts the leader's `report` about one service into the progress that is shown to users. The leader's own numbers
-/// can go down, because it counts only the tasks that currently exist, including those that it will still replace.
+/// Converts the leader's `report` about one service into the progress that is shown to users.
+///
+/// The leader's raw numbers can go backwards, because it counts the tasks that exist right now, and some of those will
+/// be replaced. So we use the desired number of tasks as the total.
 pub fn service_progress(view: &ClusterView, rotation: &Rotation, report: &RotationProgress) -> Progress {
     let spec = view.services.get(&report.service_id).and_then(|service| service.spec.as_ref());
     let spec = match spec {

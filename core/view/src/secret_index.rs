@@ -25,8 +25,10 @@ pub struct FileCounts {
 }
 
 impl FileCounts {
-    /// Counts a single file. `is_still_needed` means that a rotation keeps the file in use until the next version is
-    /// verified, so that it does not count as a pending erasure yet.
+    /// Returns counts in which the one file of `file_record` is in the appropriate category.
+    ///
+    /// Pass true for `is_still_needed` if a running rotation keeps this old file in use until the new version is
+    /// verified. The file is then not counted as waiting for erasure.
     fn single(file_record: &FileRecord, is_still_needed: bool) -> Self {
         if file_record.erasure_pending && !is_still_needed {
             Self { erasure_pending: 1, ..Self::default() }
@@ -76,7 +78,8 @@ struct SecretEntry {
     service_names: BTreeSet<String>,
     files: FileCounts,
     files_by_node: Vec<(String, FileCounts)>,
-    /// The keys of the file records whose erasure is not confirmed, and how each of them is currently counted.
+    /// The files that should be erased but are not confirmed as erased, by the key of their file record. The value is
+    /// what the file currently contributes to `files`, so that we can subtract it again later.
     pending_erasures: BTreeMap<String, FileCounts>,
     /// The secret's state while it has an unfinished rotation, which is either rotating or paused.
     rotation_state: Option<SecretState>,
@@ -114,11 +117,13 @@ pub struct SecretIndex {
     expiry_by_secret: BTreeMap<String, i64>,
     /// The same expiry times with their secret ids, ordered by time.
     expiries: BTreeSet<(i64, String)>,
-    /// The times at which a secret's state changes without any message, for example because the secret gets too old.
+    /// Pairs of a time and a secret id. At that time the secret's state must be recomputed although no update has
+    /// arrived, for example because the secret becomes too old.
     timers: BTreeSet<(i64, String)>,
-    /// The ids of the secrets that messages have affected since the last [`Self::refresh`].
+    /// The ids of the secrets that watch messages have affected since the last [`Self::refresh`].
     changed_secrets: BTreeSet<String>,
-    /// The ids of the secrets that a message has added to the view. The caller clears this set.
+    /// The ids of secrets that are new in the view, because a watch message added them. The index does not clear this
+    /// set, so the code that reads it must.
     pub added_secrets: BTreeSet<String>,
 }
 
@@ -174,7 +179,8 @@ impl SecretIndex {
             match kind {
                 Kind::Secret => {
                     self.changed_secrets.insert(id.clone());
-                    // Removal comes before the message is applied, so a secret that is missing at that point is new.
+                    // The `Remove` pass runs before the message is applied to the view. If the view does not have the
+                    // secret yet, the message is about to add it.
                     if operation == Operation::Remove && !view.secrets.contains_key(id) {
                         self.added_secrets.insert(id.clone());
                     }
@@ -227,7 +233,8 @@ impl SecretIndex {
                 self.recount_file(file_record, FileCounts::default(), counts);
             }
             Operation::Remove => {
-                // A rotation may have changed how a pending erasure is counted, so subtract what was really counted.
+                // A file that awaits erasure is counted differently while a rotation still needs it. So subtract the
+                // counts that we stored for it, instead of computing them again.
                 if file_record.erasure_pending {
                     counts = self.entry_mut(&file_record.secret_id).pending_erasures.remove(key).unwrap_or_default();
                 }
@@ -236,7 +243,8 @@ impl SecretIndex {
         }
     }
 
-    /// Changes how one file is counted, from `old` to `new`, in the counts of its secret, its node and the cluster.
+    /// Moves one file from the category `old` to the category `new` in the totals for its secret, its node and the
+    /// cluster. Empty counts for `old` add the file, and empty counts for `new` remove it.
     fn recount_file(&mut self, file_record: &FileRecord, old: FileCounts, new: FileCounts) {
         let FileRecord { secret_id, node_id, .. } = file_record;
         let entry = self.entries.entry(secret_id.clone()).or_default();
@@ -456,7 +464,8 @@ fn state_during_rotation(rotation: &Rotation) -> Option<SecretState> {
     Some(if rotation.paused { SecretState::Paused } else { SecretState::Rotating })
 }
 
-/// The earliest time at which one of the old values that the `unerased` rotations left behind is overdue for erasure.
+/// The earliest time at which an old value counts as overdue for erasure. `unerased` are the rotations that should have
+/// erased their old value but have not.
 fn first_overdue_erasure_ms(view: &ClusterView, secret_id: &str, unerased: &[&Rotation]) -> Option<i64> {
     let current_version = view.secrets.get(secret_id).map(|secret| secret.current);
     unerased

@@ -79,8 +79,10 @@ pub(crate) fn too_old_from_ms(secret: &Secret) -> Option<i64> {
     Some(allowed_until_ms.saturating_add(1))
 }
 
-/// The time from which the secret is reported as too old. A schedule starts its rotation only when the maximum age is
-/// reached, so a secret with a working schedule gets a grace period.
+/// The time from which the secret is reported as too old.
+///
+/// A scheduled rotation starts only once the maximum age is reached, and needs some time. So a secret with a working
+/// schedule gets a grace period.
 pub(crate) fn stale_from_ms(secret: &Secret) -> Option<i64> {
     const SCHEDULE_GRACE_MS: i64 = 30_000;
     let has_working_schedule = secret.schedule.is_some() && secret.schedule_error.is_empty();
@@ -253,6 +255,7 @@ pub fn is_value_stored(view: &ClusterView, secret_id: &str, number: u32) -> bool
     secret.versions.iter().any(|version| version.number == number && has_stored_value(view, version))
 }
 
+/// Whether the managers (or Docker, on a Docker Swarm) still store this version's value.
 fn has_stored_value(view: &ClusterView, version: &Version) -> bool {
     let is_usable = matches!(version.state(), VersionState::Current | VersionState::Superseded);
     let has_data_key = !version.key_check.is_empty();
@@ -275,8 +278,10 @@ pub fn is_grant_delivered(view: &ClusterView, service: &Service, grant: &Grant) 
     })
 }
 
-/// The stable directory in which a service with the files executor keeps its files on the task's node. Returns `None`
-/// for other services, for a task that is not running, and for a node that has no such directory.
+/// The directory on the task's node in which wardroom writes the secrets for programs on the host (the `files`
+/// executor). The path does not change when the task is replaced.
+///
+/// Returns `None` for other kinds of service, for a task that is not running, and for a node without such a directory.
 pub fn service_directory(view: &ClusterView, task: &Task) -> Option<String> {
     let spec = view.services.get(&task.service_id)?.spec.as_ref()?;
     if spec.executor() != Executor::Files || spec.one_off || task.state() != TaskState::Running {
@@ -286,8 +291,8 @@ pub fn service_directory(view: &ClusterView, task: &Task) -> Option<String> {
     Some(path.display().to_string())
 }
 
-/// Whether a version on a Docker Swarm is still in Docker's store. A version that remains only in containers has no
-/// creation time.
+/// Whether a version on a Docker Swarm is still in Docker's secret store. A version that Docker has removed may still
+/// be listed because containers use it, but then it has no creation time.
 pub fn is_stored_by_docker(version: &Version) -> bool {
     version.created_at_ms > 0 && version.state() != VersionState::Destroyed
 }

@@ -11,7 +11,8 @@ pub const KIND_LABEL: &str = "kind";
 /// The label on a source's credentials that holds the address of the source.
 pub const ADDRESS_LABEL: &str = "at";
 
-/// The source and path from which the secret gets its values, or `None` if it does not follow a source.
+/// The settings for getting the secret's values from an external source, such as a path in Vault. Returns `None` if the
+/// secret does not use a source.
 pub fn follow_settings(secret: &Secret) -> Option<&Follow> {
     match secret.schedule.as_ref()?.source.as_ref()? {
         Schedule::Follow(follow) => Some(follow),
@@ -19,7 +20,7 @@ pub fn follow_settings(secret: &Secret) -> Option<&Follow> {
     }
 }
 
-/// The name of the source that the secret follows.
+/// The name of the external source from which the secret gets its values, if it has one.
 pub fn followed_source_name(secret: &Secret) -> Option<&str> {
     follow_settings(secret)?.from.split(':').next()
 }
@@ -33,7 +34,8 @@ pub fn name(credentials: &Secret) -> &str {
 #[derive(Debug)]
 pub struct Source<'a> {
     pub credentials: &'a Secret,
-    /// The checks by all managers since the credentials were stored, oldest first.
+    /// The results of all managers' attempts to reach this source since its current credentials were stored, oldest
+    /// first.
     pub checks: Vec<&'a SourceCheck>,
     /// The leader's status of the source. Only the leader renews credentials, so only it knows when they expire.
     leader_status: Option<&'a SourceStatus>,
@@ -83,7 +85,8 @@ impl<'a> Source<'a> {
         self.label(KIND_LABEL)
     }
 
-    /// Whether the managers log in to this source. A certificate authority and a program need no credentials.
+    /// Whether the managers have to log in to this source. Sources that issue certificates or run a program need no
+    /// login.
     pub fn needs_credentials(&self) -> bool {
         !matches!(self.kind(), "certificate" | "exec")
     }

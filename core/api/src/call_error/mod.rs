@@ -24,7 +24,7 @@ pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it 
 /// Docker's text for an unlock key that is well-formed but wrong.
 pub const WRONG_KEY: &str = "swarm could not be unlocked: invalid key provided";
 
-/// This phrase occurs in every error in which a manager says that it does not know whether a change was made.
+/// A phrase by which we recognize a manager's error that means "your change may or may not have been applied".
 const UNCONFIRMED: &str = "before you repeat it";
 /// The prefix of the error that a manager returns if it stops during a call.
 const MANAGER_STOPPED: &str = "this manager has stopped";
@@ -52,7 +52,8 @@ pub enum CallError {
     ReadTimeout(String),
     /// A change was sent, but the client cannot tell whether it has been applied or will still be applied.
     OutcomeUnknown(String),
-    /// A secret was removed or revoked, but one of its credentials may still work at the other system.
+    /// A secret was removed or revoked, but disabling its database account or key has not succeeded yet, so that may
+    /// still work.
     Unfinished(String),
     /// The connection could not be made.
     #[error(transparent)]
@@ -102,7 +103,8 @@ pub enum CallKind {
 /// The causes that callers treat differently from other errors of the same kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The value or the permission is missing at a source, not in the cluster.
+    /// A "not found" or "permission denied" error came from an external source of values, such as Vault, and not from
+    /// the cluster.
     AtSource,
     SourceNotFound,
     ServiceNotFound,
@@ -203,7 +205,8 @@ impl CallError {
         })
     }
 
-    /// Adapts the error to a call that changes nothing. After a timeout of such a call, the user can simply try again.
+    /// Adjusts the error for a request that changes nothing. A timeout becomes `ReadTimeout`, which tells the user that
+    /// it is safe to try again.
     #[must_use]
     pub fn for_read(self) -> Self {
         match self {
@@ -230,9 +233,10 @@ impl CallError {
         Self::OutcomeUnknown(format!("{cause}; it is unknown whether the change was made"))
     }
 
-    /// Adapts the error to a command that has already made a change with an earlier call. If the cluster has become
-    /// unreachable, the command cannot report the result of that change, so the error becomes
-    /// [`Self::OutcomeUnknown`].
+    /// Adjusts the error for a command that has already changed something with an earlier request.
+    ///
+    /// If the cluster has become unreachable since, the command cannot report how that change went. Such errors become
+    /// [`Self::OutcomeUnknown`], so that the user does not assume that nothing happened.
     #[must_use]
     pub fn after_change(self) -> Self {
         let already_mentions_change = matches!(self, Self::OutcomeUnknown(_) | Self::Unfinished(_));
@@ -303,7 +307,8 @@ impl From<Status> for CallError {
         if let Some(failure) = connect_failure(&status) {
             return Self::Socket(failure.clone());
         }
-        // Only a status that the client's own transport has created has a source. One from the manager has none.
+        // A status has an underlying `source()` error only if our own transport created it. A status that the manager
+        // sent has none.
         let is_from_transport = status.source().is_some();
         let text = status.message().to_owned();
         match status.code() {

@@ -1,7 +1,8 @@
 //! Recognizes the errors about an object that exists, is missing or is in use.
 //!
-//! Managers, a Docker Swarm and the commands use the same wording for these errors, mostly Docker's. An error is
-//! recognized only at the start of a line. If it is embedded in a longer error, the advice for the longer one applies.
+//! Managers, the Docker Swarm adapter and the commands use the same wording for these errors, mostly Docker's. We
+//! recognize one only at the start of a line. If it is quoted inside a longer error, the user should get the advice for
+//! that longer error instead.
 
 use crate::{CONFIG, SOURCE};
 
@@ -67,7 +68,7 @@ pub enum Condition {
     Exists,
     Missing,
     MissingVersion,
-    /// The object is in use. The list contains the services that use it, the secrets of a source, or the members of a
+    /// The object is in use. The list names its users: services for a secret, secrets for a source, or members for a
     /// team.
     UsedBy(Vec<String>),
     /// The secret is still needed, because running updates of these services may be rolled back to it.
@@ -106,8 +107,8 @@ impl Obstacle {
         Some(Self::new(kind, name.trim_matches('\''), condition))
     }
 
-    /// Creates an obstacle with the kind and name that users know. Managers store configs and sources as secrets, so
-    /// their errors call the config `x` "secret config/x".
+    /// Creates an obstacle with the kind and name that the user knows. Managers store configs and sources as secrets
+    /// with a name prefix, so an error about `secret config/x` is really about the config `x`.
     fn new(kind: ObjectKind, name: &str, condition: Condition) -> Self {
         if kind == ObjectKind::Secret {
             if let Some(config_name) = name.strip_prefix(CONFIG) {

@@ -21,7 +21,8 @@ use tower::ServiceExt;
 /// the generated servers pass it as one.
 pub(crate) type Limits = (Option<usize>, Option<usize>);
 
-/// Additional fields of an answer that are already encoded. A handler puts them into the extensions of its response.
+/// Extra protobuf fields for a response, already encoded. A handler puts them into its response's extensions, and we
+/// merge them into the message that is sent.
 #[derive(Clone, Default)]
 pub(crate) struct MoreFields(pub(crate) Vec<u8>);
 
@@ -176,7 +177,8 @@ where
 fn into_single_message_stream(mut answer: Response<Vec<u8>>) -> Response<BoxStream<Bytes>> {
     let more_fields = answer.extensions_mut().remove::<MoreFields>();
     answer.map(|mut message| -> BoxStream<Bytes> {
-        // Protobuf allows fields in any order. The additional fields come first, so that they need not be copied.
+        // Concatenating encoded protobuf messages merges their fields, in any order. The extra fields can be large, so
+        // we append the small message to them instead of copying them.
         if let Some(MoreFields(mut all_fields)) = more_fields {
             all_fields.append(&mut message);
             message = all_fields;

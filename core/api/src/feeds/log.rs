@@ -17,8 +17,8 @@ use crate::v1::{LogLine, LogsRequest};
 /// How long the feed tries to reopen a broken stream before it returns the error.
 const RETRY_LIMIT: Duration = Duration::from_secs(30);
 
-/// Returns the log lines for a request in the order in which they arrive. If the stream breaks, it is resumed only if
-/// the request has `follow` set.
+/// A stream of log lines from the cluster's tasks, in the order in which they arrive. If the request has `follow` set,
+/// the feed reconnects when the stream breaks.
 pub struct LogFeed {
     client: Client,
     request: LogsRequest,
@@ -50,7 +50,8 @@ impl LogFeed {
                 Err(status) => CallError::from(status),
             };
             if let Err(error) = self.reopen(error).await {
-                // If a service or task that has already sent lines is not found, it was removed, and its log has ended.
+                // "Not found" after we have already received lines means that the service or task was removed. That is
+                // the normal end of its log, not an error.
                 let was_removed = error.kind() == CallKind::NotFound && !self.last_lines.is_empty();
                 return if was_removed { None } else { Some(Err(error)) };
             }
@@ -89,8 +90,8 @@ impl LogFeed {
         Err(error)
     }
 
-    /// Returns the request for the lines that have not been received yet. Its answer may repeat some lines, because a
-    /// request has only one start time for all tasks.
+    /// Builds the request with which we resume a broken stream. It has one start time for all tasks, so we use that of
+    /// the task which is furthest behind. `record_if_new` drops the lines that this repeats.
     fn resume_request(&self) -> LogsRequest {
         let mut request = self.request.clone();
         if let Some(oldest_ms) = self.last_lines.values().map(|last| last.at_ms).min() {
@@ -103,6 +104,7 @@ impl LogFeed {
 
 async fn open_stream(client: &Client, request: LogsRequest) -> Result<Streaming<LogLine>, CallError> {
     let mut control = client.control();
-    // The deadline is only for opening the stream. Sent in the metadata, it would make the server end the stream.
+    // We enforce the timeout ourselves, and only for opening the stream. If we set it on the gRPC request, the server
+    // would also cut off the stream when it expires.
     with_timeout(CALL_DEADLINE, control.logs(Request::new(request))).await
 }

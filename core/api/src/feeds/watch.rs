@@ -42,7 +42,8 @@ type Opening = Pin<Box<dyn Future<Output = Result<Streaming<WatchMessage>, CallE
 enum Stage {
     Idle,
     Opening(Opening),
-    /// Opens the second stream, which follows a summary. The caller does not get another `Connected` event for it.
+    /// We have received a summary of the secrets, and are opening a new stream for the changes that follow it. The
+    /// caller does not get a second `Connected` event for that stream.
     Continuing(Opening),
     Open(Box<Streaming<WatchMessage>>),
     Waiting(Pin<Box<Sleep>>),
@@ -132,7 +133,8 @@ impl WatchFeed {
             managers: self.with_managers,
             summary_first: self.summary_first && self.resume_index == 0,
         };
-        // The deadline is only for opening the stream. Sent in the metadata, it would make the server end the stream.
+        // We enforce the timeout ourselves, and only for opening the stream. If we set it on the gRPC request, the
+        // server would also cut off the stream when it expires.
         Box::pin(async move { with_timeout(CALL_DEADLINE, control.watch(Request::new(request))).await })
     }
 
@@ -143,8 +145,10 @@ impl WatchFeed {
         FeedEvent::Lost(reason)
     }
 
-    /// Remembers the index from which a broken stream is resumed. Only messages with objects advance the index, because
-    /// a manager's status may have a higher index than changes that have not arrived yet.
+    /// Remembers the Raft index of `message`, so that we can resume from there if the stream breaks.
+    ///
+    /// Only snapshots and changes advance the index. A manager's status message may carry a higher index than changes
+    /// that we have not received yet, and resuming from it would skip them.
     fn record_progress(&mut self, message: &WatchMessage) {
         self.backoff.reset();
         let is_summary = match &message.body {
@@ -154,7 +158,8 @@ impl WatchFeed {
         };
         self.resume_index = message.index;
         if is_summary {
-            // On this stream, a full snapshot with every secret would follow. Open one that has only changes instead.
+            // After a summary, this stream would go on to send a full snapshot with every secret, which we do not want.
+            // Replace it with a stream that sends only the changes since the summary.
             self.stage = Stage::Continuing(self.open());
         }
     }

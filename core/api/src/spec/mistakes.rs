@@ -26,7 +26,8 @@ pub enum Mistake {
     NotARange { setting: &'static str, text: String },
 }
 
-/// Returns all mistakes in a service's settings. `targets` are the normalized targets of the service's grants.
+/// Returns the settings of a service that would damage a node or break Docker's clients. `targets` are the normalized
+/// file paths of the service's secrets.
 pub fn find_in_service(run: &RunSpec, targets: &[&str]) -> Vec<Mistake> {
     let mut mistakes: Vec<Mistake> = targets.iter().filter_map(|target| find_in_target(run, target, targets)).collect();
     let Some(options) = &run.options else { return mistakes };
@@ -84,7 +85,8 @@ fn check_range(setting: &'static str, text: &str, mistakes: &mut Vec<Mistake>) {
     }
 }
 
-/// Returns a mistake if the target collides with another target of the service, or lies inside one of its mounts.
+/// Returns a mistake if the secret file `target` would have the same path as another of the service's secret files, or
+/// would lie inside one of its mounts.
 fn find_in_target(run: &RunSpec, target: &str, all_targets: &[&str]) -> Option<Mistake> {
     // Relative targets are in `/run/secrets`, so `/var/run/secrets/NAME` is the same path as `NAME`.
     if let Some(name) = name_in_var_run(target)

@@ -29,7 +29,8 @@ impl HasOwner for FileRecord {
     }
 }
 
-/// Secrets are grouped by their name in lower case, so that they can be looked up by name.
+/// A secret has no real owner. We use its lower-case name instead, so that the index by owner doubles as an index by
+/// name.
 impl HasOwner for Secret {
     fn owner(&self) -> String {
         self.name.to_ascii_lowercase()

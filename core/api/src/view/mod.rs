@@ -23,22 +23,24 @@ pub struct ClusterView {
     pub index: u64,
     pub cluster: Option<Cluster>,
     pub nodes: BTreeMap<String, Node>,
-    /// Grouped by name.
+    /// The secrets and configs. The "owner" by which they are indexed is their lower-case name; see `secret_named`.
     pub secrets: Grouped<Secret>,
     /// The credentials of sources. Each is stored as a secret, but users do not manage it as one.
     pub sources: BTreeMap<String, Secret>,
-    /// If the view was built from a summary, this counts the secrets that are missing from `secrets`.
+    /// Counts the secrets that are missing from `secrets`. In a large cluster, a view can be built from a summary,
+    /// which leaves out most secrets.
     pub left_out: SecretsLeftOut,
     pub services: BTreeMap<String, Service>,
-    /// Grouped by service.
+    /// The tasks of all services. `owned_by` finds them by service id.
     pub tasks: Grouped<Task>,
-    /// Grouped by secret.
+    /// The running and finished rotations. `owned_by` finds them by secret id.
     pub rotations: Grouped<Rotation>,
     /// One record for each delivered file, grouped by secret. The id is `node/task/secret/version/target`.
     pub file_records: Grouped<FileRecord>,
     /// The records of copies whose erasure no worker will confirm. They are not included in `file_records`.
     pub unconfirmed_copies: Grouped<FileRecord>,
-    /// The records of values inside the expanded files of templates. They are not included in `file_records`.
+    /// The records of secret values that templates have inserted into their files. They are not included in
+    /// `file_records`.
     pub insertions: Grouped<FileRecord>,
     pub audit: BTreeMap<u64, AuditRecord>,
     pub operators: BTreeMap<String, Operator>,
@@ -157,7 +159,7 @@ impl ClusterView {
         }
     }
 
-    /// Stores the record as an unconfirmed copy, an insertion or an ordinary file record.
+    /// Stores a file record in the map where it belongs: `unconfirmed_copies`, `insertions` or `file_records`.
     fn put_file_record(&mut self, file_record: FileRecord) {
         let id = file_record.id();
         if file_record.never_confirmed {
@@ -235,8 +237,10 @@ impl ClusterView {
         in_view + saturating_usize(self.left_out.current)
     }
 
-    /// Returns the number of these secrets, plus the number of secrets that a summary omits because they have the same
-    /// problem as one of them.
+    /// Counts the secrets in `secret_ids`, plus the omitted secrets that they represent.
+    ///
+    /// In a large cluster, the view may list only a few examples of the secrets with some problem, each with the number
+    /// of omitted secrets that have the same problem.
     pub fn count_with_omitted(&self, secret_ids: &BTreeSet<String>) -> usize {
         let omitted_counts = self.left_out.alike.iter().filter(|(id, _)| secret_ids.contains(*id));
         let omitted: usize = omitted_counts.map(|(_, count)| saturating_usize(*count)).sum();

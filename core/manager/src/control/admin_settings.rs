@@ -1,4 +1,5 @@
-//! Lets only an admin remove what only an admin can set, because nobody else could undo the removal.
+//! Stops other operators from removing settings that only an admin can create, such as a secret's hooks. They would not
+//! be able to undo such a removal.
 
 use wardroom_api::v1;
 use wardroom_state::State;
@@ -11,7 +12,9 @@ use crate::auth::caller::Caller;
 use crate::auth::denial::Denial;
 use crate::auth::member::Member;
 
-/// Refuses an update that takes a hook or a source path from a secret, if the caller could not set it again.
+/// Refuses an update that removes a secret's hook, or stops syncing it from an external source, unless the caller is
+/// also allowed to set that up again.
+///
 /// `new_schedule` is the schedule that the secret will have after the update.
 pub(super) fn check_secret_update(
     state: &State,
@@ -44,7 +47,8 @@ pub(super) fn check_secret_update(
     }
 }
 
-/// Lets only an admin remove a service of the swarm executor, because only an admin can create one.
+/// Refuses to let anyone but an admin remove a service that syncs secrets into a Docker Swarm, because only an admin
+/// can create such a service.
 pub(super) fn check_service_removal(caller: &Caller, spec: &ServiceSpec) -> Result<(), Denial> {
     if spec.run.executor.is_swarm() { check_admin(caller, "remove a service of the swarm executor") } else { Ok(()) }
 }

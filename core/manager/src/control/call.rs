@@ -19,17 +19,20 @@ use crate::wire::error::Failure;
 
 pub(crate) type CallResult<T> = Result<T, Failure>;
 
-/// One call of an operator or a node. It dereferences to the [`Context`] of the manager that handles it.
+/// One API request that is being handled, together with its caller: an operator (a person or a script) or a node.
+///
+/// It dereferences to the [`Context`] of the manager that handles the request.
 pub(crate) struct Call {
     context: Context,
     pub(crate) caller: Caller,
     /// The path of the gRPC method.
     method: &'static str,
-    /// Set if the call is only rehearsed: see [`crate::control::rehearsal`].
+    /// Set if this is a dry run. The handler then reports on this channel what it would have done, instead of doing it.
+    /// See [`crate::control::rehearsal`].
     rehearsal: Option<mpsc::UnboundedSender<RehearsalEnd>>,
 }
 
-/// The point at which the handler of a rehearsed call has stopped.
+/// The point at which a handler was stopped during a dry run (a rehearsal), just before its first side effect.
 pub(super) enum RehearsalEnd {
     /// The handler was about to propose this command.
     Proposes(Box<Command>),
@@ -46,12 +49,13 @@ impl Deref for Call {
 }
 
 impl Call {
-    /// Fails if the caller has been removed, or if the caller's team may not make the request.
+    /// Starts handling `request`. Fails if the caller has been removed from the cluster, or if the rules for the
+    /// caller's team forbid the request.
     pub(crate) fn new<R: RpcRequest>(context: Context, caller: Caller, request: &R) -> Result<Self, Failure> {
         let call = Self { context, caller, method: R::RPC.path(), rehearsal: None };
         let Some(subject) = &call.caller.subject else { return Ok(call) };
-        // The first access check ran before this manager had caught up with the leader, so it may have missed a
-        // removal.
+        // The caller was already authorized when the request arrived. But this manager may have been behind the leader
+        // then, and may not have known yet that the caller was removed. So check again.
         if call.replica.read(|state| state.is_subject_removed(subject)) {
             let caller = call.caller.identity.actor_name();
             return Err(Failure::Denied(format!("Permission denied: {caller} was removed")));
@@ -63,7 +67,8 @@ impl Call {
         }
     }
 
-    /// Returns a copy of this call whose handler stops before it changes anything, and reports that to `sender`.
+    /// Returns a dry-run copy of this call. A handler that is given the copy stops before it changes anything, and
+    /// reports on `sender` what it was about to do.
     pub(super) fn for_rehearsal(&self, sender: mpsc::UnboundedSender<RehearsalEnd>) -> Self {
         Self {
             context: self.context.clone(),
@@ -77,15 +82,16 @@ impl Call {
         self.rehearsal.is_some()
     }
 
-    /// Never returns if the call is a rehearsal, and does nothing otherwise. A handler calls this before it does
-    /// something outside the replicated state, such as sending a test message.
+    /// In a dry run, stops the handler here by never returning. Otherwise does nothing.
+    ///
+    /// A handler calls this before any side effect outside the replicated state, such as sending a test message.
     pub(crate) async fn stop_if_rehearsal(&self) {
         if let Some(sender) = &self.rehearsal {
             stop_handler::<()>(sender, RehearsalEnd::ActsOutside).await;
         }
     }
 
-    /// Proposes a command in the caller's name. In a rehearsal, reports the command instead and never returns.
+    /// Proposes a Raft command on behalf of the caller. In a dry run, this only reports the command and never returns.
     pub(crate) async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
         if let Some(sender) = &self.rehearsal {
             return stop_handler(sender, RehearsalEnd::Proposes(Box::new(command))).await;
@@ -93,8 +99,8 @@ impl Call {
         self.proposer.propose(self.caller.actor(), command).await
     }
 
-    /// Proposes the commands in order, as one change. Returns the index of the change, or the state's index if there
-    /// are no commands.
+    /// Proposes the commands in order, as a single Raft entry if the cluster's format allows that. Returns the Raft
+    /// index of the last entry, or the current index if `commands` is empty.
     pub(crate) async fn propose_all(&self, mut commands: Vec<Command>) -> Result<u64, Failure> {
         if commands.len() > 1 && self.replica.read(State::has_format_4) {
             commands = vec![Command::All(commands)];
@@ -120,8 +126,10 @@ impl Call {
         Ok(self.propose(Command::NoteAccess { action, object, detail }).await?.index)
     }
 
-    /// Builds a plan from the current state. `basis` identifies the plan that the caller has confirmed, and is empty if
-    /// there is none. Fails with a conflict if the new plan has another basis.
+    /// Builds a plan, the preview of what a change will do, from the current state.
+    ///
+    /// `basis` is the fingerprint of the plan that the user has confirmed, or empty if the user confirmed none. If the
+    /// new plan has a different fingerprint, the cluster has changed in between, and this fails with a conflict.
     pub(crate) fn make_plan(
         &self,
         basis: &str,
@@ -140,8 +148,10 @@ impl Call {
         ))
     }
 
-    /// Proposes the commands of a plan, and returns the index of the change. With `plan_only`, only checks that the
-    /// state would accept them, and returns the index at which the plan was made.
+    /// Proposes the commands that implement `plan`, and returns the Raft index of the change.
+    ///
+    /// With `plan_only`, nothing is proposed. We only check that the commands would be accepted, and return the index
+    /// at which the plan was made.
     pub(crate) async fn carry_out(&self, plan: &Plan, plan_only: bool, commands: Vec<Command>) -> Result<u64, Failure> {
         if plan_only {
             self.rehearse(plan, commands)?;
@@ -151,8 +161,8 @@ impl Call {
         self.propose_all(commands).await
     }
 
-    /// Applies the commands of a plan to a copy of the state, so that the plan fails whenever the real change would. A
-    /// blocked plan is skipped, because it already says why it cannot run.
+    /// Tries the commands on a copy of the state, so that a preview fails with the same error as the real change would.
+    /// Does nothing if the plan is blocked, because such a plan already says why it cannot run.
     pub(crate) fn rehearse(&self, plan: &Plan, commands: Vec<Command>) -> Result<(), Failure> {
         if !plan.proto.runnable {
             return Ok(());
@@ -163,8 +173,8 @@ impl Call {
 
     /// Applies the caller's command to a copy of the state.
     pub(crate) fn apply_to_copy(&self, state_copy: &mut State, command: Command) -> Result<(), Failure> {
-        // Take the time from the real state. If the cluster clock saw the copy, which is ahead, it would then conclude
-        // that the real state had been set back.
+        // `now_ms` reads the time through the real state, and must not be given the copy. The copy gets ahead of the
+        // real state, so the cluster clock would afterwards think that the real state had been set back.
         let proposal = Proposal { at_ms: self.now_ms(), actor: self.caller.actor(), command };
         state_copy.apply(state_copy.index() + 1, &proposal)?;
         Ok(())
@@ -177,7 +187,8 @@ impl Call {
         Failure::Denied(reason)
     }
 
-    /// Records in the audit log that the caller was refused access, whatever kind of error the caller gets.
+    /// Records in the audit log that the caller was refused access. Unlike `deny`, this leaves the choice of error to
+    /// the handler.
     pub(crate) fn record_refusal(&self, reason: &str) {
         self.tables.denied_calls.record(&self.caller, self.method, reason, 1);
     }
@@ -202,9 +213,10 @@ where
     }
 }
 
-/// Tells the rehearsal where the handler has stopped. Never returns: the rehearsal drops the handler's future.
+/// Ends a dry run by reporting where the handler has stopped. This never returns: the code that started the dry run
+/// receives the report and drops the handler's future.
 async fn stop_handler<T>(sender: &mpsc::UnboundedSender<RehearsalEnd>, end: RehearsalEnd) -> T {
-    // The receiver is dropped only together with the handler.
+    // Sending cannot fail in practice, because the receiver lives as long as this handler.
     let _ = sender.send(end);
     std::future::pending().await
 }

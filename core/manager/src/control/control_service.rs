@@ -31,7 +31,8 @@ pub(super) struct ControlHandler {
 }
 
 /// Implements gRPC methods by passing their handlers to [`forward::write`]. This covers writes, and reads that are
-/// recorded in the audit log. A check that follows `after` runs first, on the manager that was called.
+/// recorded in the audit log. An entry may end with `after CHECK`. That check runs before the handler, on the manager
+/// that the client has called.
 ///
 /// The signatures are those that `async_trait` generates, because it cannot expand a macro inside the `impl`.
 macro_rules! handlers {
@@ -41,8 +42,8 @@ macro_rules! handlers {
             's: 'a,
             Self: 'a,
         {
-            // The inner function has none of the lifetime bounds above, so the compiler can reuse its proofs that types
-            // are `Send`. See `crate::opaque`.
+            // This inner function exists to save compile time. It has none of the lifetime bounds above, so the
+            // compiler can cache its proofs that types are `Send`. See `crate::opaque`.
             fn handle(context: &Context, request: Request<v1::$request>) -> BoxFuture<'_, RpcResult<v1::$request>> {
                 $(
                     let check: fn(&Context, &v1::$request) -> Result<(), Failure> = $check;
@@ -59,8 +60,8 @@ macro_rules! handlers {
 
 type RpcResult<M> = Result<Response<<M as Method>::Answer>, Status>;
 
-/// Refuses `on-change=auto` while a manager is too old for it. The manager that was called checks this, because an
-/// older leader would accept the grants.
+/// Refuses grants with `on-change=auto` while any manager is too old to support that setting. This must run before the
+/// request is forwarded, because an old leader would accept the grants without complaint.
 fn check_on_change<'a>(context: &Context, grants: impl IntoIterator<Item = &'a v1::Grant>) -> Result<(), Failure> {
     context.replica.read(|state| wire::check_on_change(state, grants))
 }
@@ -119,8 +120,9 @@ impl Control for ControlHandler {
         &self,
         request: Request<v1::CreateSecretRequest>,
     ) -> Result<Response<v1::CreateSecretResponse>, Status> {
-        // A source may create credentials for the value. So if the request has a source, this manager must catch up
-        // first, to be sure that the name is unused.
+        // Asking an external source for a value may create credentials there, which would be left behind if the
+        // secret's name turned out to be taken. So in that case this manager first catches up with the leader, to check
+        // the name against the latest state.
         if secrets::needs_source(request.get_ref()) {
             forward::write(&self.context, request, secrets::create).await
         } else {
@@ -210,13 +212,14 @@ impl Control for ControlHandler {
         request: Request<v1::GetJoinTokenRequest>,
     ) -> Result<Response<v1::JoinTokenResponse>, Status> {
         let mut response = forward::write(&self.context, request, join_tokens::show).await?;
-        // Return the address of the manager that was called, so that nodes join there whichever manager leads.
+        // Tell new nodes to join at this manager's address, even if the leader has handled the request.
         response.get_mut().address.clone_from(&self.context.config.advertise);
         Ok(response)
     }
 
     async fn step_down(&self, request: Request<v1::StepDownRequest>) -> Result<Response<v1::StepDownResponse>, Status> {
-        // The leader answers after its successor has taken over and has recorded that.
+        // The old leader answers only after its successor has taken over and the handover is in the audit log. So we
+        // must keep waiting for the answer after the leader has changed, hence the long `CALL_DEADLINE`.
         forward::write_on_leader(&self.context, request, CALL_DEADLINE, nodes::step_down).await
     }
 

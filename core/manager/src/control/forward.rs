@@ -38,9 +38,10 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a read waits for a leader before it fails. This is longer than an election takes, because a manager that
 /// has just started or has just lost its leader has to wait for one.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long this manager may take to catch up with the leader, before the whole call is forwarded.
+/// How long this manager tries to catch up with the leader's log before a write. If that takes longer, it forwards the
+/// whole request to the leader instead of handling it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to wait for a leader's answer after another manager has taken over.
+/// How long we keep waiting for the answer to a forwarded request after the leader that received it has been replaced.
 pub(super) const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs the handler of a write on this manager if possible. Otherwise forwards the whole call to the leader.
@@ -57,7 +58,8 @@ where
     if caller.forwarded || !can_handle_write(context).await {
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
     }
-    // Fail early without a leader, so that the error is the same on every path.
+    // If there is no leader, fail now with the same error that `write_on_leader` would return. We do not need the
+    // result.
     find_leader(context, caller.forwarded).await?;
     if context.proposer.catch_up(CATCH_UP_TIMEOUT).await.is_err() {
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
@@ -88,7 +90,8 @@ where
 {
     let caller = Caller::from_request(&request);
     let leadership = context.leadership.borrow().clone();
-    // If this possibly outdated state denies a team member's request, `write` decides again after catching up.
+    // Our state may be outdated here, so a denial by the team rules is not final. We fall back to `write`, which
+    // catches up and checks again.
     let is_allowed = context.replica.read(|state| team_rules::check(state, &caller, request.get_ref()).is_ok());
     let skips_catch_up = is_allowed
         && !caller.forwarded
@@ -98,8 +101,8 @@ where
         let fast_context =
             Context { proposer: context.proposer.without_catch_up(leadership.term, &caller), ..context.clone() };
         let message = request.get_ref().clone();
-        // The original request is kept for a second attempt. It must not hold plaintext while the first attempt waits
-        // for a quorum.
+        // We keep the original request in case we need a second attempt. Encrypt the secret values in it, so that no
+        // plaintext stays in memory while the first attempt waits for a quorum.
         encrypt_plaintext(context, request.get_mut());
         match handler(Call::new(fast_context, caller, &message)?, message).await {
             // An outdated state may have caused this error, so try again the usual way.
@@ -110,17 +113,20 @@ where
     write(context, request, handler).await
 }
 
-/// Whether this manager is a follower in contact with the leader, or a leader that has applied all committed entries.
+/// Whether this manager's state is fresh enough to try a write without catching up first. A follower must have been in
+/// recent contact with the leader. A leader must have applied all committed entries, and waits briefly for that.
 async fn may_skip_catch_up(context: &Context, leadership: &Leadership) -> bool {
     if !leadership.leads_here {
         return context.proposer.other_leader().is_some() && context.proposer.has_recently_caught_up(leadership.term);
     }
-    // The wait has a limit, because a leader whose disk hangs applies nothing, and another manager will take over.
+    // Limit the wait. If this leader's disk hangs, it will never apply the entries, and another manager will take over.
     matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, context.consensus.wait_for_committed_entries()).await, Ok(Ok(())))
 }
 
-/// Whether this manager can handle a write: every manager must accept forwarded proposals, and this one must have disk
-/// space to follow the log.
+/// Whether this manager can run a write's handler itself, instead of forwarding the whole request to the leader.
+///
+/// All managers must be new enough to accept forwarded proposals (format 4), and this manager needs enough disk space
+/// to keep up with the log.
 async fn can_handle_write(context: &Context) -> bool {
     context.replica.read(State::has_format_4) && context.consensus.log.check_space(0).await == DiskSpace::Enough
 }
@@ -199,7 +205,8 @@ where
     loop {
         let Some(leader) = find_leader(context, caller.forwarded).await? else { return Ok(None) };
         let (connection, attempt) = context.channels.start_attempt(&leader, Lane::Bulk);
-        // The deadline applies only until the stream opens. As metadata of the call, it would end the stream.
+        // We enforce the deadline ourselves, and only until the stream opens. If we set it on the gRPC request, it
+        // would also cut off the stream later.
         let mut request = caller.add_forwarding_headers(Request::new(message.clone()));
         encrypt_plaintext(context, request.get_mut());
         let result = tokio::time::timeout_at(deadline, open(channel::control(connection), request)).await;
@@ -209,7 +216,7 @@ where
         attempt.mark_answered();
         match response {
             Ok(stream) => return Ok(Some(stream.into_inner().boxed())),
-            // That manager no longer leads. Find the new leader and ask again.
+            // The manager that we asked is unreachable or no longer the leader. Look up the leader again and retry.
             Err(status) if is_safe_to_retry(&status) && Instant::now() + RETRY_PAUSE < deadline => {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
@@ -307,8 +314,8 @@ async fn find_leader(context: &Context, is_forwarded: bool) -> Result<Option<Pee
     }
 }
 
-/// Waits until a manager other than `old_leader` leads, and then for `grace_period`. After that, no answer from
-/// `old_leader` is expected any more.
+/// Completes `grace_period` after another manager has replaced `old_leader`. Callers use this to stop waiting for an
+/// answer from the old leader.
 async fn wait_until_replaced(context: &Context, old_leader: &Peer, grace_period: Duration) {
     let mut updates = context.leadership.clone();
     let new_leader = updates.wait_for(|leadership| leadership.leader.as_ref().is_some_and(|peer| peer != old_leader));
@@ -318,7 +325,8 @@ async fn wait_until_replaced(context: &Context, old_leader: &Peer, grace_period:
     tokio::time::sleep(grace_period).await;
 }
 
-/// Whether the change was certainly not made, because the manager is not the leader or could not be reached.
+/// Whether a request that failed with `status` certainly changed nothing, so that we can send it again. That is the
+/// case if the receiver was not the leader, or if the request was never sent.
 fn is_safe_to_retry(status: &Status) -> bool {
     status.metadata().contains_key(LEADER) || is_not_leader(status) || was_never_sent(status)
 }

@@ -13,7 +13,7 @@ use crate::net::trust;
 use crate::root_ca::{self, RootError};
 use crate::wire::error::Failure;
 
-/// The cluster's current root, ready to issue certificates.
+/// The cluster's current root CA with its private key decrypted, ready to sign certificates.
 pub(super) struct Issuer {
     pub(super) cluster: Cluster,
     pub(super) root: Root,
@@ -42,7 +42,8 @@ impl Issuer {
         lifetime: Option<Duration>,
     ) -> Result<(String, Certificate), Failure> {
         let requested_lifetime = lifetime.unwrap_or(Duration::from_millis(self.cluster.certificate_lifetime_ms));
-        // A certificate must be valid for at least an hour. To make one expire sooner, its start is backdated.
+        // The CA refuses to issue a certificate that is valid for less than an hour. If a shorter one is needed, we
+        // move its start into the past, so that it still expires at the requested time.
         let lifetime = requested_lifetime.max(Duration::from_millis(CERTIFICATE_LIFETIME_MIN_MS));
         let backdate_ms = u64::try_from(lifetime.saturating_sub(requested_lifetime).as_millis()).unwrap_or(0);
         let now_ms = self.now_ms.saturating_sub_unsigned(backdate_ms);
@@ -98,8 +99,10 @@ pub(super) fn node_certificate_role(role: NodeRole) -> Role {
     }
 }
 
-/// Returns the addresses of the managers' TLS ports for the node or operator `recipient_id`. The leader's address comes
-/// first, or that of this manager if there is no other leader. A recipient that is a manager is left out of the rest.
+/// The addresses at which the node or operator `recipient_id` can reach the managers.
+///
+/// The leader's address comes first. If there is no leader, or the recipient is the leader, this manager's address
+/// comes first instead. The other managers follow, except for the recipient itself.
 pub(super) fn manager_addresses(context: &Context, recipient_id: &str) -> Vec<String> {
     let leader = context.leadership.borrow().leader.clone();
     let first = match leader {
@@ -118,7 +121,8 @@ pub(super) fn manager_addresses(context: &Context, recipient_id: &str) -> Vec<St
     std::iter::once(first).chain(others).collect()
 }
 
-/// Checks an address of the form `host:port`. An empty host is replaced by the caller's.
+/// Validates a `host:port` address and returns it. If only `:port` is given, the host that the request came from is
+/// filled in.
 pub(super) fn complete_address(requested: &str, caller_host: &str) -> Result<String, Failure> {
     let address = match requested.strip_prefix(':') {
         Some(port) if caller_host.contains(':') => format!("[{caller_host}]:{port}"),

@@ -1,7 +1,8 @@
 //! Lists objects by kind and reference, filtered by name, service, secret or node.
 //!
-//! References are resolved in the same order as in Docker. A page begins after the name or id of the last object of the
-//! previous one, so changes in between neither repeat nor skip other objects.
+//! References (names or ids) are resolved in the same order as in Docker. A page starts after the name or id of the
+//! previous page's last object. So if objects are added or removed between two requests, no other object is repeated or
+//! skipped.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -61,8 +62,10 @@ pub(crate) fn list(
     Ok(list)
 }
 
-/// Adds the older audit records of changes, which the state keeps in a separate hash chain. The cluster object comes
-/// first, because it has the hashes with which the client verifies both chains at the same index.
+/// Adds the old audit records about changes, which outlive the main audit log in a hash chain of their own.
+///
+/// The cluster object is added first. It contains the hashes that the client needs to verify both chains against the
+/// same state.
 fn add_earlier_changes(state: &State, after_sequence: u64, filter: &ListFilter, list: &mut EncodedList) {
     for cluster in wire::objects_of_kind(state, v1::Kind::Cluster, 0) {
         list.push(&cluster);

@@ -1,8 +1,8 @@
 //! Serves the calls of operators and nodes: validates, plans, encrypts and proposes.
 //!
-//! `control_service` passes each call to the directory for its kind of object. Writes go through `forward`, so that
-//! every manager accepts them. `plan/` previews them, and `rehearsal` tries them on a copy of the state. `list` and
-//! `watch` answer reads from this manager's replica.
+//! `control_service` passes each API request to the module for its kind of object. Writes go through `forward`, so that
+//! any manager can accept them. `plan/` previews changes, and `rehearsal` does dry runs on a copy of the state. `list`
+//! and `watch` answer reads from this manager's copy of the replicated state.
 
 mod admin_settings;
 mod call;
@@ -35,19 +35,19 @@ use crate::context::Context;
 /// Largest request, in bytes, to join or to renew a certificate.
 const JOIN_BYTES_MAX: usize = 16 * 1024;
 
-/// The service for operators.
+/// Creates the gRPC service that operators (people and scripts) use to manage the cluster.
 pub(crate) fn service(context: &Context) -> ControlServer<impl Control> {
     ControlServer::new(ControlHandler { context: context.clone() })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(WATCH_BYTES_MAX)
 }
 
-/// The service for machines that want to join.
+/// Creates the gRPC service through which machines join the cluster.
 pub(crate) fn join_service(context: &Context) -> JoinServer<impl Join> {
     JoinServer::new(JoinHandler { context: context.clone() }).max_decoding_message_size(JOIN_BYTES_MAX)
 }
 
-/// The service for nodes that renew their certificates, or leave.
+/// Creates the gRPC service through which nodes renew their certificates or leave the cluster.
 pub(crate) fn ca_service(context: &Context) -> CaServer<impl Ca> {
     CaServer::new(CaHandler { context: context.clone() }).max_decoding_message_size(JOIN_BYTES_MAX)
 }

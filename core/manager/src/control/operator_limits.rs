@@ -1,9 +1,10 @@
-//! Keeps programs of operators away from managers.
+//! Stops users with the operator role from running their programs on managers.
 //!
-//! A process runs as the user of the daemon, which is usually root. On a manager it could use the local socket and read
-//! the manager's keys, so every operator would be an administrator. The same is true for containers with access to
-//! their machine. So services of operators run such programs on workers only, unless an administrator has allowed it. A
-//! config can be such a program, so operators do not change the configs of services that may run one on a manager.
+//! A task's process runs as the daemon's user, which is usually root. On a manager, it could use the local socket and
+//! read the manager's keys, so anyone who can create a service would in effect be an admin. The same is true for
+//! containers with access to their host. We therefore restrict such services to workers, unless an admin has allowed
+//! them on managers. A config can be a script, so operators also may not change the configs of services that may run
+//! such a program on a manager.
 //!
 //! The members of a team have narrower limits, which `teams::service_limits` checks first.
 
@@ -31,8 +32,8 @@ pub(super) fn restrict(call: &Call, spec: ServiceSpec, before: Option<&ServiceSp
     result.map_err(|reason| call.deny(reason))
 }
 
-/// Refuses a member's rollback to a spec that the member could not set, such as one with a secret that an admin has
-/// taken away.
+/// Refuses to roll a service back to a spec that the caller would not be allowed to set directly. For example, a team
+/// member must not get back a secret that an admin has taken away from the service.
 pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &ServiceSpec) -> Result<(), Failure> {
     let result = call.replica.read(|state| {
         check_swarm_executor(&call.caller, previous, Some(current))?;
@@ -96,8 +97,10 @@ fn config_grants<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<I
     spec.grants.iter().filter(|grant| state.secret_name(&grant.secret).starts_with(CONFIG_PREFIX))
 }
 
-/// Adds a constraint to the spec if it could control a machine that the caller must not control. Fails if that
-/// constraint leaves the service without a node. `before` is the service's current spec.
+/// Keeps a service off machines that the caller must not take over, by adding a placement constraint if needed.
+///
+/// For example, an operator's service that runs a host process is restricted to workers. Fails if the constraint leaves
+/// no node for the service. `before` is the service's current spec, if it exists.
 pub(super) fn restrict_spec(
     state: &State,
     caller: &Caller,
@@ -106,7 +109,8 @@ pub(super) fn restrict_spec(
 ) -> Result<ServiceSpec, Denial> {
     check_swarm_executor(caller, &spec, before)?;
     if let Some(member) = Member::for_caller(state, caller) {
-        // A team's own nodes are never managers, so the limits for members include those for operators.
+        // Team members are confined to their team's nodes, which are never managers. So the check for managers below is
+        // not needed for them.
         return service_limits::restrict_spec(member, spec, before);
     }
     let needs_constraint =
@@ -131,8 +135,8 @@ fn is_for_workers_only(spec: &ServiceSpec) -> bool {
     spec.constraints.iter().any(Constraint::is_for_workers)
 }
 
-/// Whether the service already runs the same program with the same configs, and may do so on managers. An admin or an
-/// earlier release has then allowed that.
+/// Whether an update keeps the same program and configs in a service that was already allowed on managers. An admin or
+/// an earlier release must have allowed that, so the update need not be restricted to workers.
 fn was_allowed_on_managers(state: &State, before: &ServiceSpec, after: &ServiceSpec) -> bool {
     service_limits::runs_the_same(&before.run, &after.run)
         && config_grants(state, before).eq(config_grants(state, after))

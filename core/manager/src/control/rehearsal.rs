@@ -1,7 +1,7 @@
-//! Rehearses calls for a plan, so that it fails exactly as its command would.
+//! Does dry runs (rehearsals) of API requests, so that the preview of a command fails exactly as the command would.
 //!
-//! The call's own handler runs with the caller's rights until it proposes its change or would act outside the state,
-//! and is dropped there. The change is applied to a copy of the state, which all calls of one rehearsal share.
+//! The request's real handler runs with the caller's rights. We stop it just before it would propose a change or cause
+//! any other side effect. The change is then applied to a copy of the state, which all requests of one dry run share.
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -21,7 +21,8 @@ use crate::control::secrets::{self, rotations};
 use crate::control::{forward, operators, services, teams};
 use crate::wire::error::Failure;
 
-/// Rehearses the calls in order, and fails with the first refusal. The response says whether all were fully checked.
+/// Does a dry run of the given API requests in order, and fails with the first error. The response says whether every
+/// request could be checked completely.
 pub(super) async fn rehearse(
     context: &Context,
     caller: Caller,
@@ -39,13 +40,14 @@ pub(super) async fn rehearse(
 struct Rehearsal<'a> {
     context: &'a Context,
     caller: Caller,
-    /// A copy of the state with the changes of the calls so far. It is created on first use, because that needs a
-    /// leader, and some calls work without one.
+    /// A copy of the state, with the changes of the requests so far applied to it. It is created on first use, because
+    /// getting an up-to-date state needs a leader, and some requests can be checked without one.
     state_copy: Option<State>,
 }
 
 impl Rehearsal<'_> {
-    /// Rehearses one call. Returns whether everything that could refuse the call has been checked.
+    /// Does a dry run of one request, and fails if the real request would be refused. Returns true if all checks have
+    /// run, and false if some cannot run without side effects.
     async fn rehearse_call(&mut self, call: &v1::RehearsedCall) -> Result<bool, Status> {
         let Some(rpc) = call.rpc() else { return Ok(false) };
         if let Err(denial) = authorize::check(rpc.path(), &self.caller) {
@@ -53,7 +55,8 @@ impl Rehearsal<'_> {
             self.context.tables.denied_calls.record(&self.caller, rpc.path(), &reason, 1);
             return Err(Status::permission_denied(reason));
         }
-        // A handler belongs here only if it changes nothing before `Call::propose` or `Call::stop_if_rehearsal`.
+        // Only add a handler to this list if it has no side effects before it calls `Call::propose` or
+        // `Call::stop_if_rehearsal`. The dry run stops it at those calls and no earlier.
         match rpc {
             Rpc::AddOperator => self.run(call, operators::add).await,
             Rpc::AddReceiver => self.run(call, receivers::add).await,
@@ -88,7 +91,8 @@ impl Rehearsal<'_> {
         }
     }
 
-    /// Decodes the request of a call and rehearses its handler. Returns whether the call was fully checked.
+    /// Decodes one request and does a dry run of its `handler`. Returns true if all of the handler's checks have run,
+    /// and false if it had to be stopped earlier.
     fn run<'a, R, H, A>(
         &'a mut self,
         call: &'a v1::RehearsedCall,
@@ -112,8 +116,10 @@ impl Rehearsal<'_> {
     }
 }
 
-/// Runs a handler until it returns or stops, and applies the command that it would propose to the copy of the state.
-/// Returns whether the call was fully checked.
+/// Runs a handler in a dry run until it returns or reaches its first side effect. If that is a proposal, the command is
+/// applied to `state_copy`.
+///
+/// Returns false if the handler was about to act outside the cluster, so that its remaining checks could not run.
 async fn run_until_stopped(
     call: &Call,
     handler_future: BoxFuture<'static, CallResult<()>>,
@@ -131,7 +137,8 @@ async fn run_until_stopped(
     }
 }
 
-/// Stands in for a handler that cannot be rehearsed, so that only the caller's rights and the quorum are checked.
+/// The dry-run substitute for a handler that cannot be run safely. It stops at once, so that only the caller's rights
+/// and the quorum are checked.
 async fn without_handler<R: Send>(call: Call, _: R) -> CallResult<()> {
     call.stop_if_rehearsal().await;
     Ok(())

@@ -23,7 +23,8 @@ use crate::wire;
 
 /// Number of audit records in a snapshot. Clients read older ones with `List`.
 const AUDIT_IN_SNAPSHOT: u64 = 1_000;
-/// With at least this many secrets, a summary reaches the client noticeably sooner than the full snapshot.
+/// The number of secrets from which we treat a snapshot as large. A client can then get a short summary first, and the
+/// full snapshot is built on a blocking thread.
 const MANY_SECRETS: usize = if cfg!(test) { 50 } else { 5_000 };
 /// The delay between the summary and the full snapshot. It gives a client that needs only the summary time to
 /// disconnect.
@@ -35,9 +36,11 @@ pub(crate) struct Watcher {
     caller: Caller,
     applied_index: watch::Receiver<Option<u64>>,
     kinds: Kinds,
-    /// The last index that the client has received. `None` before its snapshot.
+    /// The Raft index up to which the client has received changes, or `None` if it has not received its first snapshot
+    /// yet.
     cursor: Option<u64>,
-    /// Set while the client is waiting for the summary that it has asked for. The summary depends on the cluster time.
+    /// Set if the client has asked for a summary of the secrets and has not received it yet. Building the summary needs
+    /// this clock.
     summary_clock: Option<ClusterTime>,
     /// Whether the client has received the summary, but not yet the full snapshot.
     has_only_summary: bool,
@@ -55,8 +58,8 @@ impl Watcher {
         request: &v1::WatchRequest,
         managers: Option<watch::Receiver<StatusTable>>,
     ) -> Self {
-        // A client cannot resume from an index that this manager has not reached. Such an index comes from another
-        // cluster, or from a log that was lost.
+        // If the client wants to resume from an index that this manager has not reached, send it a new snapshot
+        // instead. That index may come from another cluster, or from a log that was lost.
         let can_resume = request.resume_index != 0 && request.resume_index <= replica.index();
         Self {
             applied_index: replica.subscribe_index(),
@@ -126,7 +129,8 @@ impl Watcher {
         }
     }
 
-    /// Returns the summary once, if the client has asked for one and there are enough secrets to make it worthwhile.
+    /// Builds the summary message if the client has asked for one and there are enough secrets to make it worthwhile.
+    /// Only the first call can return a message.
     fn take_summary(&mut self) -> Option<v1::WatchMessage> {
         let clock = self.summary_clock.take()?;
         self.replica.read(|state| {
@@ -156,8 +160,8 @@ impl Watcher {
     }
 }
 
-/// A copy of a state that is too large to convert while the state is locked. It is converted on a blocking thread
-/// instead, so that neither new entries nor other clients have to wait.
+/// A copy of the cluster state that is too large to turn into a snapshot message while we hold the state's lock. We
+/// convert the copy on a blocking thread instead, so that neither Raft nor other clients have to wait.
 struct TooLargeToConvert(Box<State>);
 
 /// The kinds of objects that a client wants.
@@ -168,7 +172,8 @@ struct Kinds {
 }
 
 impl Kinds {
-    /// Converts the events that concern the requested kinds. The message has no body if there are none.
+    /// Builds a watch message from those state `events` that concern the kinds of objects that the client wants. If
+    /// there are none, the message has no body.
     fn changes_message(&self, state: &State, events: &[Event]) -> v1::WatchMessage {
         let mut changes = wire::changes_to_proto(state, events);
         changes.retain(|change| self.includes_change(change));

@@ -41,8 +41,8 @@ pub(super) fn credentials_of_removed_secrets(state: &State) -> Vec<v1::Credentia
     state.credentials_of_removed_secrets().map(|(key, stored)| credential_to_proto(state, key, stored)).collect()
 }
 
-/// Explains one reason why the credential in a secret's version must keep working: what uses it, how that use will end,
-/// and which command helps.
+/// Describes one reason why an old database account or key cannot be disabled yet. The description says what still uses
+/// it, how that use will end, and which command helps.
 pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind) -> v1::CredentialUse {
     use CredentialUseEnd::{ByPerson, NextRotation, Soon, Timed};
     let list_holders = format!("secret holders {secret}");
@@ -85,8 +85,8 @@ pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind)
         Use::Connections { program, until_ms } => {
             let until = time::day_and_minute(*until_ms);
             let text = format!("{} has not restarted, so it may use the account until {until} UTC", program.service);
-            // If the program's owner has to restart it, wardroom cannot see that. The owner revokes the version
-            // instead.
+            // If wardroom cannot restart the program, it also cannot tell when its owner has done so. We therefore
+            // suggest revoking the version, which the owner can do after the restart.
             let command = restart_command(program).unwrap_or_else(|| format!("secret revoke {secret}@{version}"));
             credential_use(Timed, text, &command)
         }

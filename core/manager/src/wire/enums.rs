@@ -97,7 +97,8 @@ pub(crate) fn executor_to_proto(executor: &Executor) -> v1::Executor {
     }
 }
 
-/// Also returns the name of the signal, which is empty for all other settings.
+/// Converts a grant's `on-change` setting to the API's enum and a signal name. The name is empty unless the setting is
+/// `Signal`.
 pub(super) fn on_change_to_proto(on_change: &OnChange) -> (v1::OnChange, String) {
     match on_change {
         OnChange::Swap => (v1::OnChange::Swap, String::new()),

@@ -50,7 +50,8 @@ impl Hours {
         Ok(Self { days: parse_days(&days.to_lowercase()).ok_or(HoursError::Form)?, from, until, zone })
     }
 
-    /// Whether a time is within the hours. If `until` is not later than `from`, the span continues into the next day.
+    /// Whether the time `at_ms` falls within these weekly hours. A range such as `22:00-06:00`, whose end is not after
+    /// its start, continues into the next day.
     pub(crate) fn contain(&self, at_ms: i64) -> bool {
         let Ok(at) = Timestamp::from_millisecond(at_ms) else { return true };
         let at = self.zone.to_datetime(at);
@@ -69,7 +70,8 @@ impl Hours {
             return Some(at_ms);
         }
         let today = self.zone.to_datetime(Timestamp::from_millisecond(at_ms).ok()?).date();
-        // Search two weeks, because the change to daylight saving time can skip the hours in one of them.
+        // Search two weeks instead of one. On the day when daylight saving time begins, the hours may not exist on the
+        // clock.
         for day in today.series(jiff::Span::new().days(1)).take(15) {
             let begin_ms = self.zone.to_timestamp(day.to_datetime(self.from)).ok()?.as_millisecond();
             if begin_ms >= at_ms && self.contain(begin_ms) {
@@ -80,8 +82,10 @@ impl Hours {
     }
 }
 
-/// Returns when the secret's schedule creates the next value. A rotation that is due outside the secret's hours waits
-/// for them, but only until the value is close to its expiry.
+/// When the secret's next scheduled rotation will start, or `None` if the secret is not rotated by age.
+///
+/// If the secret may only be rotated during certain hours, the rotation is postponed until those hours. But it is not
+/// postponed past the point at which the current value is about to expire.
 pub(crate) fn rotation_time_ms(state: &State, secret: &Secret, now_ms: i64) -> Option<i64> {
     let due_ms = state.renewal_due_ms(secret)?;
     let Some(Ok(hours)) = state.rotate_hours(&secret.id).map(Hours::parse) else { return Some(due_ms) };

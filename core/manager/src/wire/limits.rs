@@ -14,17 +14,19 @@ const TARGET_BYTES_MAX: usize = 255;
 /// Total size of the labels of one object, keys and values, in bytes.
 const LABELS_BYTES_MAX: usize = 64 * 1024;
 const LABELS_MAX: usize = 1_000;
-/// Total size of a command's arguments with one byte between them. Linux has the same limit for a single argument.
+/// The maximum total size of a command line, counting one separator byte per argument. Linux has the same limit for a
+/// single argument.
 const COMMAND_BYTES_MAX: usize = 128 * 1024;
-/// Total size of a run spec. The limit is low because one update may contain several specs, and each service keeps the
-/// old specs that its tasks still use.
+/// The maximum encoded size of a service's run spec. It is low because one Raft entry may contain several specs, and
+/// because each service also keeps the old specs that its tasks still use.
 const RUN_BYTES_MAX: usize = 192 * 1024;
 const GRANTS_MAX: usize = 1_000;
 const CONSTRAINTS_MAX: usize = 100;
-/// Maximum number of task reports, and also of receipts, in one report. A worker sends more of them in the next report.
+/// The maximum length of each list (task states, delivery receipts, read receipts) in one report from a worker. A
+/// worker that has more to report sends the rest in its next report.
 pub(crate) const REPORT_ITEMS_MAX: usize = 2_000;
-/// Maximum number of task reports, and also of receipts, in an inventory. It is higher, because an inventory must be
-/// complete in one message.
+/// The maximum length of each list in an inventory, the report in which a worker lists all its tasks and files. It is
+/// higher than the limit for other reports, because an inventory cannot be split.
 const INVENTORY_ITEMS_MAX: usize = 8_000;
 
 pub(super) fn check_id(what: &str, text: &str) -> Result<(), Failure> {

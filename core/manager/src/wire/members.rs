@@ -1,4 +1,5 @@
-//! Converts the cluster, nodes and operators for clients, and the epochs of their keys, but never a token or a key.
+//! Converts the cluster object, nodes and operators to API messages. The messages include the sequence numbers of keys,
+//! but never a token or a key itself.
 
 use wardroom_api::{RunnerHostname, v1};
 use wardroom_keys::hex;
@@ -58,7 +59,8 @@ fn suspect_machine_to_proto((id, machine): (&NodeId, &SuspectMachine)) -> v1::Su
     })
 }
 
-/// The names of the secrets whose schedules are paused until an admin confirms that the original cluster is shut down.
+/// The names of the secrets whose scheduled rotations are on hold because this cluster was restored from a backup. They
+/// resume once an admin confirms that the original cluster is shut down.
 fn secrets_held_after_restore(state: &State) -> Vec<String> {
     if state.outside_held_since_ms().is_none() {
         return Vec::new();
@@ -73,7 +75,8 @@ fn secrets_held_after_restore(state: &State) -> Vec<String> {
 }
 
 fn retiring_root_to_proto(state: &State, root: &RetiringRoot) -> v1::RetiringRoot {
-    // Use the time in the state, so that every manager gets the same number.
+    // Count the unexpired certificates by the state's own timestamp instead of the local clock, so that every manager
+    // reports the same number.
     let remaining = state.holders_of_certificates_from(&root.key_id, state.at_ms()).len();
     v1::RetiringRoot {
         fingerprint: root.fingerprint.clone(),
@@ -140,7 +143,8 @@ pub(crate) fn job_identity_to_proto(identity: JobIdentity) -> v1::JobIdentity {
     v1::JobIdentity { issuer: identity.issuer, audience: identity.audience, claims: identity.claims }
 }
 
-/// Returns `None` while the state's format has no teams.
+/// Converts the teams and the access history to an API object. Returns `None` if the cluster's state format is too old
+/// to have teams.
 pub(super) fn teams_to_proto(state: &State) -> Option<v1::Object> {
     if state.format() < 6 {
         return None;

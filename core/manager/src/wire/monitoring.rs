@@ -1,4 +1,5 @@
-//! Converts findings, receivers and backups for clients, never the address or the key of a receiver.
+//! Converts findings, alert receivers and backup records to API messages. A receiver's full address and signing key are
+//! left out.
 
 use wardroom_api::{MONITORING_FORMAT, v1};
 use wardroom_state::State;
@@ -6,7 +7,8 @@ use wardroom_state::model::monitoring::{Backup, BackupSchedule, Finding, FormerO
 
 use super::enums::SameNames;
 
-/// Returns `None` while the state's format has no monitoring.
+/// Converts the monitoring state to its API message. Returns `None` if the cluster's state format is too old to have
+/// monitoring.
 pub(crate) fn monitoring_to_proto(state: &State) -> Option<v1::Monitoring> {
     if u32::from(state.format()) < MONITORING_FORMAT {
         return None;

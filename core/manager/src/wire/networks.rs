@@ -19,8 +19,11 @@ pub(crate) fn encode_network_settings(network: v1::ClusterNetwork) -> Vec<u8> {
     v1::ClusterNetwork { name: String::new(), created_at_ms: 0, ..network }.encode_to_vec()
 }
 
-/// Adds to a run spec the settings of the networks that it only refers to by name, so that workers can create them. A
-/// name that the cluster does not know is left alone, because a worker's Docker Engine may have such a network.
+/// Copies the settings of shared Docker networks into a run spec that only names them, so that workers can create those
+/// networks.
+///
+/// A name that the cluster does not know is left as it is, because the network may exist in a worker's own Docker
+/// Engine.
 pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec) {
     if state.format() < 5 || run.executor() != v1::Executor::Container {
         return;

@@ -17,8 +17,9 @@ use super::services::{service_to_proto, task_to_proto};
 pub(crate) fn changes_to_proto(state: &State, events: &[Event]) -> Vec<v1::Change> {
     let mut changes: Vec<v1::Change> = events.iter().map(|event| event_to_change(state, event)).collect();
 
-    // The cluster object has the hash of the newest audit record, and counts the nodes and operators that still need an
-    // older root. So it changes with them, even without an event of its own.
+    // The cluster object contains derived data: the hash of the newest audit record, and the number of nodes and
+    // operators that still use an old root CA. So we must send it again whenever an audit record, a node or an operator
+    // changes, even if it has no event of its own.
     let affects_cluster = events.iter().any(|event| {
         let (Event::Put(key) | Event::Removed(key)) = event;
         matches!(key, ObjectKey::Audit(_) | ObjectKey::Node(_) | ObjectKey::Operator(_))
@@ -119,8 +120,8 @@ pub(crate) fn objects_of_kind(
     }
 }
 
-/// Returns the secrets that may need attention and those that hold the credentials of sources. All other secrets are
-/// only counted.
+/// Builds the short list of secrets that clients of a large cluster load first. It has the secrets that may need
+/// attention, and those that hold the credentials of sources. The second value counts the secrets that were left out.
 pub(crate) fn secret_summary(state: &State, now_ms: i64) -> (Vec<v1::Object>, v1::SecretsLeftOut) {
     let summary = state.secret_summary(now_ms);
     let left_out = v1::SecretsLeftOut {

@@ -104,7 +104,8 @@ pub(crate) fn requested_grant(state: &State, grant: &v1::Grant, before: &[Grant]
         return Err(Failure::invalid(text));
     }
 
-    // As in Docker, each version has its own name. A grant by that name is pinned to that version.
+    // Each version has a name of its own, such as `db_v2`, because that is how versions appear in Docker. A grant that
+    // uses such a name is pinned to that version.
     let named_version = version_named(secret, reference);
     let pinned = if grant.pinned == 0 { named_version } else { Some(grant.pinned) };
     let target = if grant.target.is_empty() { default_target(secret, named_version) } else { grant.target.clone() };
@@ -121,7 +122,7 @@ pub(crate) fn requested_grant(state: &State, grant: &v1::Grant, before: &[Grant]
     })
 }
 
-/// The target of a grant that specifies none: the name of the granted secret or version, or `/NAME` for a config.
+/// The file name for a grant that specifies none: the name of the granted secret or version, or `/NAME` for a config.
 fn default_target(secret: &Secret, named_version: Option<u32>) -> String {
     let name = match named_version.and_then(|number| secret.versions.get(&number)) {
         Some(version) => &version.name,
@@ -211,8 +212,8 @@ pub(crate) struct WorkerReport {
     pub(crate) syncing: BTreeMap<TaskId, Syncing>,
 }
 
-/// Converts a read receipt. The time is computed from `now_ms`, because the worker sends only how long ago
-/// the read was.
+/// Converts a worker's report about whether a program has read a secret file. The worker says only how long ago the
+/// read was, so we compute its time from `now_ms`.
 fn read_receipt_from_proto(read: v1::ReadReceipt, now_ms: i64) -> Result<ReadReceipt, Failure> {
     limits::check_id("task", &read.task_id)?;
     limits::check_id("secret", &read.secret_id)?;
@@ -276,7 +277,7 @@ fn receipt_from_proto(receipt: v1::Receipt) -> Result<Receipt, Failure> {
     })
 }
 
-/// Shortens text from a worker, because it goes into the replicated state.
+/// Cuts a message from a worker down to 1 KiB, because it will be stored in the replicated state on every manager.
 fn truncate_text(text: String) -> String {
     const LONGEST: usize = 1024;
     if text.len() <= LONGEST {

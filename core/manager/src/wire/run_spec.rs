@@ -29,8 +29,10 @@ pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
     }))
 }
 
-/// Converts the executor of a run spec. A container's executor carries the options that the state has no fields for.
-/// All other executors refuse such options.
+/// Converts the executor of a run spec, which says whether tasks run as containers, as processes, and so on.
+///
+/// Many container options have no field in the state's `RunSpec`, so they are stored inside the container executor in
+/// encoded form. Setting such an option for any other executor is an error.
 fn requested_executor(run: &v1::RunSpec) -> Result<Executor, Failure> {
     if run.take_over && run.executor() != v1::Executor::Swarm {
         return Err(Failure::invalid("only a service with the swarm executor can take over secrets; omit that option"));
@@ -60,8 +62,8 @@ fn requested_executor(run: &v1::RunSpec) -> Result<Executor, Failure> {
     Ok(executor)
 }
 
-/// Returns a run spec with only the options that the state has no fields for. The state stores it as encoded bytes, so
-/// that new options need no new fields.
+/// Returns a copy of `run` with only the container options for which the state's `RunSpec` has no fields. The state
+/// stores that copy as protobuf bytes, so that a new option needs no change to the state's format.
 fn extract_other_options(run: &v1::RunSpec) -> v1::RunSpec {
     let mut other_options = v1::RunSpec::default();
     if !run.mounts.iter().all(is_plain_mount) {
@@ -151,8 +153,10 @@ pub(crate) fn controls_machine(run: &RunSpec) -> bool {
     control_of_machine(run).is_some()
 }
 
-/// Names the first setting that lets the tasks control their machine, if there is one. Processes and reload hooks can,
-/// because they run as the worker's user. So can containers with access to the machine's files, devices or processes.
+/// Names the first setting that would let a service's tasks take over their host, or returns `None` if there is none.
+///
+/// Plain processes and reload hooks count, because they run as the worker's user. So do containers with access to the
+/// host's files, devices or processes.
 fn control_of_machine(run: &RunSpec) -> Option<&'static str> {
     let other_options = decode_other_options(run);
     let options = other_options.options.unwrap_or_default();
@@ -224,8 +228,11 @@ fn is_other_driver(driver: &str, safe_drivers: &[&str]) -> bool {
     !driver.is_empty() && !safe_drivers.contains(&driver)
 }
 
-/// Whether the service chooses the subnets of a network, each of which becomes a route on the machine. Subnets that
-/// come from the cluster's network with this name do not count, because team members cannot create such a network.
+/// Whether the service picks its own subnets for a network. That affects the host, because each subnet becomes a route
+/// there.
+///
+/// It does not count if the subnets are those of the cluster-wide network with the same name, which a team member
+/// cannot create.
 fn has_own_subnet(state: &State, name: &str, network: &v1::Network) -> bool {
     let cluster_network = state.networks().get(name).and_then(|stored| network_to_proto(stored).network);
     !network.subnets.is_empty() && cluster_network.is_none_or(|stored| stored.subnets != network.subnets)
@@ -317,8 +324,8 @@ pub(crate) fn run_spec_for_clients(run: &RunSpec) -> v1::RunSpec {
 
 /// Converts a complete run spec, as a worker needs it.
 pub(crate) fn run_spec_to_proto(run: &RunSpec) -> v1::RunSpec {
-    // If the encoded options contain the mounts, the ports or the health check, they have more details than the state's
-    // own fields.
+    // Mounts, ports and the health check may be stored twice: in the state's own fields, and in more detail in the
+    // encoded options. Prefer the detailed form if it exists.
     let v1::RunSpec { mounts, ports, health, options, .. } = decode_other_options(run);
     copied!(run => v1::RunSpec [
         image entrypoint command env user groups dir hostname init read_only networks container_labels stop_signal

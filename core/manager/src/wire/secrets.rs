@@ -25,7 +25,8 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
         }
     }
 
-    // Point each version to the first one whose value differs only in what `--trim` removes.
+    // Two values count as the same if they differ only in what `--trim` removes, such as a final newline. If a version
+    // matches an earlier one in this way, record the number of the first such version.
     for (version, stored) in proto.versions.iter_mut().zip(secret.versions.values()) {
         let identity = state.value_identity(&secret.id, stored);
         if identity != stored.fingerprint {
@@ -97,7 +98,8 @@ fn schedule_to_proto(schedule: &Schedule) -> v1::Schedule {
 }
 
 fn versions_to_proto(secret: &Secret) -> Vec<v1::Version> {
-    // Most secrets have one version, and a long list must not allocate a map for each.
+    // Fast path: most secrets have one version. Skipping the map below saves an allocation per secret when we list
+    // thousands of them.
     if secret.versions.len() == 1 {
         return secret.versions.values().map(|version| version_to_proto(version, 0)).collect();
     }
@@ -111,7 +113,8 @@ fn versions_to_proto(secret: &Secret) -> Vec<v1::Version> {
     versions
 }
 
-/// `same_as` is the number of the first earlier version with the same value, or 0 if there is none.
+/// Converts one version of a secret. `same_as` is the number of the oldest earlier version with the same value, or 0 if
+/// there is none.
 fn version_to_proto(version: &Version, same_as: u32) -> v1::Version {
     copied!(version => v1::Version [number size created_at_ms state_since_ms] {
         id: version.id.as_str().to_owned(),
@@ -158,7 +161,8 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
         FileRecordState::Pending => v1::FileRecordState::Pending,
         FileRecordState::Present => v1::FileRecordState::Present,
         FileRecordState::Erased => v1::FileRecordState::Erased,
-        // The erasure will never be confirmed, so the file may still exist.
+        // The API has no `Unconfirmed` state. We report it as `Failed`, which also tells clients that the file may
+        // still exist.
         FileRecordState::Failed | FileRecordState::Unconfirmed => v1::FileRecordState::Failed,
     };
     let (reading, read_at_ms) = match state.reading(key) {
@@ -228,7 +232,8 @@ pub(super) fn secret_name(state: &State, id: &SecretId) -> String {
     state.secrets().get(id).map(|secret| secret.name.to_string()).unwrap_or_default()
 }
 
-/// The number of the version that the reference names, or `None` if it names the secret.
+/// If `reference` is the name of one of the secret's versions, such as `db_v2`, returns that version's number. Returns
+/// `None` otherwise, in particular for the name of the secret itself.
 pub(crate) fn version_named(secret: &Secret, reference: &str) -> Option<u32> {
     if secret.name.eq_ignore_ascii_case(reference) {
         return None;

@@ -24,8 +24,10 @@ pub(super) fn swarm_copy_to_proto(copy: &SwarmCopy) -> v1::SwarmCopy {
     })
 }
 
-/// Returns the recorded copies of a syncing service, for the assignment of its task. The task reads most details from
-/// the Swarm itself, but needs the recorded hostnames to know about nodes that were removed before it started.
+/// Lists the values that the managers know `service` to have synced into its Docker Swarm, to be sent to its task.
+///
+/// The task learns most of this from the Swarm itself. But only our records can tell it about Swarm nodes that had a
+/// value and were removed before the task started.
 pub(crate) fn assigned_swarm_values(state: &State, service: &str) -> Vec<v1::SwarmValue> {
     let copies = state.swarm_copies().filter(|(_, copy)| copy.service == service);
     let values = copies.map(|(key, copy)| v1::SwarmValue {

@@ -1,18 +1,20 @@
 //! Records in the id of a version whether the managers have generated its value.
 //!
-//! Clients suggest a random value for a rotation only if the current value was generated too. The origin is kept in the
-//! id because the proposer is free to choose it, so this works with every format of the state.
+//! Clients need to know this because they suggest a random value for a rotation only if the current value was random
+//! too. We encode it in the version's id, which the proposing manager is free to choose. That way the state needs no
+//! new field, and this works with every state format.
 
 use wardroom_api::v1;
 use wardroom_state::model::ids::VersionId;
 
-/// The suffix of the id of a generated version. One in two billion random ids has it by chance.
+/// The id of a version ends with this suffix if the managers have generated its value. About one in two billion other
+/// ids ends with it by chance.
 const GENERATED: &str = "random";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueOrigin {
     Generated,
-    /// From the caller, a hook or a source.
+    /// The value was supplied by the caller, a hook or an external source.
     Manual,
 }
 

@@ -28,8 +28,10 @@ impl TimeSpan {
         if until_ms == 0 { Self::since(from_ms) } else { Self { from_ms, until_ms } }
     }
 
-    /// The time during which an operator really had the access of `period`. The expiry of its certificate or token ends
-    /// the access only once it has passed, because until then it may still be renewed.
+    /// The time during which an operator really had the access that `period` records.
+    ///
+    /// If the operator's certificate or token has expired, the span ends at the expiry. A future expiry is ignored,
+    /// because the certificate or token may still be renewed.
     pub(crate) fn of_period(period: &AccessPeriod, now_ms: i64) -> Self {
         let span = Self::from_api(period.from_ms, period.until_ms);
         let has_expired = period.expires_ms != 0 && period.expires_ms <= now_ms;
@@ -49,7 +51,8 @@ impl TimeSpan {
     }
 }
 
-/// The periods during which secrets were shared with teams through their services, by the name of the secret.
+/// The periods during which a team could read a secret because it was granted to one of the team's services. The map is
+/// keyed by the secret's name.
 pub struct Shares<'a>(BTreeMap<&'a str, Vec<&'a SharePeriod>>);
 
 impl<'a> Shares<'a> {
@@ -184,7 +187,8 @@ fn current_readers(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> V
     readers
 }
 
-/// The former operators who could read the secret during `lifetime`, and lost access before the history is complete.
+/// Finds the readers that the access history misses: operators who could read the secret during `lifetime`, but lost
+/// their access before the time from which the history is complete.
 fn readers_before_history(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> Vec<Reader> {
     let complete_since_ms = match history(view) {
         Some(history) => history.complete_since_ms,
@@ -208,7 +212,8 @@ fn readers_before_history(view: &ClusterView, secret: &Secret, lifetime: TimeSpa
     readers
 }
 
-/// Merges the readers that have the same name. The one whose access ended last is kept, with the earliest start time.
+/// Merges the entries that have the same operator name into one. The entry whose access ended last is kept, and its
+/// start is moved back to the earliest start among them.
 fn merge_by_name(mut readers: Vec<Reader>) -> Vec<Reader> {
     readers.sort_by_key(|reader| reader.span.until_ms);
     let mut by_name: BTreeMap<String, Reader> = BTreeMap::new();

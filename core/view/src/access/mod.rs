@@ -22,7 +22,8 @@ pub enum AccessReason<'a> {
     Team(&'a str),
     /// An admin has granted the secret to these services of the operator's team.
     Shared(Vec<&'a str>),
-    /// The operator is a runner whose token allows the secret.
+    /// The operator is a runner (a machine identity, such as a CI job), and its token lists a pattern that matches the
+    /// secret's name.
     Token,
 }
 
@@ -147,8 +148,10 @@ impl<'a> OperatorAccess<'a> {
     }
 }
 
-/// The names of the view's secrets and configs that `operator` could read if the cluster had these `teams`. Neither has
-/// to be in the view, so a plan can compare the access before and after a change.
+/// The names of the secrets and configs that `operator` could read if the cluster had these `teams`.
+///
+/// The operator and the teams may be hypothetical. That lets a caller compare the access before and after a planned
+/// change.
 pub fn readable_secrets<'a>(view: &'a ClusterView, operator: &Operator, teams: &[Team]) -> BTreeSet<&'a str> {
     let operator_access = OperatorAccess::with_teams(view, operator, teams);
     let readable = view.secrets.values().filter(|secret| operator_access.reason_for(secret).is_some());
@@ -163,8 +166,9 @@ enum RoleAccess<'a> {
     DependsOnTeam(&'a Team),
 }
 
-/// Decides as much about reading a secret as the operator's role can. `token_patterns` are the names that a runner's
-/// token allows, and are ignored for other roles.
+/// Decides whether an operator's role allows it to read a secret, forbids it, or leaves the answer to its team.
+///
+/// `token_patterns` are the secret names that a runner's token allows. They are ignored for other roles.
 fn access_by_role<'a>(
     role: OperatorRole,
     team: Option<&'a Team>,

@@ -9,7 +9,8 @@ use crate::keys::{self, ManagerKeyInfo};
 use crate::time::DAY_MS;
 use crate::{format, key_changes, members, time};
 
-/// A manager join token that never expires is reported at this age, because it gives access to everything.
+/// The age at which we warn about a manager join token that never expires. Whoever has that token can join as a manager
+/// and so read every secret.
 const MANAGER_TOKEN_MAX_AGE_MS: i64 = 90 * DAY_MS;
 /// A worker join token without a usage limit is reported once it has been used this many times.
 const WORKER_TOKEN_MAX_USES: u32 = 100;
@@ -85,8 +86,10 @@ fn report_expiring_operator(operator: &Operator, now_ms: i64, findings: &mut Fin
     }
 }
 
-/// Whether the operator's certificate expires soon. It is not renewed automatically, so it is reported at least as
-/// early as everything else that a person must renew.
+/// Whether it is time to warn that the operator's certificate will expire.
+///
+/// A person has to renew this certificate by hand. So we warn `WARNING_PERIOD_MS` ahead even if the certificate is not
+/// yet in the last tenth of its lifetime.
 fn certificate_needs_renewal(now_ms: i64, operator: &Operator) -> bool {
     let expires_ms = operator.certificate_not_after_ms;
     let expires_soon = expires_ms > 0 && expires_ms.saturating_sub(now_ms) < WARNING_PERIOD_MS;
@@ -142,7 +145,8 @@ fn certificate_start_ms(view: &ClusterView, node: &Node) -> i64 {
     node.certificate_not_before_ms
 }
 
-/// Reports the nodes that still have a certificate from a replaced root, or else the operators that do.
+/// Reports the nodes whose certificate was issued by a root CA that has since been replaced. If no node has such a
+/// certificate, the remaining ones belong to operators, and those are reported instead.
 fn report_old_roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Findings) {
     let old_certificates: u32 = cluster.retiring.iter().map(|root| root.remaining).sum();
     if old_certificates == 0 {
@@ -195,7 +199,7 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
     }
 }
 
-/// Reports DEK rotations that cannot finish, because a manager is down.
+/// Reports each rotation of the managers' disk encryption keys (DEKs) that cannot finish because a manager is down.
 fn report_blocked_dek_rotations(view: &ClusterView, findings: &mut Findings) {
     for rotation in key_changes::dek_rotations(view) {
         let (_, unreachable) = rotation.pending_hostnames();

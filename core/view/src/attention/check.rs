@@ -19,12 +19,12 @@ enum Scope {
     AnySwarm,
     /// A wardroom cluster whose leader records findings.
     Monitored,
-    /// Like `Monitored`, but only the leader can run the check, because it needs values or audit records. Clients show
-    /// the findings that the leader has recorded.
+    /// Applies to the same clusters as `Monitored`, but clients cannot run the check, because it needs secret values or
+    /// audit records. The leader runs it, and clients show the findings that the leader has recorded.
     Leader,
 }
 
-/// The single line that replaces many findings of the same check and severity.
+/// The template for a summary line, such as `12 nodes are down`, which is shown in place of many similar findings.
 pub(super) struct Summary {
     /// The text that follows the number of affected objects, such as `nodes are down`.
     pub(super) what: &'static str,
@@ -59,6 +59,8 @@ macro_rules! checks {
                 }
             }
 
+            /// The summary line for many findings of this check and severity, or `None` if they are always listed one
+            /// by one.
             pub(super) fn summary(self, severity: Severity) -> Option<Summary> {
                 match (self, severity) {
                     $($($((Self::$check, Severity::$severity) => {

@@ -1,4 +1,4 @@
-//! Reports copies of values whose erasure nothing will confirm.
+//! Reports copies of secret values that may still exist on machines which can no longer confirm that they erased them.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::copies::{self, Copies};
 use crate::secrets::ALL_VERSIONS;
 use crate::{format, secrets, time};
 
-/// This many secrets get a finding of their own. All further secrets share one finding.
+/// The number of secrets with unconfirmed copies that are reported one by one. All further secrets share one finding.
 const MAX_SEPARATE_FINDINGS: usize = 3;
 
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
@@ -19,7 +19,8 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     report_unconfirmed_copies(view, findings);
 }
 
-/// Reports suspect machines that were removed from the cluster. One that is still a node is reported as down instead.
+/// Reports machines that were removed from the cluster but may still have secrets on them, such as a former manager
+/// that never deleted its state. A machine that is still a node is reported as down instead.
 fn report_removed_machines(view: &ClusterView, findings: &mut Findings) {
     for machine in copies::suspect_machines(view).filter(|machine| copies::is_machine_removed(view, machine)) {
         let hostname = &machine.hostname;
@@ -85,8 +86,10 @@ fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
     }
 }
 
-/// The command that deals with a secret's unconfirmed copies: a rotation if one of them has the current version, and
-/// otherwise a write-off.
+/// The command to suggest for copies of a secret whose erasure was never confirmed.
+///
+/// If a copy has the current value, the secret should be rotated. Otherwise an admin can write the copies off, that is,
+/// stop waiting for a confirmation.
 fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileRecord]) -> String {
     match view.secrets.get(secret_id) {
         Some(secret) if copies.iter().any(|copy| copy.version == secret.current) => {
@@ -101,8 +104,10 @@ fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileR
     }
 }
 
-/// Whether an operator must deal with an unconfirmed copy, because nothing can confirm its erasure. A rendered file or
-/// a copy in a Docker Swarm is meant to exist, so it is a problem only once the managers no longer store its value.
+/// Whether an operator must deal with this copy of a value, because no machine can confirm that it was erased.
+///
+/// Rendered files and copies in a Docker Swarm were made on purpose, so they are not a problem while the managers still
+/// store the same version.
 fn needs_attention(view: &ClusterView, copy: &FileRecord) -> bool {
     let should_exist = copies::is_intentional(copy) && secrets::is_value_stored(view, &copy.secret_id, copy.version);
     !should_exist && !copies::can_confirm_erasure(view, copy)

@@ -7,8 +7,8 @@ use super::{About, Check, Findings, Severity};
 use crate::secret_index::SecretIndex;
 use crate::{credentials, rotations};
 
-/// How long after a rotation or a revocation the workers may take to erase the old files, and the leader to withdraw
-/// the credential.
+/// The time allowed for cleaning up after a rotation or revocation. The workers need it to erase the old files, and the
+/// leader to disable the old account or key. Until it has passed, a working old credential is only a notice.
 const WITHDRAWAL_GRACE_MS: i64 = 30_000;
 
 pub(super) fn add_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
@@ -47,8 +47,11 @@ fn report_credential(
     findings.add(severity, name, credentials::summary(credential), about).why(why).command(command);
 }
 
-/// Whether a newer version of the same secret has the same database accounts, so that its finding is enough. If
-/// wardroom lacks the privilege to end sessions, every rotation would otherwise add a finding for the same account.
+/// Whether the finding for `credential` can be skipped, because a newer version of the same secret among `candidates`
+/// has the same database accounts.
+///
+/// Without this, a cluster that lacks the privilege to end database sessions would get one more finding about the same
+/// account with every rotation.
 fn is_covered_by_newer(credential: &Credential, candidates: &[Credential]) -> bool {
     if credentials::is_key(credential) {
         return false;
@@ -60,8 +63,10 @@ fn is_covered_by_newer(credential: &Credential, candidates: &[Credential]) -> bo
     })
 }
 
-/// How serious it is that the credential is not withdrawn yet, or `None` if that is not a problem. It is a notice while
-/// the withdrawal goes as planned, a failure if an operator has asked for the value to be gone, and else a warning.
+/// How serious it is that an old account or key has not been disabled yet, or `None` if that is not a problem.
+///
+/// An expected delay is a notice. Any other delay is a failure if an operator has revoked the value or asked to erase
+/// it, and a warning otherwise.
 fn severity(view: &ClusterView, credential: &Credential, now_ms: i64) -> Option<Severity> {
     let mut rotations = view.rotations.owned_by(&credential.secret_id);
     let should_be_erased = rotations.any(|rotation| rotation.erases_old && rotation.from == credential.version);

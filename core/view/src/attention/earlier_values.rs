@@ -63,8 +63,10 @@ pub(super) fn add_findings(
     }
 }
 
-/// Checks a value that the task's program uses. If it is outdated, returns the id of the secret to report and the
-/// cause. After a rotation, the program has `read_time_ms` from the delivery of the new file to read it.
+/// Checks whether the secret value that a task's program last read is outdated. If so, returns the id of the secret to
+/// report and the cause.
+///
+/// A rotated value counts as outdated only once the new file has been there for `read_time_ms` without being read.
 fn why_outdated<'a>(
     view: &ClusterView,
     spec: &ServiceSpec,

@@ -50,7 +50,8 @@ fn report_expiring_source_credentials(view: &ClusterView, now_ms: i64, findings:
     }
 }
 
-/// Reports sources whose credentials the leader cannot renew, even if no secret follows the source.
+/// Reports each source (an external store or database) for which the leader cannot renew its own login credentials,
+/// even if no secret gets its value from that source.
 pub(super) fn report_failed_renewals(view: &ClusterView, findings: &mut Findings) {
     let Some(leader) = view.leader() else { return };
     for status in leader.sources.iter().filter(|status| !status.credentials_error.is_empty()) {

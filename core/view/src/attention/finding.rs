@@ -7,7 +7,8 @@ use wardroom_api::{Severity, v1};
 use super::check::{Check, FindingName};
 use crate::about::About;
 
-/// The suffix of the name of a line that summarizes many findings. No object has such a name.
+/// Ends the name of a summary line, which stands for many findings. No object is named `*`, so the name cannot collide
+/// with that of an ordinary finding.
 pub(super) const SUMMARY_SUFFIX: &str = "/*";
 
 /// A finding: one problem or notice, as `wardroom status` and the console show it.

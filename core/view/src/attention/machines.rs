@@ -8,7 +8,7 @@ use super::{About, Check, Findings, Severity};
 use crate::format;
 
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
-    // A drained node needs none of these abilities.
+    // A drained node runs no tasks, so it does not matter which permissions it lacks.
     let nodes = view.nodes.values().filter(|node| !node.has_left() && node.availability() != Availability::Drain);
     for node in nodes {
         for (ability, problem) in node.problems() {

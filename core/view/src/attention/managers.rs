@@ -41,7 +41,8 @@ fn report_lost_quorum(quorum: Quorum, findings: &mut Findings) {
         .command(RAFT_STATUS_COMMAND);
 }
 
-/// Points out that an even number of managers tolerates no more failures than one manager fewer.
+/// Adds a notice that an even number of managers is wasteful. For example, four managers survive one failure, just as
+/// three do.
 fn report_even_voter_count(voters: usize, findings: &mut Findings) {
     let tolerated_failures = format::failure_count(voters / 2 - 1);
     let noun = if voters == 2 { "manager" } else { "managers" };

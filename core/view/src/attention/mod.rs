@@ -37,7 +37,8 @@ pub use self::summary::summarize;
 pub use crate::about::About;
 use crate::secret_index::SecretIndex;
 
-/// The kinds of objects that the checks need, besides the managers' statuses. A summary of the secrets is enough.
+/// The kinds of objects that a view must contain to run the checks, in addition to the managers' statuses. The view
+/// need not list every secret: the managers' summary of the secrets is enough.
 pub const KINDS: [Kind; 9] = [
     Kind::Cluster,
     Kind::Node,
@@ -69,7 +70,8 @@ pub fn placement_findings(view: &ClusterView) -> Vec<ClusterFinding> {
     findings.into_sorted()
 }
 
-/// Whether a finding should be shown to the user. Muted findings are hidden, and so is advice on an embedded cluster.
+/// Whether a finding should be shown to the user. Muted findings are hidden. Good-practice advice is hidden too if the
+/// whole cluster runs inside one process, as the demo does.
 pub fn is_visible(view: &ClusterView, finding: &ClusterFinding) -> bool {
     finding.mute.is_none() && !(finding.severity == Severity::Advice && is_embedded(view))
 }

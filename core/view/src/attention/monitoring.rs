@@ -7,7 +7,7 @@ use wardroom_api::v1::{self, BackupSchedule, Monitoring, Mute};
 use super::{About, Check, ClusterFinding, FindingName, Findings, Severity};
 use crate::time::{self, DAY_MS};
 
-/// Without a backup schedule, the last backup is reported at this age. The limit leaves time for a weekly cron job.
+/// If backups are not scheduled, we warn once the last backup is this old. Eight days leave room for a weekly cron job.
 const MAX_BACKUP_AGE_MS: i64 = 8 * DAY_MS;
 
 pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: i64, findings: &mut Findings) {
@@ -31,8 +31,8 @@ pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: 
     }
 }
 
-/// Adds a finding that the leader has recorded, if only the leader can run its check. Clients compute all other
-/// findings themselves.
+/// Adds a finding that the leader has recorded, but only if it comes from a check that clients cannot run. Clients
+/// compute all other findings themselves, so adding those would duplicate them.
 fn add_leader_finding(view: &ClusterView, recorded: &v1::Finding, findings: &mut Findings) {
     let Some(check) = Check::from_finding_name(&recorded.name) else { return };
     if !check.runs_only_on_leader() {
@@ -99,7 +99,8 @@ fn report_missing_backup(view: &ClusterView, monitoring: &Monitoring, now_ms: i6
     findings.add(severity, Check::Backup, what, About::Backups).command("wardroom backup schedule");
 }
 
-/// Finds an unexpired mute for the finding. A mute of `CHECK` or `CHECK/OBJECT` also covers all names below it.
+/// Finds an unexpired mute that silences the finding. A mute also covers longer names: for example, muting `node-down`
+/// silences `node-down/worker-1`.
 pub fn find_active_mute<'a>(monitoring: &'a Monitoring, finding_name: &str, now_ms: i64) -> Option<&'a Mute> {
     monitoring.mutes.iter().find(|mute| mute.until_ms > now_ms && mute_covers(mute, finding_name))
 }

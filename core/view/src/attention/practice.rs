@@ -70,7 +70,8 @@ fn report_unread_secrets(view: &ClusterView, service: &Service, now_ms: i64, fin
         .command(format!("wardroom why {name} {first_secret}"));
 }
 
-/// Whether the workers know that none of these tasks has read the secret, and one has had it for more than a day.
+/// Whether the secret is known to be unused by these tasks: none of them has read its file, and at least one has had
+/// the file for more than a day. Returns false if a worker cannot tell whether the file was read.
 fn is_unread(view: &ClusterView, secret_id: &str, tasks_by_id: &BTreeMap<&str, &Task>, now_ms: i64) -> bool {
     let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
     let mut has_old_file = false;

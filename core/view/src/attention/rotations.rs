@@ -5,7 +5,8 @@ use wardroom_api::ClusterView;
 use super::{About, Check, Findings, Severity};
 use crate::{Capabilities, format, rotations};
 
-/// Reports the rotations and alerts that are on hold after a restore, because the old cluster may still be running.
+/// Reports rotations and alerts that are on hold because this cluster was restored from a backup. The original cluster
+/// may still be running, and both would then change the same credentials and send the same alerts.
 pub(super) fn report_hold_after_restore(view: &ClusterView, findings: &mut Findings) {
     let held_secrets: &[String] = match &view.cluster {
         Some(cluster) => &cluster.held_secrets,
@@ -65,7 +66,8 @@ pub(super) fn report_paused(view: &ClusterView, findings: &mut Findings) {
         let state = if Capabilities::of(view).runs_rotations {
             "is paused"
         } else {
-            // On a Docker Swarm a client runs the rotation, and Docker does not show whether another client does.
+            // On a Docker Swarm, rotations are driven by a client process. We cannot see whether some other process is
+            // driving this rotation, so we do not claim that it is paused.
             "is unfinished, and this process is not running it"
         };
         let counts = rotations::task_counts(rotation);

@@ -61,7 +61,8 @@ fn describe_stale_secret(view: &ClusterView, secret: &Secret, now_ms: i64) -> St
 }
 
 pub(super) fn add_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
-    // A secret that gets one of these specific findings gets no general finding for its state.
+    // A secret that is reported by one of the next two calls is skipped by the more general checks below, so that the
+    // same problem is not reported twice.
     let mut reported_ids = report_old_values(view, states, now_ms, findings);
     reported_ids.extend(report_unsynced_secrets(view, states, findings));
 
@@ -117,8 +118,8 @@ fn report_counted_problem(
     }
 }
 
-/// Reports secrets that are no longer granted, but that a service of a Docker Swarm still uses. Returns their ids, so
-/// that they are not also reported as unused.
+/// Reports secrets that wardroom no longer syncs into a Docker Swarm, but that a Swarm service still uses. Returns the
+/// ids of the reported secrets, so that the caller does not also report them as unused.
 fn report_unsynced_secrets<'a>(
     view: &'a ClusterView,
     states: &SecretIndex,
@@ -137,7 +138,8 @@ fn report_unsynced_secrets<'a>(
     reported_ids
 }
 
-/// Reports values that a rotation should have erased. Returns the ids of their secrets.
+/// Reports old values that still exist although a rotation should have erased them. Returns the ids of the reported
+/// secrets.
 fn report_old_values<'a>(
     view: &'a ClusterView,
     states: &SecretIndex,
@@ -174,8 +176,10 @@ fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) 
     }
 }
 
-/// Reports the nodes that have not confirmed the erasure of a secret's files, unless another finding covers them or
-/// they still have time. If the secret has a revoked version, they are reported at once.
+/// Reports the nodes that have not yet confirmed that they erased a secret's files.
+///
+/// Nothing is reported if the nodes are all down, which has its own finding, or if the erasure is not overdue yet.
+/// Neither exception applies if the secret has a revoked version.
 fn report_unconfirmed_erasure(
     view: &ClusterView,
     states: &SecretIndex,
@@ -185,7 +189,8 @@ fn report_unconfirmed_erasure(
 ) {
     let nodes: Vec<&Node> =
         states.pending_erasures(view, &secret.id).filter_map(|file| view.nodes.get(&file.node_id)).collect();
-    // A value that is kept only for its retire hook is covered by the finding about its credential.
+    // No file is left to erase. The managers keep the old value only to pass it to the retire hook, the program that
+    // revokes it at its provider. That already has a finding in `credentials.rs`.
     if nodes.is_empty() && secret.credentials.iter().any(|credential| credential.value_kept) {
         return;
     }
@@ -237,7 +242,8 @@ fn report_failed_rotation(view: &ClusterView, secret: &Secret, findings: &mut Fi
     let was_rolled_back = rotation.is_some_and(|rotation| rotation.phase() == RotationPhase::RolledBack);
     let outcome = if was_rolled_back { "was rolled back" } else { "failed" };
     let what = format!("the last rotation of {name} {outcome}; v{} is current", secret.current);
-    // The finding refers to the rotation if it is still listed, because its screen shows what went wrong.
+    // Link the finding to the rotation if the cluster still lists it, because the rotation's screen shows what went
+    // wrong.
     let (about, why) = match rotation {
         Some(rotation) => (About::Rotation { secret_id: rotation.secret_id.clone() }, rotation.message.clone()),
         None => (About::Secret(secret.id.clone()), String::new()),

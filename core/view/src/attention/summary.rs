@@ -11,8 +11,10 @@ use crate::format;
 /// If findings of the same check and severity affect more objects than this, they are replaced with one line.
 const MAX_SEPARATE_OBJECTS: usize = 3;
 
-/// Sorts findings for a screen, and replaces many findings of the same check and severity with one line. Within a
-/// severity the newest come first, except that a lost quorum leads, because nothing can be changed without a quorum.
+/// Sorts findings for display, and replaces many findings of the same check and severity with one summary line.
+///
+/// The worst severity comes first, and within a severity the newest finding. A lost quorum goes before all other
+/// failures, because nothing can be fixed without a quorum.
 pub fn summarize(mut findings: Vec<ClusterFinding>) -> Vec<ClusterFinding> {
     findings.sort_by_key(|finding| {
         // A finding that the leader has not recorded yet has only just started.

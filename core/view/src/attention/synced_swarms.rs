@@ -10,15 +10,16 @@ use super::{About, Check, Findings, Severity};
 use crate::copies::swarm::{self, SwarmUser};
 use crate::{copies, format, grants, rotations, time};
 
-/// How long a Swarm service is reported after it was deployed with an earlier version. wardroom has corrected the
-/// service by then, but its stack file probably still names the earlier version.
+/// How long we keep warning after somebody deployed a Swarm service with an outdated secret version. wardroom corrects
+/// the service itself, but the stack file probably still names the old version, so it could happen again.
 const REVERT_REPORTED_FOR_MS: i64 = 24 * 3_600_000;
 /// How long Docker may take to replace the containers that have a revoked value.
 const REVOKE_GRACE_MS: i64 = 60_000;
-/// The age from which a blocked rotation is reported. Before that, a pipeline may be about to roll back the failed
-/// deployment that blocks it.
+/// How old a rotation must be before we report that a failed Swarm deployment blocks it. The delay gives a deployment
+/// pipeline time to roll back.
 const BLOCKED_GRACE_MS: i64 = 60_000;
-/// The age from which a rotation is reported if the Swarm is only busy. Frequent deployments can undo it repeatedly.
+/// How old a rotation must be before we report that it is waiting for a busy Swarm. Frequent deployments can undo the
+/// rotation's changes again and again, so that it never finishes.
 const BUSY_GRACE_MS: i64 = 30 * 60_000;
 
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
@@ -122,8 +123,8 @@ fn report_reverted_service(secret: &Secret, user: &SwarmUser<'_>, now_ms: i64, f
         .command("wardroom help docker");
 }
 
-/// Reports a Swarm service that has a version which `sync_service` is not granted, while no rotation or update is about
-/// to change that.
+/// Reports a Swarm service that is stuck on the wrong version of a secret. That is the case if its version is not one
+/// that `sync_service` syncs into the Swarm, and no rotation or update is under way to fix that.
 fn report_stuck_service(
     view: &ClusterView,
     sync_service: &Service,

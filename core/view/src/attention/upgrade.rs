@@ -6,7 +6,7 @@ use wardroom_api::v1::Node;
 use super::{About, Check, Findings, Severity};
 use crate::{Backend, Capabilities, members};
 
-/// The features that each format of the replicated state has added.
+/// Pairs each format version of the replicated state with the features that it introduced.
 const FEATURES: [(u32, &str); 5] = [
     (4, "read receipts and on-change=auto"),
     (5, "runners and shared networks"),
@@ -59,8 +59,8 @@ fn unavailable_features(view: &ClusterView) -> Vec<&'static str> {
         .collect()
 }
 
-/// The release of wardroom that a node runs. A manager's own status is preferred, but managers of the first release
-/// leave it out there, so the node's record is used then.
+/// The release of wardroom that a node runs. We prefer what a manager reports in its own status. Workers have no such
+/// status, and the first release did not report its version there, so the node object is the fallback.
 fn release_of<'a>(view: &'a ClusterView, node: &'a Node) -> &'a str {
     match view.managers.get(&node.id) {
         Some(status) if !status.version.is_empty() => &status.version,

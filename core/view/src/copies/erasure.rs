@@ -18,7 +18,8 @@ pub struct ErasureStatus {
     pub stored_versions: BTreeSet<u32>,
     /// The locations of the copies whose erasure can still be confirmed.
     pub pending_locations: BTreeSet<String>,
-    /// The locations of the copies whose erasure nothing can confirm. They count until an admin writes them off.
+    /// The locations of copies for which no machine can confirm the erasure. They keep the erasure incomplete until an
+    /// admin writes them off, that is, decides to stop waiting for a confirmation.
     pub lost_locations: BTreeSet<String>,
 }
 
@@ -37,8 +38,10 @@ impl ErasureStatus {
         erasure
     }
 
-    /// Finds what remains after a rotation that should erase the old value. What earlier rotations failed to erase
-    /// counts too, so that running the command again does not hide it.
+    /// Finds what remains of the old value after a rotation that should erase it.
+    ///
+    /// Leftovers of earlier rotations are included. Otherwise a user could rotate a second time and be told that
+    /// everything is erased, while the first value still exists.
     pub fn after_rotation(view: &ClusterView, rotation: &Rotation) -> Self {
         let Some(secret) = view.secrets.get(&rotation.secret_id) else {
             return Self::after_revoke(view, &rotation.secret_id, ALL_VERSIONS);
@@ -50,8 +53,8 @@ impl ErasureStatus {
             if versions_to_erase.contains(&number) {
                 erasure.add_version(view, &secret.id, number, rotation.from);
             } else if number < rotation.to {
-                // The managers may keep this other value for a rollback. Only its unwanted copies count, and suspect
-                // machines do not.
+                // This version has a different value, which the managers may keep for a rollback. So we count only the
+                // copies that should not exist, and ignore machines that are merely suspected of having one.
                 let copies = Copies { suspect_machines: Vec::new(), ..unwanted_copies(view, &secret.id, number) };
                 erasure.add_copies(view, &copies, number, rotation.from);
             }
@@ -114,8 +117,9 @@ impl ErasureStatus {
     }
 }
 
-/// Appends ` (vN)` to the location of one of `copies`, unless the version is implied. A suspect machine gets no suffix
-/// either, so that it is listed only once for all the versions that it may have.
+/// Appends the version to the location of a copy, as in `web.1 on worker-1 (v2)`, unless it is the `implied_version`.
+///
+/// A machine that is only suspected of having copies gets no suffix. It would otherwise be listed once per version.
 fn with_version_suffix(location: String, copies: &Copies<'_>, number: u32, implied_version: u32) -> String {
     if number == implied_version || copies.suspect_machines.iter().any(|machine| machine.location == location) {
         return location;

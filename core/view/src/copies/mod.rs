@@ -63,7 +63,8 @@ const MAX_LISTED_ITEMS: usize = 5;
 pub struct Copies<'a> {
     /// The copies whose holder can still confirm their erasure. This includes files that are still in use.
     pub pending: Vec<&'a FileRecord>,
-    /// The copies whose erasure nothing can confirm. They count until an admin writes them off.
+    /// The copies for which no machine can confirm the erasure, for example because the node was removed. They count as
+    /// existing until an admin writes them off, that is, decides to stop waiting for a confirmation.
     pub lost: Vec<&'a FileRecord>,
     /// The expanded templates that may still contain the value, because their worker runs release 0.4 or earlier.
     pub old_templates: Vec<&'a FileRecord>,
@@ -87,8 +88,10 @@ impl<'a> Copies<'a> {
         Self::collect(view, &secret.id, &secret.versions, ALL_VERSIONS)
     }
 
-    /// Collects the copies of the `requested` version, or of all versions if it is 0. `listed_versions` supplies the
-    /// creation times, which decide whether a suspect machine may have a value.
+    /// Collects the copies of the `requested` version, or of all versions if it is 0.
+    ///
+    /// `listed_versions` are the secret's versions. We need their creation times, because a machine that left the
+    /// cluster can only have values that existed at that time.
     fn collect(view: &'a ClusterView, secret_id: &str, listed_versions: &[Version], requested: u32) -> Self {
         let mut copies = Self::default();
 
@@ -167,8 +170,8 @@ pub fn is_machine_removed(view: &ClusterView, machine: &SuspectMachine) -> bool 
     !view.nodes.contains_key(&machine.node_id)
 }
 
-/// Whether a suspect machine may have the value of `version`: the value already existed when the machine became
-/// suspect, and no admin has written it off for that machine.
+/// Whether `machine`, such as a former manager, may still have the value of `version`. That is so if the value existed
+/// at the machine's `since_ms`, unless an admin has written the copy off (stopped tracking it).
 pub(crate) fn may_have_value(machine: &SuspectMachine, secret_id: &str, version: &Version) -> bool {
     if version.created_at_ms > machine.since_ms {
         return false;
@@ -200,9 +203,10 @@ fn is_template(view: &ClusterView, file: &FileRecord) -> bool {
     view.secrets.get(&file.secret_id).is_some_and(|secret| !secret.template_driver.is_empty())
 }
 
-/// Whether something can still confirm the erasure of an unconfirmed copy. For a copy in a Docker Swarm, that is the
-/// service that syncs it. For a rendered file, it is the program that rendered the file, as long as that program runs
-/// and can reach the managers.
+/// Whether we can still expect a confirmation that `copy` was erased.
+///
+/// A copy in a Docker Swarm can be confirmed by the wardroom service that syncs it. A rendered file can be confirmed by
+/// the program that rendered it, as long as that program runs and can reach the managers.
 pub fn can_confirm_erasure(view: &ClusterView, copy: &FileRecord) -> bool {
     if let Some(swarm_copy) = swarm::copy_of(copy) {
         return swarm::sync_service_of(view, swarm_copy).is_some() && !swarm::is_only_on_unreachable_nodes(swarm_copy);

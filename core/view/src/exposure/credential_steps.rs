@@ -37,6 +37,7 @@ fn is_written_off(credential: &Credential) -> bool {
     credential.stage() == CredentialStage::WrittenOff
 }
 
+/// The checklist step for disabling the leaked database accounts. It is done once none of them can log in.
 fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
     let goal = Goal::Disabled;
     if let Some(enabled_account) = accounts.iter().rfind(|account| credentials::still_works(account)) {
@@ -47,6 +48,7 @@ fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Crede
     Step::done(goal, format!("{}: the database refuses this password", Vec::from_iter(names).join(" and ")))
 }
 
+/// The checklist step for ending the open sessions of the leaked database accounts, which follows disabling them.
 fn end_sessions_step(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
     let goal = Goal::Disconnected;
     if accounts.iter().any(|account| credentials::still_works(account)) {
@@ -86,7 +88,7 @@ fn join_manual_sql<'a>(accounts: impl Iterator<Item = &'a Credential>) -> String
     Vec::from_iter(statements).join(" ")
 }
 
-/// States what wardroom cannot know about whether a value with these credentials still works.
+/// A caveat for the leak report, which says why wardroom cannot be sure that the leaked value has become harmless.
 pub(super) fn limitation(leaked: &[Credential]) -> &'static str {
     if leaked.is_empty() {
         "wardroom cannot know whether the value still works. It stays valid in other systems until you change it there."

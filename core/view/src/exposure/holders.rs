@@ -13,7 +13,8 @@ use crate::format;
 /// If there are more machines than this, they are counted instead of named.
 const MAX_NAMED_MACHINES: usize = 3;
 
-/// A service that has had the value, or a runner with all its jobs that have had it.
+/// Somebody who has received the leaked value: a service, or a runner (a machine identity, such as a CI system). All
+/// jobs of one runner count as one holder.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Holder {
     pub name: String,
@@ -100,7 +101,7 @@ struct HolderKey {
 /// Groups reports about single files into holders.
 struct HolderCollector<'a> {
     holders: BTreeMap<HolderKey, Holder>,
-    /// The runner that created each temporary service for a job, by the name of the service.
+    /// Maps the name of a temporary service to the runner that created it. A runner creates such a service for a job.
     runner_by_service: BTreeMap<&'a str, &'a str>,
 }
 
@@ -173,8 +174,10 @@ pub(super) fn find_holders(
     collector.holders.into_values().collect()
 }
 
-/// The name of the task that has the file. For a copy in a Docker Swarm, these are the names that receipts use in place
-/// of a task: Docker's store and each Swarm service. Unreachable nodes of the Swarm add one more name.
+/// The task names under which a copy is listed. For an ordinary file, that is the one task that has it.
+///
+/// A copy in a Docker Swarm has no wardroom task. It is listed under Docker's secret store, under each Swarm service
+/// that uses it, and under `(unreachable nodes)` if there are any.
 fn task_names(file: &FileRecord) -> Vec<&str> {
     let Some(copy) = copies::swarm::copy_of(file) else {
         return vec![if file.task_name.is_empty() { &file.task_id } else { &file.task_name }];

@@ -5,7 +5,8 @@ use wardroom_api::v1::{AccessHistory, AccessPeriod, FormerOperator, Secret, Vers
 
 use crate::access::history::{Shares, TimeSpan, could_read};
 
-/// How an operator may know a value. The stronger evidence sorts first.
+/// Why an operator may know a secret value. Having set it is stronger evidence than having had access, so it sorts
+/// first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Knowledge {
     HasSet,
@@ -21,7 +22,7 @@ impl Knowledge {
     }
 }
 
-/// Everything that is recorded about the access of all operators that have had one name.
+/// The recorded access of an operator, looked up by name. If the name was reused, this covers everyone who has had it.
 pub struct PastAccess<'a> {
     departures: Vec<&'a FormerOperator>,
     /// Each period of access, with the time during which it was really in effect.
@@ -72,8 +73,9 @@ impl<'a> PastAccess<'a> {
         from_departures.chain(self.knowledge_from_history(secret, original)).min()
     }
 
-    /// What the access history says about the value that `original` introduced. Returns `None` if the operator can
-    /// still read the secret, because it is then entitled to know the value.
+    /// Whether the access history shows that the operator set or could read the value, which was first stored in
+    /// version `original`. Returns `None` if not, and also if the operator can still read the secret and so may know
+    /// the value.
     fn knowledge_from_history(&self, secret: &Secret, original: &Version) -> Option<Knowledge> {
         let lifetime = TimeSpan::since(original.created_at_ms);
         let author = match original.created_by.split_once(':') {
@@ -99,7 +101,8 @@ impl<'a> PastAccess<'a> {
     }
 }
 
-/// What a former operator knew about the value that `original` introduced, at the time when it lost its access.
+/// Whether a former operator had set or could read the value by the time it lost access. `original` is the first
+/// version that had the value.
 fn knowledge_at_departure(former: &FormerOperator, secret: &Secret, original: &Version) -> Option<Knowledge> {
     if original.created_at_ms > former.removed_at_ms {
         None

@@ -287,8 +287,8 @@ fn describe_author(view: &ClusterView, version: &Version) -> String {
     }
 }
 
-/// The time since which no audit record is missing, or `None` if the whole log is available. From before that time,
-/// the managers keep only the changes by operators.
+/// The time since which the audit log has no gaps, or `None` if no record is missing at all. Gaps arise because the
+/// managers drop old records, except for those of changes that operators made.
 fn audit_log_complete_since_ms(records: &[&AuditRecord]) -> Option<i64> {
     let newest_run = records.chunk_by(|older, newer| older.sequence + 1 == newer.sequence).next_back()?;
     let first_record = newest_run[0];
@@ -324,7 +324,8 @@ fn find_suspect_machines(
         .filter(|machine| versions.iter().any(|version| copies::may_have_value(machine, &secret.id, version)))
         .cloned()
         .collect();
-    // A machine lists its write-offs by secret id. If the id of a removed secret is unknown, the audit log is searched.
+    // A machine's write-offs (copies that an admin stopped tracking) are keyed by secret id. For a removed secret we
+    // may not know the id, so we look for the write-offs in the audit log instead.
     if secret.id.is_empty() {
         machines.retain(|machine| !versions.iter().all(|version| has_write_off(records, machine, secret, version)));
     }

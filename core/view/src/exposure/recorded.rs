@@ -20,15 +20,17 @@ pub struct LeakedVersion<'a> {
 }
 
 impl<'a> LeakedVersion<'a> {
-    /// Finds version `number` in the newest secret with this name that has had such a version. A `number` of 0 selects
-    /// the current version, or else the last one. `records` must be sorted oldest first.
+    /// Finds version `number` of the secret called `name`, even if the secret was removed. If several secrets have had
+    /// this name, the newest one with such a version wins.
+    ///
+    /// A `number` of 0 selects the current version, or else the last one. `records` must be sorted oldest first.
     pub fn find(view: &'a ClusterView, name: &str, number: u32, records: &[&AuditRecord]) -> Option<Self> {
         let mut past_secrets = reconstruct_secrets(name, records);
         if let Some(secret) = view.secret_named(name) {
             if let Some(leaked) = Self::from_listed_version(secret, number) {
                 return Some(leaked);
             }
-            // The newest reconstructed secret is this same secret, unless the log shows that it was removed.
+            // The last secret in `past_secrets` is the one that still exists, unless the audit log shows its removal.
             let reconstructed = past_secrets.pop_if(|newest| newest.removed_at_ms.is_none());
             if let Some(version) = reconstruct_version(view, secret, number, reconstructed.as_ref()) {
                 return Some(Self::from_unlisted_version(secret, version));
@@ -139,7 +141,8 @@ fn reconstruct_secrets(name: &str, records: &[&AuditRecord]) -> Vec<Reconstructe
         if !is_change || !record.object.eq_ignore_ascii_case(name) {
             continue;
         }
-        // The record of a secret's creation may be missing, so any other change can start a new secret too.
+        // A record continues the newest secret, unless that secret was removed or the record creates a new one. A
+        // rotation or removal can start a secret too, because the record of its creation may have been dropped.
         let continued = secrets.pop_if(|newest| newest.removed_at_ms.is_none() && record.action != "secret.create");
         let mut newest = continued.unwrap_or_else(|| ReconstructedSecret::new(&record.object));
         newest.apply_change(record);
@@ -196,7 +199,8 @@ impl ReconstructedSecret {
 
     /// Adds a credential that was closed or written off.
     fn add_ended_credential(&mut self, ended: Credential) {
-        // The withdrawal of an account can be resumed after a write-off, and its result then replaces the write-off.
+        // After an admin has given up on disabling a database account, wardroom can be told to try again. The result of
+        // that attempt replaces the earlier `WrittenOff` entry.
         if !credentials::is_key(&ended) {
             self.secret
                 .credentials

@@ -11,7 +11,8 @@ use super::{Exposure, credential_steps, format_time};
 use crate::copies::{self, Copies};
 use crate::{Capabilities, credentials, format, history, rotations, secrets};
 
-/// A condition for a leak to be closed. The variants are in the order in which a revocation meets them.
+/// A condition that must hold before a leaked value counts as dealt with. The variants are in the order in which they
+/// become true during a revocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Goal {
     Replaced,
@@ -73,7 +74,7 @@ pub struct Step {
     pub has_failed: bool,
     /// The evidence that the step is done, or what is still missing.
     pub detail: String,
-    /// A shorter form of the detail, if that lists many locations.
+    /// A shorter text to show in place of `detail`. It is set when `detail` lists many locations.
     pub summary: Option<String>,
     /// The services that must be restarted. `command` restarts the first of them.
     pub services_to_restart: Vec<String>,
@@ -122,8 +123,10 @@ fn is_leaked_value_current(secret: &Secret, leak: &Exposure) -> bool {
     leak.versions.contains(&secret.current)
 }
 
-/// Whether the secret has a rotation that is running and not paused. Restarting the readers of the old value or
-/// revoking it would then only disturb the tasks that still have it.
+/// Whether the secret has a rotation that is running and not paused.
+///
+/// While it does, we do not suggest restarting programs or revoking the old value. That would only disturb the tasks
+/// that the rotation has not reached yet.
 fn has_active_rotation(view: &ClusterView, secret: &Secret) -> bool {
     view.rotations.owned_by(&secret.id).any(|rotation| rotations::is_running(rotation) && !rotation.paused)
 }
@@ -148,7 +151,8 @@ fn replace_value_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> S
     Step::done(goal, format!("v{} was created on {created_at}{by_author}", current.number))
 }
 
-/// Checks that every running task with a file of the secret has another value in it, and that this is verified.
+/// Builds the checklist step for delivering a replacement. The step is done once every running task that uses the
+/// secret has a verified file with a value other than the leaked one.
 fn deliver_new_value_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let goal = Goal::Delivered;
     if let Some(detail) = describe_use_in_swarm(view, secret, leak) {
@@ -189,7 +193,8 @@ fn describe_use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -
 /// Checks that no running program still uses the leaked value, which it may have read into its memory.
 fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let goal = Goal::Unused;
-    // For a credential, the leader's list of uses is more complete: it includes programs that only may have read it.
+    // If the value is a database account or key, look at the leader's list of its uses first. That list is more
+    // complete than our file records, because it includes programs that might have read the value.
     let lasting_use = leak
         .credentials
         .iter()
@@ -239,7 +244,7 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
         if has_active_rotation(view, secret) {
             return Step::pending(goal, format!("v{number} is still stored; wait for the rotation"));
         }
-        // Revoking the version would withdraw the credential from the programs that still use it.
+        // Do not suggest revoking the version yet. That would disable an account or key that programs still use.
         if leak.credentials.iter().any(credentials::still_works) {
             return Step::pending(goal, format!("v{number} is kept for as long as it works"));
         }
@@ -263,7 +268,8 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
     let mut pending = BTreeSet::new();
     let mut lost = BTreeSet::new();
     for number in &leak.versions {
-        // The leak's own list of suspect machines also covers versions that the view no longer contains.
+        // Use the machines that the leak analysis has found. The search below would miss them for a version that the
+        // view no longer lists.
         let copies = Copies {
             suspect_machines: leak.suspect_machines.iter().collect(),
             ..Copies::find(view, &secret.id, *number)

@@ -9,10 +9,11 @@ use wardroom_api::v1::AuditRecord;
 
 use crate::{format, time};
 
-/// A receipt is attributed to a change only within this time. A later one has another cause, such as a task's restart.
+/// How long after a change we still assume that the change caused a receipt (a worker's report that it delivered or
+/// erased a file, or saw it read). A later receipt probably has another cause, such as a task's restart.
 const MAX_EFFECT_DELAY_MS: i64 = 15 * 60_000;
 
-/// The actions that the cluster performs by itself all the time.
+/// The audit actions that the cluster performs by itself in normal operation, such as delivering a secret to a task.
 const ROUTINE_ACTIONS: [&str; 11] = [
     "dek.done",
     "node.address",
@@ -41,10 +42,10 @@ pub fn is_routine(record: &AuditRecord) -> bool {
     record.outcome == "ok" && (is_reconnect || ROUTINE_ACTIONS.contains(&record.action.as_str()))
 }
 
-/// The receipts that one change has caused.
+/// The deliveries, reads and erasures of files that one change, such as a rotation, has caused.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// The sequence numbers of the receipts' audit records, oldest first.
+    /// The sequence numbers of the audit records that report these deliveries, reads and erasures, oldest first.
     pub records: Vec<u64>,
     deliveries: usize,
     reads: usize,
@@ -82,13 +83,15 @@ impl Effects {
 /// The relations between audit records that screens need, computed in one pass over the log.
 #[derive(Debug, Default)]
 pub struct AuditIndex {
-    /// The receipts that each change has caused, by the sequence number of the change.
+    /// The deliveries, reads and erasures that each change has caused, keyed by the sequence number of the change's
+    /// audit record.
     pub effects: HashMap<u64, Effects>,
     /// The sequence number of each actor's newest record.
     pub last_record_by_actor: HashMap<String, u64>,
     /// When an operator was last added under each name, or 0 if that is not recorded. A renewal does not count.
     pub operator_added_at_ms: HashMap<String, i64>,
-    /// The number of records on each day, by the start of the day. Routine records are not counted.
+    /// The number of audit records on each day, keyed by that day's midnight (UTC) in Unix milliseconds. Routine
+    /// records are not counted.
     pub records_per_day: BTreeMap<i64, u32>,
 }
 
@@ -130,7 +133,10 @@ impl AuditIndex {
         index
     }
 
-    /// Remembers when `record` added an operator, unless it only completes a renewal that `previous_record` began.
+    /// Stores the time of an `operator.add` record as the time when that operator was added.
+    ///
+    /// A renewal is logged as a removal followed by an addition, and must not change the time. `previous_record` is
+    /// used to recognize that case.
     fn add_operator(&mut self, record: &AuditRecord, previous_record: Option<&AuditRecord>) {
         let added_at_ms = self.operator_added_at_ms.entry(record.object.clone()).or_default();
         if !previous_record.is_some_and(|previous| is_renewal(previous, record)) {
@@ -139,8 +145,9 @@ impl AuditIndex {
     }
 }
 
-/// The sequence number of the change that probably caused a receipt: the latest change of its secret, service or node,
-/// if that change is recent enough.
+/// Guesses which change caused a worker's report about a file, and returns the change's audit sequence number.
+///
+/// The guess is the latest change to the report's secret, service or node. Returns `None` if there is no recent one.
 fn find_cause(latest_changes: &LatestChanges<'_>, receipt: &Receipt<'_>, receipt_at_ms: i64) -> Option<u64> {
     let objects = [("secret", receipt.secret), ("service", service_of(receipt.task)), ("node", receipt.hostname)];
     let change = objects.iter().filter_map(|object| latest_changes.get(object)).max_by_key(|change| change.sequence)?;

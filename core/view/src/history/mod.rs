@@ -9,7 +9,8 @@ use wardroom_api::{CONFIG, ClusterView, SOURCE};
 use crate::managers::elections;
 use crate::{format, time};
 
-/// A step-down counts as the cause of an election if it is recorded at most this long after the election.
+/// A leader's voluntary step-down is written to the audit log only after its successor is elected. We treat such a
+/// record as the cause of an election if it follows the election within this time.
 const STEP_DOWN_RECORD_DELAY_MS: i64 = 10_000;
 
 /// The verb phrase for each audited action. In a sentence, the record's object follows it.
@@ -240,8 +241,10 @@ fn receipt_verb(receipt: &Receipt<'_>) -> &'static str {
     }
 }
 
-/// If a service update only scales the service or changes one grant, returns the texts before and after the service's
-/// name in a sentence such as `scaled web 3 -> 36` or `let web read db_password`.
+/// Finds a more specific wording for a service update that only scales the service, or only adds or removes one grant.
+///
+/// Returns the words before and after the service's name. For example, `("let", " read db_password")` becomes `let web
+/// read db_password`. Returns `None` for any other update.
 fn describe_single_change(changes: &[ServiceChange]) -> Option<(&'static str, String)> {
     match changes {
         [ServiceChange::Scaled { from, to }] => Some(("scaled", format!(" {from} -> {to}"))),
@@ -265,8 +268,10 @@ pub fn by_actor(view: &ClusterView, actor: &str) -> String {
     if actor.is_empty() { String::new() } else { format!(" by {}", actor_name(view, actor)) }
 }
 
-/// Checks that the view's audit records are consecutive, and that each contains the hash of the previous one. Returns
-/// the number of records, or as the error the sequence number of the first record that breaks the chain.
+/// Verifies the hash chain of the audit records in the view: they must be consecutive, and each must contain the hash
+/// of the one before it.
+///
+/// Returns the number of records on success. The error is the sequence number of the first record that fails.
 pub fn verify_audit_chain(view: &ClusterView) -> Result<usize, u64> {
     for (earlier, later) in view.audit.values().zip(view.audit.values().skip(1)) {
         let is_consecutive = earlier.sequence.checked_add(1) == Some(later.sequence);
@@ -330,7 +335,8 @@ fn term_end_ms(view: &ClusterView, election: &Election, next_election: Option<&E
     if view.leader().is_some() {
         return None;
     }
-    // The leader is gone and has no successor yet, so its last status is the last sign of its term.
+    // The leader is gone and has no successor yet. Its last status update is our best estimate of when its term ended,
+    // and 0 means that the time is unknown.
     match view.managers.get(&election.leader) {
         Some(last_status) => Some(last_status.at_ms),
         None => Some(0),

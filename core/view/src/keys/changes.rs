@@ -6,7 +6,8 @@ use wardroom_api::v1::{DekOrder, DekReason, Node};
 
 use crate::{format, keys, members, time};
 
-/// The number of steps that switching to a new unlock key adds to the start of a DEK rotation.
+/// The number of extra progress steps if a disk key (DEK) rotation also changes the unlock key. The manager switches to
+/// the new unlock key first.
 const UNLOCK_KEY_STEPS: u64 = 1;
 /// A duration below this limit is shown exactly. A longer one is shown in whole hours or days.
 const PRECISE_DURATION_LIMIT_MS: i64 = 3_600_000;
@@ -28,7 +29,7 @@ impl NodeProgress {
     }
 }
 
-/// A root rotation or a DEK rotation, with the progress of each node that takes part in it.
+/// A cluster-wide rotation of the root CA or of the managers' disk encryption keys (DEKs), with each node's progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyChange {
     /// Identifies the change: `root` for the root rotation, or `order/7` for DEK rotation 7.
@@ -53,7 +54,8 @@ impl KeyChange {
         self.done_count() == self.nodes.len()
     }
 
-    /// Returns the hostnames of the nodes that are not done, and separately those of them that are unreachable.
+    /// Returns two lists of hostnames: all nodes that have not finished the key change, and the unreachable ones among
+    /// them.
     pub fn pending_hostnames(&self) -> (Vec<&str>, Vec<&str>) {
         let mut pending = Vec::new();
         let mut unreachable = Vec::new();
@@ -87,7 +89,7 @@ pub(crate) fn dek_rotations(view: &ClusterView) -> impl Iterator<Item = KeyChang
     dek_orders(view).iter().rev().map(move |dek_order| dek_rotation(view, dek_order))
 }
 
-/// The orders to rotate the DEKs that the managers still list, oldest first.
+/// The current and recent requests that every manager replace its disk encryption key (DEK), oldest first.
 fn dek_orders(view: &ClusterView) -> &[DekOrder] {
     match keys::of_cluster(view) {
         Some(cluster_keys) => &cluster_keys.orders,
@@ -176,9 +178,10 @@ fn versions_suffix(numbers: &[u32]) -> String {
     names.concat()
 }
 
-/// The progress of all managers with one order to rotate their DEKs.
+/// The progress of every manager in the disk key rotation that `dek_order` requested.
 fn dek_rotation(view: &ClusterView, dek_order: &DekOrder) -> KeyChange {
-    // Managers switch only to the latest unlock key, so the rotations for earlier unlock keys do not have that step.
+    // A manager that is behind skips straight to the newest unlock key. So only the rotation for that key includes the
+    // step of switching unlock keys.
     let changes_unlock_key = latest_unlock_key_rotation(view) == Some(dek_order.number);
 
     let mut managers = Vec::with_capacity(dek_order.done.len() + dek_order.owing.len());
@@ -215,7 +218,7 @@ fn finished_manager_progress(view: &ClusterView, node_id: &str, duration_ms: i64
     }
 }
 
-/// The progress of a manager that has not finished DEK rotation `order_number`, so that it still has its earlier DEK.
+/// The progress of a manager that has not yet finished the disk key rotation with the number `order_number`.
 fn pending_manager_progress(
     view: &ClusterView,
     order_number: u64,

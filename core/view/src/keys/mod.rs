@@ -9,7 +9,7 @@ use wardroom_api::v1::{Cluster, ClusterKeys, KeyStatus, ManagerKeys, Node, Secre
 use crate::managers::managers;
 use crate::time::DAY_MS;
 
-/// The age at which a manager replaces its DEK automatically.
+/// The age at which a manager automatically replaces its DEK, the key that encrypts its data on disk.
 pub const DEK_LIFETIME_MS: i64 = 90 * DAY_MS;
 /// The steps of a DEK rotation on one manager, in order.
 pub const DEK_ROTATION_STEPS: [&str; 6] = ["begin", "roll", "snapshot", "purge", "node key", "finish"];
@@ -24,11 +24,11 @@ pub fn step_number(step: &str) -> u64 {
 #[derive(Clone, Copy, Debug)]
 pub struct ManagerKeyInfo<'a> {
     pub node: &'a Node,
-    /// Whether the manager is unreachable. If so, the methods use what it reported last.
+    /// Whether the manager is unreachable. If it is, the methods of this type return the last information that we have.
     pub is_unreachable: bool,
     /// The last status that the manager sent to this client.
     last_status: Option<&'a KeyStatus>,
-    /// What the manager last reported to the replicated state.
+    /// The information about its keys that the manager last stored in the cluster's replicated state.
     last_report: Option<&'a ManagerKeys>,
 }
 
@@ -43,7 +43,10 @@ impl<'a> ManagerKeyInfo<'a> {
         self.last_status.is_some() || self.last_report.is_some()
     }
 
-    /// Reads a field from the best available source: the live status, or else the last report, or else the last status.
+    /// Reads one fact about the manager's keys from the freshest source.
+    ///
+    /// That is the live status if the manager is reachable. Otherwise it is the manager's report in the replicated
+    /// state, or failing that the last status that we received. Returns `None` if there is none of these.
     fn read_field<T>(
         &self,
         from_status: impl Fn(&'a KeyStatus) -> T,
@@ -58,7 +61,7 @@ impl<'a> ManagerKeyInfo<'a> {
         self.last_status.map(from_status)
     }
 
-    /// The epoch of the unlock key that encrypts this manager's keys, or 0 if it is unknown.
+    /// The sequence number (epoch) of the unlock key that encrypts this manager's keys, or 0 if it is unknown.
     pub fn unlock_epoch(&self) -> u32 {
         self.read_field(|status| status.kek_epoch, |report| report.unlock_key_epoch).unwrap_or(0)
     }
@@ -68,7 +71,7 @@ impl<'a> ManagerKeyInfo<'a> {
         self.read_field(|status| status.autolock, |report| report.locks).unwrap_or(false)
     }
 
-    /// The epoch of the manager's DEK, or 0 if it is unknown.
+    /// The sequence number (epoch) of the manager's disk encryption key, or 0 if it is unknown.
     pub fn dek_epoch(&self) -> u32 {
         self.read_field(|status| status.dek_epoch, |report| report.dek_epoch).unwrap_or(0)
     }
@@ -103,7 +106,8 @@ impl<'a> ManagerKeyInfo<'a> {
         if problem.is_empty() { None } else { Some(problem) }
     }
 
-    /// The epoch of the unlock key that this manager needs, if that is not the cluster's current unlock key.
+    /// If this manager still needs an unlock key other than the cluster's current one, returns that key's sequence
+    /// number.
     pub fn outdated_unlock_key(&self, view: &ClusterView) -> Option<u32> {
         let manager_epoch = self.unlock_epoch();
         let cluster_epoch = confirmed_unlock_epoch(view);
@@ -163,7 +167,8 @@ fn confirmed_unlock_epoch(view: &ClusterView) -> u32 {
     keys.earlier_epochs.iter().copied().max().unwrap_or(0)
 }
 
-/// The epoch of the latest unlock key. If the replicated state has none, this is the highest epoch of any manager.
+/// The sequence number (epoch) of the newest unlock key. If the replicated state does not record one, we take the
+/// highest number that any manager reports.
 pub fn unlock_epoch(view: &ClusterView) -> u32 {
     if let Some(keys) = of_cluster(view)
         && keys.unlock_key_epoch != 0
@@ -174,8 +179,10 @@ pub fn unlock_epoch(view: &ClusterView) -> u32 {
     statuses.map(|status| status.kek_epoch).max().unwrap_or(0)
 }
 
-/// How a manager protects the memory that holds its keys, such as `locked` or `plain`. Managers of earlier releases
-/// report only whether the pages are locked.
+/// How a manager protects the memory that holds its keys. For example, `locked` memory cannot be swapped to disk, and
+/// `plain` memory can.
+///
+/// Managers of earlier releases send only a flag for whether the memory is locked, which we translate.
 pub fn memory_protection(status: &KeyStatus) -> &str {
     if !status.memory.is_empty() {
         &status.memory

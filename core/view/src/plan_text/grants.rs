@@ -15,13 +15,17 @@ pub struct GrantEdit {
     pub service: String,
     pub grant: Grant,
     pub is_added: bool,
-    /// The subject of the step that describes this edit in the leader's plan.
+    /// The `subject` of the plan step that corresponds to this edit, such as `secret db_password`. It is used to find
+    /// that step in the plan that the leader returns.
     pub step_subject: String,
 }
 
 impl GrantEdit {
-    /// Compares two lists of grants, and returns the removed ones followed by the added ones. A grant that keeps its
-    /// secret and its target is not an edit, even if its other settings change.
+    /// Compares a service's grants before and after a change, and returns the removed grants followed by the added
+    /// ones.
+    ///
+    /// Grants are compared by secret and file name (target) only, so a change to another setting, such as the file
+    /// mode, is not listed.
     pub fn between(service: &str, before: &[Grant], after: &[Grant]) -> Vec<Self> {
         let removed = before.iter().filter(|grant| !has_same_grant(after, grant));
         let added = after.iter().filter(|grant| !has_same_grant(before, grant));
@@ -42,7 +46,7 @@ fn has_same_grant(grants: &[Grant], grant: &Grant) -> bool {
         .any(|other| other.secret_name.eq_ignore_ascii_case(&grant.secret_name) && other.target == grant.target)
 }
 
-/// The path of a secret through one grant: from its version to a service's file on some workers.
+/// Where one grant sends a secret: which version goes to which service, under which file name, and on which workers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub secret: String,
@@ -64,8 +68,8 @@ pub enum RouteChange {
     Added,
 }
 
-/// The routes that the edits add or remove, sorted by secret. If all edits concern the same secret, its unchanged
-/// routes are included too, and come first.
+/// Lists where secrets will start or stop being delivered because of `edits`, sorted by secret. If all edits concern
+/// the same secret, the list starts with the deliveries of that secret that do not change.
 pub fn routes(edits: &[GrantEdit], view: &ClusterView) -> Vec<Route> {
     let mut routes = Vec::new();
     for edit in edits {
@@ -83,7 +87,7 @@ pub fn routes(edits: &[GrantEdit], view: &ClusterView) -> Vec<Route> {
     routes
 }
 
-/// The existing routes of the secret that none of the edits touches.
+/// The places to which the secret is delivered now and that `edits` leave unchanged.
 fn unchanged_routes(view: &ClusterView, secret: &Secret, edits: &[GrantEdit]) -> Vec<Route> {
     let mut routes = Vec::new();
     for service in view.services_granted(&secret.id) {
@@ -154,8 +158,10 @@ pub fn condense(plan: &mut Plan, edits: &[GrantEdit], view: &ClusterView) -> Vec
     lines
 }
 
-/// Builds a line such as `web   3 tasks get the file` for the services of these edits. `task_verb` is what their tasks
-/// do, `get` or `lose`. `note` is appended if the number of tasks is known and not zero.
+/// Builds a plan line such as `web   3 tasks get the file` for the services that `edits` change.
+///
+/// `task_verb` is `get` or `lose`. `note`, such as `, without a restart`, is appended if we know that tasks are
+/// running.
 fn services_line(verb: Verb, edits: &[&GrantEdit], task_verb: &str, note: &str, view: &ClusterView) -> PlanLine {
     let names: BTreeSet<&str> = edits.iter().map(|edit| edit.service.as_str()).collect();
     let files = if edits.len() == 1 { "the file" } else { "these files" };
@@ -174,7 +180,8 @@ fn services_line(verb: Verb, edits: &[&GrantEdit], task_verb: &str, note: &str, 
     PlanLine::for_names(verb, names.into_iter().map(str::to_owned).collect(), "service", text)
 }
 
-/// The lines about the workers and the operators to whom the added grants give a value that they do not have now.
+/// Builds plan lines that name the workers and the operators who will gain access to a secret through the `added`
+/// grants.
 fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     let mut new_workers = BTreeSet::new();
     let mut services_by_operator: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();

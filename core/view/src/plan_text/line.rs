@@ -8,26 +8,29 @@ use crate::format;
 
 /// If more lines than this differ only in their subject, they are merged into one.
 pub(super) const MAX_SIMILAR_LINES: usize = 8;
-/// A list of names is used as the subject of a line only if it is at most this wide.
+/// The maximum width of a list of names in a plan line's subject. A longer list is replaced by a count, such as `7
+/// services`.
 const MAX_SUBJECT_WIDTH: usize = 26;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlanLine {
     /// Whether the line is a warning or blocks the change. `Ok` for a line that only states a fact.
     pub level: CheckLevel,
-    /// The action of the leader's step that this line shows. `Unspecified` if the line does not show a single step.
+    /// The action of the plan step that this line shows. `Unspecified` if the line does not correspond to a single
+    /// step.
     pub action: PlanAction,
     pub verb: Verb,
     /// What the line is about, such as `web` or `v1`. Empty if it is about the whole change.
     pub subject: String,
-    /// The names of the objects, if the subject only counts them.
+    /// If `subject` is only a count such as `7 services`, the names of the objects that it counts.
     pub names: Vec<String>,
     /// The number of files, if the subject counts files.
     pub file_count: usize,
     /// How many tasks are affected, such as `3 tasks` or `0 of 2 running`. May be empty.
     pub amount: String,
     pub text: String,
-    /// If this line was merged from several lines that differ only in their subject, the text that each of them had.
+    /// Set if this line was merged from several lines that differed only in their subject. It is the text that those
+    /// lines had in common, without the `each: ` that merging may add.
     pub text_before_merge: Option<String>,
 }
 
@@ -77,7 +80,8 @@ pub(super) fn merge_similar_lines(lines: Vec<PlanLine>) -> Vec<PlanLine> {
     let mut result = Vec::new();
     for line in lines {
         let key = line.merge_key();
-        // A group is removed from the map once it is merged, so its remaining lines are skipped here.
+        // The first line of a large group removes the group from `subjects_by_key` below. The group's other lines then
+        // find no entry here, and are dropped.
         let Some(subjects) = subjects_by_key.get(&key) else { continue };
         if subjects.len() <= MAX_SIMILAR_LINES {
             result.push(line);

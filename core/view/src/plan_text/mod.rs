@@ -45,8 +45,9 @@ impl PlanText {
     }
 }
 
-/// Chooses the most important fact: what blocks the change, or else what delays the erasure of an old value, or else
-/// the warnings.
+/// Chooses the one-line verdict of a plan, and its severity.
+///
+/// Anything that blocks the change comes first. Next is a delay in erasing an old value, and then any other warnings.
 fn choose_verdict(erasure_delay: Option<String>, lines: &[PlanLine]) -> (CheckLevel, String) {
     if let Some(blocker) = lines.iter().find(|line| line.level == CheckLevel::Blocked) {
         return (CheckLevel::Blocked, blocker.text.clone());
@@ -76,8 +77,10 @@ fn step_lines(plan: &Plan, view: &ClusterView) -> Vec<PlanLine> {
     lines
 }
 
-/// The warnings about the new value of a rotation, such as that it was used before. Pass the plan from the rotation's
-/// response: the plan that the user confirmed may have been made without the value, and then lacks these warnings.
+/// The warnings about the new value of a rotation, for example that the value was used before.
+///
+/// Pass the plan that came back with the rotation's response. The preview that the user confirmed may have been
+/// computed without the value, and then has no such warnings.
 pub fn value_warnings(plan: &Plan) -> Vec<String> {
     let mut warnings = Vec::new();
     for check in &plan.checks {

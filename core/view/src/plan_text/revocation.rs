@@ -1,4 +1,5 @@
-//! Summarizes the plan of a revocation in one line for each verb, however many versions, workers and services it has.
+//! Summarizes the plan of a revocation with one line per kind of effect (destroy, erase and so on), no matter how many
+//! versions, workers and services are affected.
 
 use std::collections::BTreeSet;
 
@@ -123,8 +124,8 @@ fn condense_erased_files(plan: &mut Plan, targets: &[Target<'_>], view: &Cluster
     })
 }
 
-/// Removes the steps that take the secrets away from services, and returns one line for them. Returns `None` if the
-/// plan has none. The steps of sync services stay in the plan.
+/// Removes the plan steps that take the secrets away from services, and returns one line that summarizes them, or
+/// `None` if there are no such steps. Services that sync secrets into a Docker Swarm keep their own steps.
 fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &ClusterView) -> Option<PlanLine> {
     let mut names: BTreeSet<&str> = targets
         .iter()
@@ -147,7 +148,8 @@ fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &Cl
     Some(PlanLine::for_names(Verb::TakesFrom, names.into_iter().map(str::to_owned).collect(), "service", text))
 }
 
-/// The subjects that the leader gives to the steps for these secrets' database accounts and retire hooks.
+/// The subjects under which a plan lists the steps for these secrets' database accounts and retire hooks, such as
+/// `account app_1`. The caller uses them to recognize those steps.
 fn credential_step_subjects(targets: &[Target<'_>]) -> BTreeSet<String> {
     let mut subjects = BTreeSet::new();
     for Target { secret, .. } in targets {

@@ -24,7 +24,8 @@ pub struct PlannedRotation {
     pub restored_version: Option<u32>,
 }
 
-/// Describes a planned rotation. Returns what will delay the erasure of the old values, if anything, and the lines.
+/// Describes a planned rotation. Returns a warning if something will delay the erasure of the old values, and the lines
+/// of the plan.
 pub(super) fn describe(
     plan: &Plan,
     rotated: &PlannedRotation,
@@ -78,7 +79,7 @@ struct Effect {
 }
 
 impl<'a> AffectedService<'a> {
-    /// `changed_grants` are the service's grants whose files the rotation changes.
+    /// Works out how a rotation affects `service`. `changed_grants` are the service's grants whose files will change.
     fn new(view: &ClusterView, service: &'a Service, tasks: &[&Task], changed_grants: &[&Grant], now_ms: i64) -> Self {
         let active_tasks: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
         let running_tasks = active_tasks.iter().filter(|task| task.state() == TaskState::Running).count();
@@ -149,7 +150,8 @@ fn gets_new_version(grant: &Grant, rotated_secret_ids: &BTreeSet<&str>) -> bool 
     grant.pinned == 0 && rotated_secret_ids.contains(grant.secret_id.as_str())
 }
 
-/// The targets of the templates that, in any of the tasks, contain the value of one of the `input_targets`.
+/// The file names (targets) of the templates that, in at least one of `tasks`, include the value of a file named in
+/// `input_targets`.
 fn templates_containing<'a>(
     view: &'a ClusterView,
     tasks: &[&Task],
@@ -200,7 +202,8 @@ fn effect_on_tasks(
     Effect { verb: "get", text: format!("{files}{restart_note}"), may_restart: !task_names.is_empty() }
 }
 
-/// Completes "1 task puts …" for a sync service, with the Swarm services that Docker restarts for the new value.
+/// Describes what a rotation does for a service that syncs secrets into a Docker Swarm. The text follows "1 task puts",
+/// for example `it into the Docker Swarm, which restarts web`.
 fn describe_swarm_sync(view: &ClusterView, sync_service_name: &str, grants: &[&Grant]) -> String {
     let swarm_services: BTreeSet<String> = grants
         .iter()
@@ -238,8 +241,10 @@ fn format_seconds(length_ms: u64) -> String {
     }
 }
 
-/// The names of the tasks that `on-change=auto` restarts unless they read the new file. These are the tasks whose
-/// programs have read an earlier version, or may have.
+/// The names of the tasks that may be restarted by this rotation because their grant has `on-change=auto`.
+///
+/// That applies to a task whose program has read, or may have read, the old value. It is restarted unless it also reads
+/// the new file.
 fn tasks_that_may_restart<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[&Grant]) -> Vec<&'a str> {
     let mut names = Vec::new();
     for task in tasks {
@@ -283,12 +288,14 @@ fn service_lines(services: &[AffectedService<'_>]) -> Vec<PlanLine> {
     lines
 }
 
-/// One line for each distinct effect, which counts the services and the tasks that it applies to.
+/// Groups the services by what the rotation does to them, and builds one line per group with its number of services and
+/// tasks.
 fn lines_by_effect(services: &[&AffectedService<'_>]) -> Vec<PlanLine> {
     let mut by_effect: BTreeMap<(&str, &str), (Vec<String>, usize)> = BTreeMap::new();
     for service in services {
         let effect = &service.effect;
-        // The names of the tasks that may restart are left out, because they would make each effect different.
+        // Leave out the names of the tasks that may restart. They differ between services, so no two services would
+        // share a line.
         let text = if effect.may_restart { "new files, and some restart" } else { effect.text.as_str() };
         let (names, task_count) = by_effect.entry((effect.verb, text)).or_default();
         names.push(service.name.to_owned());

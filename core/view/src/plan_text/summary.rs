@@ -6,9 +6,10 @@ use super::{PlanLine, Verb};
 use crate::format;
 use crate::order::natural_order;
 
-/// Up to this many lines with the same verb are never summarized.
+/// Plan lines are grouped by verb, such as "creates". A group with at most this many lines is always shown in full.
 const MAX_LINES_PER_VERB: usize = 3;
-/// Up to this many objects with the same verb keep their own lines, as long as the plan fits on the screen.
+/// If the plan fits on the screen, a group of lines with the same verb is shown in full as long as it affects at most
+/// this many objects.
 const MAX_OBJECTS_PER_VERB: usize = 8;
 /// The number of objects that a summary line names as examples.
 const EXAMPLE_NAMES: usize = 2;
@@ -18,9 +19,9 @@ const EXAMPLE_NAMES: usize = 2;
 pub struct SummarizedSteps {
     /// The lines to show: the summaries, and the steps that were not summarized.
     pub lines: Vec<PlanLine>,
-    /// One line for each object that a summary stands for.
+    /// The expanded form of the summaries: one line for each object that a summary line counts.
     pub details: Vec<PlanLine>,
-    /// The steps that were not summarized here, but that already count their objects instead of naming them.
+    /// The lines that needed no summary because their subject already is a count, such as `25 services`.
     pub counting_lines: Vec<PlanLine>,
 }
 
@@ -73,8 +74,10 @@ pub fn summarize(steps: &[&PlanLine], exceeds_screen: bool) -> SummarizedSteps {
     result
 }
 
-/// One line for each object of the steps, sorted by name. The lines omit what their summary already says: the
-/// `common_text`, and the `prefix` of the names if it is a noun such as `service `.
+/// Expands the steps behind a summary line into one line per object, sorted by name.
+///
+/// The lines do not repeat what the summary says. They omit `common_text`, and they omit the names' `prefix` if it is a
+/// noun such as `service `.
 fn detail_lines(steps: &[&PlanLine], prefix: &str, common_text: Option<&str>) -> Vec<PlanLine> {
     let noun_len = if prefix.ends_with(' ') { prefix.len() } else { 0 };
     let mut lines = Vec::new();
@@ -144,7 +147,8 @@ fn example_names(names: &[String]) -> String {
     format!("{} and {} more", examples.join(", "), format::number(names.len() - examples.len()))
 }
 
-/// The comma-separated clauses with which the texts of all steps end, such as `1 at a time`.
+/// The ending that the texts of all steps share, in whole comma-separated clauses, such as `1 at a time`. Returns
+/// `None` if they share none.
 fn common_trailing_clauses(steps: &[&PlanLine]) -> Option<String> {
     // The clauses are compared from the end, so this list is in reverse order.
     let mut common_clauses: Vec<&str> = text_per_object(steps[0]).rsplit(", ").collect();

@@ -1,7 +1,7 @@
 //! Determines whether a service runs as it should. All commands and the console use this answer.
 //!
-//! The `slot` module determines the state of each slot. This module combines those states with the leader's status of
-//! the service's update.
+//! The `slot` module determines the state of each slot, that is, of each replica together with the tasks that have run
+//! for it. This module combines those states with the leader's status of the service's update.
 
 mod slot;
 
@@ -16,7 +16,7 @@ use crate::{Backend, Capabilities, format, secrets};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceStatus {
-    /// Every task runs, has its files, and has stayed healthy for the monitor time.
+    /// Every task is running, has its secret files, and has stayed healthy for the service's monitoring period.
     Settled,
     /// Every task of a job has ended successfully.
     Done,
@@ -28,13 +28,13 @@ pub enum ServiceStatus {
     RolledBack(Failure),
 }
 
-/// What a service is waiting for before it is settled.
+/// What a service is waiting for before it counts as running normally.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
     pub phase: Phase,
     /// Describes the wait, such as `old tasks are stopping`.
     pub what: String,
-    /// The time, by the cluster's clock, until which waiting is normal.
+    /// The deadline for this wait, by the cluster's clock. Until then, waiting is no sign of a problem.
     pub until_ms: i64,
     /// Why the previous task failed, if the wait is for its replacement.
     pub previous_failure: Option<Failure>,
@@ -105,9 +105,10 @@ pub fn of_service(view: &ClusterView, service: &Service, now_ms: i64) -> Service
     evaluate(view, service, &tasks, None, now_ms)
 }
 
-/// The status of a service that has these tasks. If the service's update status equals `ignored_update`, only the tasks
-/// are considered. A caller that waits for a change passes the update status from before that change, so that the
-/// outcome of an earlier update is not mistaken for its own.
+/// Computes the status of a service from its `tasks` and from the outcome of its last update.
+///
+/// The update's outcome is ignored if it equals `ignored_update`. A caller that is waiting for its own change passes
+/// the update status from before that change. Otherwise an earlier failed update would look like its own failure.
 pub fn evaluate(
     view: &ClusterView,
     service: &Service,
@@ -140,8 +141,9 @@ pub fn evaluate(
 
 /// Whether a completed rollback was caused by a failed update, and not requested by an operator.
 fn was_rollback_automatic(view: &ClusterView, service: &Service, update: &UpdateStatus) -> bool {
-    // An operator's rollback leaves a previous spec. wardroom also drops that spec when one of its secrets is removed,
-    // which shows as a later change of the service. Docker never drops it for that reason.
+    // A rollback by an operator keeps `previous_spec`, and an automatic one clears it. But wardroom also clears it
+    // later if one of its secrets is removed, so we trust its absence only if the service has not changed since the
+    // rollback. Docker does not clear it for that reason.
     let is_last_change = service.updated_at_ms <= update.completed_at_ms;
     service.previous_spec.is_none() && (is_last_change || Capabilities::of(view).backend == Backend::DockerSwarm)
 }
@@ -167,8 +169,8 @@ pub fn repeated_failures<'a>(service: &Service, tasks: &[&'a Task], now_ms: i64)
     Some((failed_tasks.len(), last_failed))
 }
 
-/// Whether the newest task in the slot of `failed_task` has other secret versions. If so, a rotation or a changed grant
-/// may have fixed the cause of the failure.
+/// Whether the newest task of the same replica has different secret versions than `failed_task` had. If so, a rotation
+/// or a changed grant may have fixed the cause of the failure.
 fn slot_has_other_values(failed_task: &Task, tasks: &[&Task]) -> bool {
     let slot_tasks = tasks.iter().filter(|task| task.name == failed_task.name);
     let Some(newest) = slot_tasks.max_by_key(|task| task.created_at_ms) else { return false };
@@ -205,7 +207,8 @@ pub fn last_event_ms(service: &Service, tasks: &[&Task]) -> i64 {
     task_times.fold(service.updated_at_ms, i64::max)
 }
 
-/// The time limit for one step of a sync service. It is long, because the step restarts whole Swarm services.
+/// The time limit for one update step of a service that syncs secrets into a Docker Swarm. It is long, because Docker
+/// has to restart whole Swarm services.
 const SWARM_STEP_MS: u64 = 15 * 60_000;
 
 /// The time limit for one step of an update: the old task stops, and the new one starts and is monitored.
@@ -220,7 +223,8 @@ pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
     };
     let reload_ms = match &run.reload {
         Some(reload) => reload.timeout_ms(),
-        // For a one-off service, the worker waits for the outcome of `run` or `render` as it would for a reload hook.
+        // A one-off service belongs to a `run` or `render` command. The worker gives that command as long to report its
+        // result as it gives a reload hook.
         None if spec.one_off => wardroom_api::host_files::RELOAD_TIMEOUT_MS,
         None => 0,
     };
@@ -231,8 +235,10 @@ pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
     durations.into_iter().fold(0, u64::saturating_add)
 }
 
-/// The status of a service while an update or a rollback is running. It counts as waiting even if its tasks have failed
-/// or settled, until the leader has had time to decide how the update continues.
+/// The status of a service while an update or a rollback is in progress.
+///
+/// Even if the tasks have all failed or are all fine, we report "waiting" for a while, because the leader has yet to
+/// decide whether to finish, pause or roll back the update.
 fn status_during_update(context: &ServiceContext<'_>, phase: Phase, status_of_tasks: ServiceStatus) -> ServiceStatus {
     let (what, timeout_ms) = match &status_of_tasks {
         ServiceStatus::Waiting(wait) => return ServiceStatus::Waiting(Wait { phase, ..wait.clone() }),
@@ -246,7 +252,8 @@ fn status_during_update(context: &ServiceContext<'_>, phase: Phase, status_of_ta
     ServiceStatus::Waiting(Wait { phase, what, until_ms, previous_failure: status_of_tasks.failure().cloned() })
 }
 
-/// The failure for an update that has stopped: `summary`, followed by the problem of the task that caused it.
+/// Builds the failure for an update that has stopped. Its reason is `summary` followed by the problem of the task that
+/// caused it, such as `rolled back (web.1: exit code 3)`.
 fn update_failure(context: &ServiceContext<'_>, summary: &str, update: &UpdateStatus) -> Failure {
     let cause = match task_that_stopped_update(context.tasks, update) {
         Some(task) => format!(" ({})", context.describe_task_failure(task)),
@@ -265,13 +272,13 @@ fn task_that_stopped_update<'a>(tasks: &[&'a Task], update: &UpdateStatus) -> Op
     tasks.iter().copied().filter(|task| has_failed(task)).max_by_key(|task| task.state_since_ms)
 }
 
-/// The states of all slots of a service, counted and grouped.
+/// The states of all replicas (slots) of a service, counted and grouped.
 #[derive(Default)]
 struct SlotSummary {
     total: usize,
     running: usize,
     done: usize,
-    /// Whether a slot still waits for the leader to create its task.
+    /// Whether at least one replica is still waiting for the leader to create its task.
     has_empty_slot: bool,
     waits: Vec<Wait>,
     failures: Vec<Failure>,
@@ -298,13 +305,17 @@ impl SlotSummary {
     }
 }
 
-/// Combines the states of all slots into one status. The first failure decides, or else the wait in the earliest phase.
+/// Combines the states of all replicas (slots) into one status for the service.
+///
+/// If any replica has failed, so has the service. Otherwise, if any is waiting, we report the one that is least far
+/// along.
 fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
     let slots = SlotSummary::new(context.slot_states());
     let (running, total) = (slots.running, slots.total);
 
     if let Some(mut failure) = slots.failures.into_iter().next() {
-        // The single task of a sync service keeps syncing its other secrets, so a count of tasks would be misleading.
+        // A service that syncs a Docker Swarm has one task, which keeps syncing the other secrets when one fails. So "0
+        // of 1 task running" would be misleading.
         if context.spec.executor() != Executor::Swarm {
             failure.reason = with_task_count(running, total, &failure.reason);
         }

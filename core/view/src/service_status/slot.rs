@@ -1,5 +1,7 @@
-//! Determines the state of one slot of a service. For a global service, each node counts as a slot. The state follows
-//! from the slot's current task, or from how its last task ended and from the restart policy.
+//! Determines the state of one slot of a service. A slot is one replica, such as `web.1`, which a series of tasks fill
+//! over time. For a global service, each node counts as a slot.
+//!
+//! The state follows from the slot's current task, or from how its last task ended and from the restart policy.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +21,16 @@ pub(super) const STEP_MS: u64 = 10_000;
 const PULL_MS: u64 = 600_000;
 /// How long an engine may take to create and start a container, which is slow while many start at once.
 const CONTAINER_START_MS: u64 = 120_000;
-/// How long a task may have no usable node. A node may just be joining or reconnecting.
+/// How long a task may be without a usable node before that counts as a failure. A node may just be joining or
+/// reconnecting.
 pub(super) const PLACING_MS: u64 = 5_000;
-/// A program that fails this soon after a change gets another try before the failure counts. The services of a stack
-/// start in any order, so it may only have missed another service.
+/// If a program fails and is due to restart within this time after its service was changed, we wait for that restart
+/// before reporting a failure. The services of a stack start in any order, so the program may just have started before
+/// a service that it needs.
 const START_ORDER_MS: u64 = 15_000;
 
 pub(super) enum SlotState {
-    /// The task runs, has its files, and has stayed healthy for the monitor time.
+    /// The task is running, has its secret files, and has stayed healthy for the service's monitoring period.
     Settled,
     /// The task has ended successfully and will not be restarted.
     Done,
@@ -103,7 +107,7 @@ fn creation_order(task: &Task) -> (u64, i64, &str) {
 }
 
 impl ServiceContext<'_> {
-    /// Whether the task's slot no longer exists, because the service was scaled down.
+    /// Whether the task belongs to a replica that is no longer wanted, for example because the service was scaled down.
     pub(super) fn is_surplus(&self, task: &Task) -> bool {
         !self.spec.global && (task.slot == 0 || task.slot > self.spec.replicas)
     }
@@ -163,8 +167,8 @@ impl ServiceContext<'_> {
             _ => return SlotState::AwaitingTask,
         };
         if self.is_stopping(last_task) {
-            // This wait has no deadline. A rotation stops a task without changing its service, so nothing records when
-            // the wait began.
+            // This wait gets no deadline, because we do not know when it began. A rotation can stop a task without
+            // updating any timestamp of the service.
             let what = format!("{}: stopping the old task", self.task_name(last_task));
             return SlotState::Waiting(Wait {
                 phase: Phase::Starting,
@@ -190,7 +194,8 @@ impl ServiceContext<'_> {
         task.desired() > TaskState::Running && task.state() <= TaskState::Running && self.is_on_live_node(task)
     }
 
-    /// The state of a slot whose newest task should run. A delay is a wait until its deadline, and then a failure.
+    /// The state of a replica whose newest task should be running. If the task is not ready, the replica is waiting
+    /// until the deadline for that step, and has failed after it.
     fn active_task_state(&self, task: &Task, slot_tasks: &[&Task]) -> SlotState {
         let Some(Delay { what, until_ms, advice }) = self.find_delay(task, slot_tasks) else {
             return self.healthy_task_state(task, slot_tasks);
@@ -246,7 +251,8 @@ impl ServiceContext<'_> {
             let what = format::task_problem(task).unwrap_or("waiting for its health check").to_owned();
             return Delay { what, until_ms: deadline(task.state_since_ms, timeout_ms), advice: Advice::ReadLogs };
         }
-        // The old program may take even longer than its stop grace period. Docker's client waits without a limit too.
+        // The previous task is still stopping, which can take longer than its stop grace period. Like Docker's client,
+        // we wait for it without a time limit.
         if slot_tasks.iter().any(|other| self.is_stopping(other)) {
             return Delay::unlimited("stopping the old task".to_owned());
         }
@@ -262,7 +268,8 @@ impl ServiceContext<'_> {
 
     /// What a running task still waits for, or `None` if it has its files and is healthy.
     fn running_task_delay(&self, task: &Task) -> Option<Delay> {
-        // The error of a sync task already explains all files that were refused, so it is reported instead of one file.
+        // If a task that syncs a Docker Swarm has an error, that error covers all files that the Swarm refused. We
+        // report it further down, instead of reporting one missing file here.
         let has_sync_error = self.spec.executor() == Executor::Swarm && !task.error.is_empty();
         if !has_sync_error && let Some(file) = task.files.iter().find(|file| !self.is_delivered(task, file)) {
             return Some(self.undelivered_file_delay(task, file));
@@ -271,7 +278,8 @@ impl ServiceContext<'_> {
         if task.is_reloading() {
             return Some(Delay::unlimited("its programs are being reloaded".to_owned()));
         }
-        // A rotation may wait for a Docker Swarm for days and reports that itself, so it is no delay of the service.
+        // Wait for a sync into a Docker Swarm, unless it is part of a rotation. A rotation can wait for the Swarm for
+        // days, and reports that itself.
         if task.is_syncing()
             && task.error.is_empty()
             && !task.files.iter().any(|file| rotations::is_secret_rotating(self.view, &file.secret_id))
@@ -294,7 +302,8 @@ impl ServiceContext<'_> {
         Some(Delay { what, until_ms: deadline(task.state_since_ms, STEP_MS), advice: Advice::ReadLogs })
     }
 
-    /// Whether the task has the file. On a Docker Swarm this includes revoked files, because a container keeps them.
+    /// Whether the file has been delivered to the task. On a Docker Swarm this stays true after a revocation, because a
+    /// running container keeps its files.
     fn is_delivered(&self, task: &Task, file: &SecretFile) -> bool {
         secrets::file_record(self.view, task, file)
             .is_some_and(|record| record.assumed || secrets::is_verified_delivery(record))
@@ -304,8 +313,8 @@ impl ServiceContext<'_> {
     fn undelivered_file_delay(&self, task: &Task, file: &SecretFile) -> Delay {
         let file_record = secrets::file_record(self.view, task, file);
         let since_ms = match file_record {
-            // The file is about to be erased. A command reads tasks before file records, so the view may not show yet
-            // that this task is being stopped. The time limit therefore does not start to run.
+            // The file is about to be erased, so the task is probably being stopped. Our view may not show that yet,
+            // because commands fetch tasks before file records. Count from now, so that this does not time out.
             Some(record) if record.erasure_pending && record.state() == FileRecordState::Present => self.now_ms,
             Some(record) => record.since_ms,
             None => self.now_ms,
@@ -321,8 +330,10 @@ impl ServiceContext<'_> {
         }
     }
 
-    /// The state of a slot whose task is running and healthy. The task is monitored for some time after its start and
-    /// after each new file, because both can cause a failure. A job counts as waiting until it ends.
+    /// The state of a replica whose task is running and healthy.
+    ///
+    /// The replica keeps waiting for the monitoring period after the task starts and after each new secret file,
+    /// because either can still make it fail. A job is waiting until it ends.
     fn healthy_task_state(&self, task: &Task, slot_tasks: &[&Task]) -> SlotState {
         let (what, until_ms) = if self.spec.is_job() {
             ("the job is running", i64::MAX)
@@ -449,7 +460,7 @@ impl ServiceContext<'_> {
 /// The nodes that can take a new task of the service: they run tasks, are ready and active, and meet its constraints.
 fn eligible_nodes<'a>(view: &'a ClusterView, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a v1::Node> {
     view.nodes.values().filter(|node| {
-        // A runner takes only the one-off service of its own program.
+        // A runner is a temporary node for one program, and runs only that program's one-off service.
         let can_run_service = node.runs_tasks && (!node.runner || spec.one_off);
         can_run_service
             && node.state() == NodeState::Ready

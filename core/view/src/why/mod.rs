@@ -68,8 +68,9 @@ impl StepResult {
     }
 }
 
-/// The result of one step, with its reason. The texts contain names from the cluster, and must be sanitized before they
-/// go to a terminal.
+/// The result of one step on a secret's way to a program, such as its delivery, with an explanation.
+///
+/// The texts contain names from the cluster, and must be sanitized before they are written to a terminal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
     pub step: Step,
@@ -81,7 +82,8 @@ pub struct Link {
     pub short_text: String,
     /// What the user should do next. Empty if the step succeeded.
     pub advice: String,
-    /// The command line within the advice, if there is one. It never includes a value, because the command asks for it.
+    /// The command line that `advice` suggests, if any. It contains no secret value, because the command prompts for
+    /// that.
     pub command: String,
     /// Since when the step has had this result, in Unix milliseconds, or 0 if that is unknown.
     pub since_ms: i64,
@@ -125,7 +127,8 @@ impl Link {
         Self { advice: advice.into(), ..self }
     }
 
-    /// Sets the command. If the link has no advice yet, the command also becomes its advice.
+    /// Sets the command that the user should run. If there is no advice text yet, the command is used as the advice
+    /// too.
     fn with_command(mut self, command: impl Into<String>) -> Self {
         self.command = command.into();
         if self.advice.is_empty() {
@@ -138,8 +141,10 @@ impl Link {
         Self { since_ms, ..self }
     }
 
-    /// Whether this link reports a running program that still uses an earlier version. That is the only case in which
-    /// the read step of a running program has a command.
+    /// Whether this result says that a running program still uses an earlier version of the secret.
+    ///
+    /// We recognize that case by its suggested command: no other result of the `Read` step has one while the program
+    /// runs.
     pub fn uses_earlier_version(&self) -> bool {
         self.step == Step::Read && !self.command.is_empty() && !self.has_program_ended
     }
@@ -151,21 +156,22 @@ struct CheckedGrant<'a> {
     grant: &'a Grant,
     /// The version that the tasks should have.
     version: u32,
-    /// The index of the grant's link in [`Why::links`].
+    /// The position in [`Why::links`] of the `Grant` step's result for this grant.
     link_index: usize,
 }
 
-/// The results for one file of one task, starting with its assignment.
+/// The results of following one secret file to one task, step by step from `Assignment` to `Read`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskChain {
-    /// Empty if the chain is about a service of a Docker Swarm, which has one chain for all its tasks.
+    /// The id of the task. Empty if these results are about a whole service in a Docker Swarm instead of a single task.
     pub task_id: String,
     /// The name of the task, such as `web.1`, or of the Swarm service.
     pub task_name: String,
     /// The hostname of the task's node, or the id of a removed node. Empty if the task has no node.
     pub hostname: String,
     pub target: String,
-    /// The index of the grant's link in [`Why::links`]. The link for the grant's version comes right after it.
+    /// The position in [`Why::links`] of the `Grant` step's result for this file. The result of the `Version` step
+    /// comes right after it.
     pub grant_link_index: usize,
     /// The results of the steps, up to the first one that fails.
     pub links: Vec<Link>,
@@ -174,11 +180,11 @@ pub struct TaskChain {
 /// The explanation of why a service can or cannot read a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Why {
-    /// The Raft index of the view.
+    /// The Raft index of the cluster state that this explanation is based on.
     pub index: u64,
     pub service: String,
     pub secret: String,
-    /// The results for the service as a whole: a grant link and a version link for each grant, and an assignment link
+    /// The results of the steps that apply to the whole service: `Grant` and `Version` for each grant, and `Assignment`
     /// if the service has no task to check.
     pub links: Vec<Link>,
     /// The results for each file of each task that should run. Empty if an earlier step fails.
@@ -191,8 +197,8 @@ impl Why {
         self.first_problem().is_none()
     }
 
-    /// The link that the user should look at, with its task's chain if it has one. This is the first link that failed,
-    /// or else the first that is waiting.
+    /// The result that the user should look at: the first failed step, or else the first that is waiting. If that step
+    /// is about one task, the task's results are returned with it.
     pub fn first_problem(&self) -> Option<(Option<&TaskChain>, &Link)> {
         if let Some(failed) = self.all_links().find(|(_, link)| link.result == StepResult::Failed) {
             return Some(failed);
@@ -200,7 +206,8 @@ impl Why {
         self.all_links().find(|(_, link)| link.result == StepResult::Waiting)
     }
 
-    /// The links of the service, followed by the links of each task together with that task's chain.
+    /// All step results: first those for the whole service, then those for each task, paired with the task's
+    /// `TaskChain`.
     fn all_links(&self) -> impl Iterator<Item = (Option<&TaskChain>, &Link)> {
         let service_links = self.links.iter().map(|link| (None, link));
         let task_links = self.tasks.iter().flat_map(|chain| chain.links.iter().map(move |link| (Some(chain), link)));
@@ -223,7 +230,8 @@ pub fn explain_swarm_service(view: &ClusterView, name: &str, secret_id: &str) ->
 
     let sync_service = copies::swarm::sync_service_of(view, user.copy)?;
     let mut explanation = explain(view, &sync_service.id, secret_id, None);
-    // Keep the chains of the sync service's own tasks, and drop those of the other Swarm services.
+    // The explanation covers every Swarm service that has the secret. Keep only the requested one, plus the tasks of
+    // the wardroom service that does the syncing (only those have a task id).
     explanation.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task_name == name);
     Some(explanation)
 }

@@ -62,7 +62,7 @@ pub(super) fn check_service(view: &ClusterView, service_id: &str, secret_id: &st
     why
 }
 
-/// The failed link for a service or a secret that no longer exists. `noun` says which of the two it is.
+/// The failed `Grant` step for a service or secret that no longer exists. `noun` is `"service"` or `"secret"`.
 fn missing_link(noun: &str, name: &str) -> Link {
     Link::failed(Step::Grant, format!("{noun} {name} no longer exists"))
         .with_advice(format!("`wardroom {noun} ls` lists all {noun}s"))
@@ -112,8 +112,10 @@ fn check_version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, ser
     link.since(version.state_since_ms)
 }
 
-/// Adds the fix for a grant that has no usable version. A pinned grant must be replaced with an unpinned one. Otherwise
-/// the secret must be rotated, and `rotate_advice` introduces that command.
+/// Adds advice to the result for a grant that has no usable version.
+///
+/// If the grant pins a version, we suggest replacing it with an unpinned grant. Otherwise we suggest a rotation,
+/// introduced by `rotate_advice`, such as "give it a value".
 fn with_version_fix(link: Link, grant: &v1::Grant, secret: &str, service: &str, rotate_advice: &str) -> Link {
     if grant.pinned == 0 {
         let command = format!("wardroom secret rotate {secret}");
@@ -158,8 +160,8 @@ fn tasks_to_check<'a>(
     tasks
 }
 
-/// Whether the task has ended and the service no longer needs it. The desired state alone does not show that, because
-/// the task of a lost node keeps its desired state.
+/// Whether the task has ended and the service no longer needs it. We cannot tell that from the desired state, because a
+/// task on a lost node still has the desired state `Running`.
 fn is_obsolete(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task) -> bool {
     if task.state() <= TaskState::Running {
         return false;

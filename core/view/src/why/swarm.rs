@@ -1,5 +1,5 @@
-//! Checks what follows the delivery to a sync service: whether Docker stores the value, and whether the services of
-//! the Docker Swarm have it.
+//! Follows a secret into a Docker Swarm. Once the wardroom service that syncs the Swarm has received the value, this
+//! checks whether Docker stores it and whether the Swarm's services have it.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,8 @@ pub(super) fn check_docker_store(view: &ClusterView, task: &Task, file: &FileRec
     link.with_command(format!("wardroom service ps --no-trunc {sync_service}"))
 }
 
-/// Builds a chain for each Swarm service that has any version of the secret from the sync service `synced_by`.
+/// Checks each Docker Swarm service that has received the secret from the wardroom service named `synced_by`. Returns
+/// one list of results per Swarm service.
 pub(super) fn check_swarm_services(
     view: &ClusterView,
     synced_by: &str,
@@ -70,7 +71,8 @@ fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rot
     let text = format!("Swarm service {name} has {}", versions.join(" and "));
     let stuck_user = users.iter().find(|user| user.file_record.version != version && !user.service.problem.is_empty());
 
-    // A service may have other versions too on purpose, unless it is being moved off them or is stuck on one.
+    // A service may have other versions next to the expected one on purpose. That is a problem only if a rotation is
+    // replacing them, or if the service reports a problem with one.
     let has_version = users.iter().any(|user| user.file_record.version == version);
     let has_unwanted_version = users.len() > 1 && (is_rotating || stuck_user.is_some());
     if has_version && !has_unwanted_version {
@@ -89,8 +91,10 @@ fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rot
     vec![Link::new(Step::Assignment, result, format!("{text}; it should have v{version}")).with_advice(advice)]
 }
 
-/// Explains how the Swarm service `name` can get a secret that it does not have. Returns `None` if the service has no
-/// other synced secret either, because its sync service is unknown then.
+/// Explains how the Docker Swarm service `name` can get a secret that it does not have.
+///
+/// Returns `None` if the service has no other synced secret either. We then cannot tell which wardroom service syncs
+/// its Swarm.
 pub(super) fn explain_missing_secret(view: &ClusterView, name: &str, secret: &Secret) -> Option<Why> {
     let sync_spec = swarm::users(view.unconfirmed_copies.values())
         .filter(|user| user.service.name == name)

@@ -37,8 +37,8 @@ pub(super) fn check_task(
     }
 }
 
-/// The links for a task whose program has ended. A task starts only once it has all its files, so the chain breaks at
-/// the program and not at the delivery.
+/// The step results for a task whose program has ended. A task starts only once it has all its files, so the delivery
+/// must have worked, and it is the last step (`Read`) that we mark as failed.
 fn ended_program_links(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Vec<Link> {
     let name = &task.name;
     let host = view.hostname(&task.node_id);
@@ -92,9 +92,10 @@ fn check_assigned_version(view: &ClusterView, task: &v1::Task, grant: &v1::Grant
     Link::passed(Step::Assignment, text).with_short_text(host)
 }
 
-/// A clause such as `; the previous task failed: exit code 1` for a task that is starting after a failure in its slot.
+/// If the task is starting and an earlier task of the same replica failed, returns a clause such as `; the previous
+/// task failed: exit code 1`. Otherwise returns an empty string.
 fn previous_failure_note(view: &ClusterView, task: &v1::Task) -> String {
-    // Running tasks get no note, which also saves a search through all tasks of the service for each of them.
+    // Running tasks get no note. Returning early also avoids searching the service's tasks once per running task.
     if task.state() >= TaskState::Running {
         return String::new();
     }
@@ -106,7 +107,8 @@ fn previous_failure_note(view: &ClusterView, task: &v1::Task) -> String {
     }
 }
 
-/// The link for a task whose node was removed, is down or has not connected yet. Returns `None` if the node is ready.
+/// The result of the `Assignment` step if the task's node was removed, is down or has not connected yet. Returns `None`
+/// if the node is ready.
 fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
     let name = &task.name;
     let host = view.hostname(&task.node_id);
@@ -131,7 +133,8 @@ fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
     Some(link.since(node.state_since_ms))
 }
 
-/// Checks the worker's report about the file. If the worker has it, the links for the later steps follow.
+/// Checks whether the task's worker has received the file. If it has, the results of the later steps (the file's path,
+/// its digest, and whether it was read) are returned too.
 fn check_delivery(
     view: &ClusterView,
     spec: &v1::ServiceSpec,
@@ -277,7 +280,7 @@ fn check_read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, file_
     }
 }
 
-/// The link for a value that the program has read at `read_at_ms`.
+/// The successful result of the `Read` step, for a value that the program read at `read_at_ms`.
 fn read_link(text: String, read_at_ms: i64) -> Link {
     Link::passed(Step::Read, text).with_short_text(format!("read {}", time::clock(read_at_ms))).since(read_at_ms)
 }

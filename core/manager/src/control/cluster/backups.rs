@@ -29,12 +29,12 @@ use crate::wire::error::Failure;
 type Chunks = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Number of chunks that may wait for a slow reader.
+/// The number of backup chunks that are buffered for a client that downloads slowly.
 const QUEUED_CHUNKS_MAX: usize = 4;
-/// How long a reader may take to accept the next chunk.
+/// How long the client may take to accept the next chunk before the backup is aborted.
 const READER_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the leader may take to start. It derives a key from the passphrase first, which is slow by design, and
-/// slower on a busy machine.
+/// How long we wait for the leader to start streaming a backup. It first derives a key from the passphrase, which is
+/// slow by design, and even slower on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Streams a backup to the caller. Each chunk contains the Raft index of the state in the backup.
@@ -105,8 +105,10 @@ fn describe_recipients(request: &v1::BackupRequest) -> String {
     }
 }
 
-/// Records who receives the backup. The leader writes an audit record before it sends the first byte, so the backup
-/// contains its own record. Any other manager can only log a warning.
+/// Records who is downloading a backup.
+///
+/// The leader writes an audit record before it captures the state, so the backup contains the record of its own
+/// creation. Without a leader nothing can be added to the audit log, so we log a warning instead.
 async fn record_backup_access(
     context: &Context,
     caller: &Caller,
@@ -183,7 +185,8 @@ impl Write for ChunkSender {
             return Ok(());
         }
         let chunk = v1::BackupChunk { index: self.index, data: std::mem::take(&mut self.buffer) };
-        // A stalled reader must not keep the copy of the state and the master key in memory, nor block other backups.
+        // Give up if the client stops reading. Otherwise it would block all other backups, and keep our copies of the
+        // state and the master key in memory.
         let result = self.runtime.block_on(self.sender.send_timeout(chunk, READER_TIMEOUT));
         result.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
     }

@@ -15,7 +15,7 @@ use crate::wire::error::Failure;
 /// The cluster's autolock settings, as they were when a call read them.
 pub(crate) struct AutolockSettings {
     is_on: bool,
-    /// The epoch of the newest unlock key.
+    /// The sequence number of the newest unlock key.
     epoch: u32,
     /// The version of the cluster object from which these settings were read.
     version_index: u64,
@@ -35,8 +35,10 @@ impl AutolockSettings {
         })
     }
 
-    /// Returns the command that turns autolock off, or on with a new unlock key. If the command contains a new key, or
-    /// if the caller has confirmed a plan, the state refuses it after any other change to the cluster object.
+    /// Returns the command that turns autolock on or off. Turning it on generates a new unlock key.
+    ///
+    /// `is_confirmed` says whether the user has confirmed a preview of this change. In that case, and if there is a new
+    /// key, the command fails if the cluster's settings have changed since we read them.
     pub(crate) fn switch_command(&self, context: &Context, autolock: bool, is_confirmed: bool) -> Command {
         let unlock_key = if autolock && !self.is_on { Some(self.generate_next_key(context)) } else { None };
         let expected = if is_confirmed || unlock_key.is_some() { Some(self.version_index) } else { None };
@@ -57,7 +59,7 @@ impl AutolockSettings {
     }
 }
 
-/// The number of the DEK rotation that the change at this index started, or 0 if there is none.
+/// The number of the disk key (DEK) rotation that the Raft entry at `index` started, or 0 if it started none.
 pub(crate) fn dek_order_at(context: &Context, index: u64) -> u64 {
     context.replica.read(|state| {
         let mut newest_first = state.keys().dek_orders.iter().rev();

@@ -51,8 +51,8 @@ pub(super) async fn update(call: Call, request: v1::UpdateClusterRequest) -> Cal
     let plan = call.make_plan(&request.plan_basis, |state, health| plan::cluster_update(state, &request, health))?;
     let plan_only = request.plan_only;
 
-    // The autolock command comes first, because it expects the current version of the cluster object, and every other
-    // command changes that version.
+    // The autolock command must come first. It may check that the cluster object still has the version that we read,
+    // and the other commands change that version.
     let mut commands = Vec::new();
     if let Some(autolock) = request.autolock {
         let is_confirmed = !request.plan_basis.is_empty();
@@ -90,8 +90,11 @@ fn validate_update(call: &Call, request: &v1::UpdateClusterRequest) -> Result<()
     Ok(())
 }
 
-/// Returns the commands that rotate each restored database secret whose database no longer accepts it. They belong in
-/// the change that confirms the restore, or else a sync would first push the broken values into working services.
+/// After a restore from a backup, some database passwords may be outdated. This returns commands that rotate each
+/// secret whose password the database no longer accepts.
+///
+/// The commands must be part of the same change that confirms the restore. Otherwise syncing would resume first, and
+/// push the outdated passwords into services that still work.
 async fn replace_refused_accounts(call: &Call) -> Result<Vec<Command>, Failure> {
     let secrets: Vec<Secret> = call.replica.read(|state| {
         let awaits_confirmation = state.outside_held_since_ms().is_some();
@@ -170,8 +173,8 @@ pub(super) async fn rotate_root(call: Call, request: v1::RotateRootRequest) -> C
         None => false,
     };
 
-    // The rotation comes first, because it expects the current version of the cluster object, and every other command
-    // changes that version.
+    // The root rotation must come first. It checks that the cluster object still has the version that we read, and the
+    // other command changes that version.
     let (root, rotation) = create_next_root(&call)?;
     let mut commands = vec![rotation];
     if changes_lifetime {
@@ -208,7 +211,8 @@ fn create_next_root(context: &Context) -> Result<(Root, Command), Failure> {
         cross_signed,
         worker_token: join_tokens::generate(context, cluster, root.certificate_der(), Role::Worker).stored,
         manager_token: join_tokens::generate(context, cluster, root.certificate_der(), Role::Manager).stored,
-        // Of two concurrent rotations, the second must fail, because its root is not signed by the root of the first.
+        // If two rotations run at once, this makes the second one fail. Its new root was cross-signed by a root that
+        // the first rotation has already replaced.
         expected: Some(cluster.version_index),
     });
     Ok((root, command))

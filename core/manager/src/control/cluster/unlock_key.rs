@@ -11,7 +11,7 @@ use wardroom_state::model::keys::EncryptedUnlockKey;
 use crate::control::call::{Call, CallResult};
 use crate::wire::error::Failure;
 
-/// How the key is returned.
+/// Whether the unlock key is returned whole, or split into `shares` parts of which any `threshold` can rebuild it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
     Whole,
@@ -54,6 +54,7 @@ pub(crate) async fn show(call: Call, request: v1::GetUnlockKeyRequest) -> CallRe
     Ok(response)
 }
 
+/// Reads from the request whether the key should be split into shares. It is returned whole if both numbers are 0.
 fn requested_form(request: &v1::GetUnlockKeyRequest) -> Result<Form, Failure> {
     let v1::GetUnlockKeyRequest { shares, threshold, .. } = *request;
     if shares == 0 && threshold == 0 {
@@ -83,8 +84,9 @@ fn describe_form(form: Form) -> String {
     }
 }
 
-/// Returns the epoch and the encrypted unlock key that a request asks for. Epoch 0 stands for the newest key, and gives
-/// `None` if autolock is off.
+/// Finds the encrypted unlock key with the sequence number `epoch`, and returns it together with that number.
+///
+/// An `epoch` of 0 asks for the newest key. In that case the result is `None` if autolock is off.
 fn find_unlock_key(state: &State, epoch: u32) -> Result<Option<(u32, EncryptedUnlockKey)>, Failure> {
     let keys = state.keys();
     let has_autolock = state.cluster().is_some_and(|cluster| cluster.autolock);

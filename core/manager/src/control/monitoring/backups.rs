@@ -22,8 +22,8 @@ pub(crate) async fn schedule(
 ) -> CallResult<v1::ScheduleBackupsResponse> {
     let schedule = request.schedule.map(requested_schedule).transpose()?;
     if let Some(new) = &schedule {
-        // Every change of the schedule writes a backup. Ignore a repeated request, so that a script does not push all
-        // older backups out of the directory.
+        // Changing the schedule writes a backup at once, and only the newest backups are kept. So ignore a request that
+        // changes nothing. Otherwise a script that keeps repeating it would push out all older backups.
         let current = call.replica.read(|state| state.monitoring().backup_schedule.clone());
         if let Some(current) = current
             && (BackupSchedule { since_ms: 0, index: 0, ..current.clone() }) == *new

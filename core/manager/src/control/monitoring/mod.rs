@@ -23,7 +23,7 @@ use crate::wire::hours::Hours;
 const DELAYS_MS: RangeInclusive<u64> = 1_000..=3_600_000;
 const MUTE_MAX_MS: i64 = 366 * 86_400_000;
 const NETWORKS_MAX: usize = 100;
-/// How many audit forwarders a person who is not an admin may register.
+/// How many audit log forwarders (clients that copy the audit log to another system) one non-admin may register.
 const FORWARDERS_PER_PERSON_MAX: usize = 8;
 /// Once the cluster has this many audit forwarders, only admins may register more.
 const FORWARDERS_MAX: usize = 24;
@@ -127,10 +127,10 @@ fn parse_network(text: &str) -> Result<String, Failure> {
     Ok(network.trunc().to_string())
 }
 
-/// Records up to which sequence number a forwarder has sent the audit log to another system.
+/// Records how far a forwarder has got in copying the audit log to another system, as a sequence number.
 ///
-/// Even viewers may call this. The forwarder's name therefore gets the caller's name as a prefix, so that nobody can
-/// report for someone else, and a report without progress adds nothing to the Raft log.
+/// Even viewers may call this, so we limit the harm that it can do. The forwarder's name is prefixed with the caller's
+/// name, so that nobody can report for someone else. And a report without progress is not written to the Raft log.
 pub(super) async fn report_forwarding(
     call: Call,
     request: v1::ReportForwardingRequest,
@@ -157,8 +157,8 @@ pub(super) async fn report_forwarding(
     Ok(v1::ReportForwardingResponse { index })
 }
 
-/// Limits the number of forwarders, unless the caller is an admin. The names of the caller's forwarders start with
-/// `prefix`.
+/// Fails if a caller who is not an admin may not register another audit log forwarder, because the caller or the
+/// cluster has too many. The names of the caller's existing forwarders start with `prefix`.
 fn check_may_add_forwarder(call: &Call, prefix: &str) -> Result<(), Failure> {
     if authorize::check_admin(&call.caller, "").is_ok() {
         return Ok(());

@@ -20,7 +20,8 @@ use crate::wire::error::Failure;
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 86_400_000;
 const HEARTBEATS_MS: RangeInclusive<u64> = 1_000..=31 * DAY_MS;
-/// Each heartbeat repeats the open findings, and Alertmanager resolves an alert that is not repeated for too long.
+/// The allowed heartbeat intervals for an Alertmanager receiver. Alertmanager considers an alert resolved unless it is
+/// repeated regularly, and we repeat the open alerts with each heartbeat.
 const ALERTMANAGER_HEARTBEATS_MS: RangeInclusive<u64> = 1_000..=15 * MINUTE_MS;
 const ADDRESS_MAX: usize = 2_048;
 const CA_MAX: usize = 16 * 1024;
@@ -60,8 +61,10 @@ fn active_destination(call: &Call, name: &str) -> Option<Destination> {
     })
 }
 
-/// Tells a destination that it gets no more alerts, and who caused that, so that nobody can silence alerts unnoticed. A
-/// failure is only logged, because a receiver that is down must be removable too.
+/// Sends a last message to an alert receiver that was removed or redirected, saying who did that. This way nobody can
+/// silence alerts unnoticed.
+///
+/// A failure to send is only logged, because it must be possible to remove a receiver that is down.
 async fn send_final_notice(call: &Call, old_destination: Option<Destination>, what: &str) {
     let Some(old_destination) = old_destination else { return };
     let actor = call.caller.actor();
@@ -215,7 +218,8 @@ pub(crate) async fn test(call: Call, request: v1::TestReceiverRequest) -> CallRe
         Ok(()) => Delivery::Test,
         Err(error) => Delivery::Failed(error.to_string()),
     };
-    // Ignore a failure to record the result. That happens when disks are full, which is when alerts matter most.
+    // The test message has been sent either way, so ignore a failure to record the result. Recording fails when the
+    // disks are full, which is when alerts matter most.
     let recorded = propose_change(&call, MonitoringChange::NoteDelivery { receiver: name.clone(), delivery }).await;
     let index = recorded.unwrap_or_else(|_| call.replica.index());
     test_result.map_err(|error| Failure::precondition(describe_failed_test(&call, &name, &error)))?;

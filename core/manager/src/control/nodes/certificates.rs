@@ -28,7 +28,7 @@ impl Ca for CaHandler {
     }
 
     async fn depart(&self, request: Request<v1::DepartRequest>) -> Result<Response<v1::DepartResponse>, Status> {
-        // Runs on the leader, because only its sessions know when the node last responded.
+        // This must run on the leader, because the leader holds the node's session, which `depart` has to end.
         forward::write_on_leader(&self.context, request, forward::LATE_ANSWER_TIMEOUT, depart).await
     }
 }

@@ -26,7 +26,7 @@ use crate::raft::ProposeError;
 use crate::wire::error::Failure;
 use crate::wire::{self, SameNames};
 
-/// The DNS limit for one label. Dots are allowed too.
+/// The maximum length of a node's whole hostname, including any dots. It is the DNS limit for a single label.
 const HOSTNAME_MAX: usize = 63;
 const VERSION_MAX: usize = 64;
 
@@ -83,7 +83,7 @@ async fn admit(call: Call, mut request: v1::AdmitRequest) -> CallResult<v1::Admi
     let command = Command::AdmitNode { node, token_digest: admission.digest };
     match call.propose(command).await {
         Ok(committed) => admit_response(&call, &id, certificate_pem, roots_pem, committed.index),
-        // The token was valid at the first check, but is not any more.
+        // The token was valid when we checked it above, but has expired, been used up or been replaced since.
         Err(ProposeError::Refused(refusal)) if is_token_refusal(&refusal) => {
             Err(record_wrong_token(&call, refusal.into()).await)
         }
@@ -121,14 +121,17 @@ struct Admission {
     /// The digest of the token.
     digest: [u8; 32],
     role: Role,
-    /// The existing node with this key, if there is one.
+    /// The node that already has the joining machine's public key, if the machine has joined before.
     existing_node: Option<Node>,
-    /// Set if the token is a runner's: the operator that owns it, and what it allows.
+    /// Set if the token belongs to a runner, a machine identity such as a CI job. Holds the runner's operator entry and
+    /// the limits of its token.
     runner: Option<(Operator, Runner)>,
 }
 
-/// Makes the same checks on the token as the state machine will, so that wrong tokens do not enter the Raft log. Join
-/// tokens expire by this machine's clock (`now_ms`), and runners' tokens by the cluster time (`cluster_ms`).
+/// Validates a join token or a runner's token. The state machine checks the token again, but checking it here keeps
+/// attempts with wrong tokens out of the Raft log.
+///
+/// Join tokens expire by this machine's clock (`now_ms`), and runners' tokens by the cluster's clock (`cluster_ms`).
 fn check_token(
     state: &State,
     text: &SecretBytes,
@@ -140,7 +143,7 @@ fn check_token(
     let digest = token.digest();
     if let Some((operator, _)) = state.runner_by_token(&digest) {
         let runner = state.check_new_runner(operator, cluster_ms)?.clone();
-        // If the runner already has a node with this key, it was admitted before and did not receive the answer.
+        // If the runner already has a node with this key, the request is a retry whose first answer was lost.
         let existing_node = match state.node_by_key(key_fingerprint) {
             Some(node) if state.operator_of_runner(&node.id).is_some_and(|(owner, _)| owner.id == operator.id) => {
                 Some(node.clone())
@@ -175,7 +178,7 @@ fn check_token(
 struct Candidate {
     node: Node,
     certificate_pem: String,
-    /// The roots to trust.
+    /// The root CA certificates that the new node should trust, in PEM format.
     roots_pem: String,
 }
 
@@ -211,7 +214,8 @@ fn prepare_node(call: &Call, request: &v1::AdmitRequest, admission: &Admission) 
         state_since_ms: 0,
         address,
         raft_id,
-        // The cluster expects heartbeats only from nodes that run tasks, and it must notice when a runner exits.
+        // A runner always counts as running tasks. Only such nodes are expected to send heartbeats, and we need
+        // heartbeats to notice when the runner exits.
         runs_tasks: request.runs_tasks || admission.runner.is_some(),
         version: request.version.clone(),
         labels: BTreeMap::new(),

@@ -43,8 +43,10 @@ impl NodeChange {
         })
     }
 
-    /// Returns the commands for this change, ordered from the smallest effect to the largest. With older managers they
-    /// are applied one by one, so a failure partway leaves only the lesser changes behind.
+    /// Returns the commands for this change: labels first, then availability, then role.
+    ///
+    /// In a cluster with older managers, the commands are applied one by one. With this order, a failure halfway leaves
+    /// only the less drastic changes in effect.
     fn into_commands(self, context: &Context, node: &NodeId) -> Vec<Command> {
         let mut commands = Vec::new();
         if let Some(labels) = self.labels {
@@ -60,8 +62,8 @@ impl NodeChange {
     }
 }
 
-/// Returns the labels after a change. Removing a missing label is an error, as in Docker. `owner` is the kind of
-/// object, for that error.
+/// Returns the labels `before` with `remove` taken out and `add` put in. As in Docker, removing a label that does not
+/// exist is an error. `owner` names the kind of object in that error, such as `node`.
 pub(super) fn changed_labels(
     owner: &str,
     before: &BTreeMap<String, String>,

@@ -115,8 +115,10 @@ fn check_membership(call: &Call, request: &v1::AddOperatorRequest, role: Operato
     Ok(())
 }
 
-/// Returns `add`, followed by the commands that set the new operator's Unix user and team. They must be proposed as one
-/// change, so that a member never exists without the limits of its team.
+/// Returns the `add` command, followed by the commands that set the new operator's Unix user and team.
+///
+/// The caller must propose them as one change. Otherwise the operator would briefly exist without its team's
+/// restrictions.
 fn add_operator_commands(add: Command, id: &str, request: &v1::AddOperatorRequest) -> Vec<Command> {
     let mut commands = vec![add];
     if !request.unix_user.is_empty() {

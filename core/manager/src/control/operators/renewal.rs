@@ -11,8 +11,11 @@ use crate::wire::error::Failure;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// Fills the request with the settings that the operator keeps, such as its team and the lifetime of its certificate.
-/// Returns the commands that remove the old operator, which must come before the command that adds the new one.
+/// Prepares the renewal of an operator's certificate or token, which works by removing the operator and adding it
+/// again.
+///
+/// This copies the settings to keep, such as the team and the certificate's lifetime, into `request`. It returns the
+/// commands that remove the old operator, which must be proposed before the command that adds the new one.
 pub(super) fn prepare(
     state: &State,
     request: &mut v1::AddOperatorRequest,
@@ -66,8 +69,10 @@ pub(super) fn prepare(
     Ok(commands)
 }
 
-/// Returns the lifetime that was requested when the operator was added, or 0 if it never expires. The expiry was
-/// computed a moment before the creation time, so the difference is rounded up to whole minutes.
+/// Recovers the lifetime that was requested when the operator was added, or 0 if it never expires.
+///
+/// The expiry was computed a moment before the creation time was recorded, so their difference is slightly too short.
+/// We round it up to whole minutes.
 fn original_lifetime_ms(created_at_ms: i64, expires_at_ms: i64) -> u64 {
     if expires_at_ms == i64::MAX {
         return 0;

@@ -1,4 +1,5 @@
-//! Adds operators with the role runner, and gives a runner the secrets that its token allows.
+//! Handles runners: machine identities, such as CI jobs, whose token lets them fetch certain secrets for one program.
+//! This module creates runners and delivers their secrets.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -35,7 +36,8 @@ const DEFAULT_LIFETIME_MS: u64 = 86_400_000;
 const CA_BYTES_MAX: usize = 64 * 1024;
 const PROGRAM_CHARACTERS_MAX: usize = 64;
 
-/// Adds an operator with the role runner, and returns its token. `commands` are proposed first, in the same change.
+/// Adds a runner (a machine identity, such as a CI job) and returns its token. `commands` are proposed first, in the
+/// same change. A renewal uses them to remove the old runner.
 pub(super) async fn add(
     call: Call,
     request: v1::AddOperatorRequest,
@@ -54,7 +56,8 @@ pub(super) async fn add(
         return Err(Failure::invalid("a runner's token is valid for at most 90 days; choose a shorter duration"));
     }
 
-    // Test the address of the issuer, unless it is that of a well-known public CI system.
+    // Check that we can fetch the signing keys of the issuer of the jobs' identity tokens. Well-known public CI systems
+    // need no such test.
     if !is_public && let Some(identity) = &identity {
         call.stop_if_rehearsal().await;
         let result = call.hooks.check_issuer(JobIssuer { url: &identity.issuer, ca_pem: &ca_pem }).await;
@@ -64,7 +67,8 @@ pub(super) async fn add(
     let token = JoinToken::create(&join_tokens::root_der(&read_cluster(&call)?)?, &*call.random);
     let id = call.new_id();
     let operator = new_operator(&id, &request, OperatorRole::Runner);
-    // A token that requires a job identity is useless on its own, so by default it does not expire.
+    // If a CI job must also prove its identity, a stolen runner token is useless on its own. So by default such a token
+    // does not expire.
     let never_expires = identity.is_some() && request.lifetime_ms == 0;
     let ends_at_ms = if never_expires { i64::MAX } else { call.now_ms().saturating_add_unsigned(lifetime_ms) };
     let runner =
@@ -138,7 +142,8 @@ pub(crate) fn certificate_lifetime(runner: &Runner, now_ms: i64) -> Duration {
     Duration::from_millis(if runner.identity.is_some() { remaining_ms.min(DEFAULT_LIFETIME_MS) } else { remaining_ms })
 }
 
-/// Checks the identity token of a job that uses the token of this runner.
+/// Verifies the identity token that a CI job has received from its CI system. Fails unless the token is valid and has
+/// the claims that the runner requires in `identity`, such as the repository.
 pub(crate) async fn check_job(
     call: &Call,
     operator: &Operator,
@@ -167,19 +172,22 @@ fn job_denial(operator: &Operator, reason: &str) -> Failure {
 
 /// A runner's request for secrets, after it has been checked.
 enum LendRequest {
-    /// The runner has asked which secrets with a prefix it may get. These are their names.
+    /// The runner has asked which secrets with a certain name prefix it may get. These are the names of those secrets.
     Names(Vec<String>),
-    /// The runner has asked for files. This service delivers them.
+    /// The runner has asked for the secrets themselves. This is the spec of a service that will deliver them as files.
     Service(Box<ServiceSpec>),
 }
 
-/// Gives a runner the secrets for its program, by creating a service that runs only on the calling node. If the request
-/// has a prefix, only lists the names of the secrets that the runner may get.
+/// Gives a runner (a machine identity, such as a CI job) the secrets for its program, by creating a service that runs
+/// only on the runner's own node.
+///
+/// If the request has a name prefix, this creates nothing, and only lists the matching secrets that the runner may get.
 pub(crate) async fn lend(mut call: Call, request: v1::LendSecretsRequest) -> CallResult<v1::LendSecretsResponse> {
     let node = NodeId::new(call.caller.identity.node_id().unwrap_or_default());
     let now_ms = call.now_ms();
     let exposes_env = request.exposes_env;
-    // Find and check the secrets in a single read, so that a name cannot refer to another secret in between.
+    // Look up the secrets and check the access in a single read of the state. Otherwise a name could come to refer to
+    // another secret between the two steps.
     let lookup = call.replica.read(|state| {
         let (operator, _) = state.operator_of_runner(&node)?;
         Some((operator.name.clone(), resolve_lend_request(state, operator, &node, request, now_ms)))
@@ -204,7 +212,8 @@ pub(crate) async fn lend(mut call: Call, request: v1::LendSecretsRequest) -> Cal
 
     let create = Command::CreateService { id: ServiceId::new(call.new_id()), spec: spec.clone() };
     let index = match call.propose(create).await {
-        // The runner is repeating its request, because the manager that created the service stopped before it answered.
+        // The service already exists, so this is a retry. The manager that handled the first attempt must have stopped
+        // before it could answer.
         Err(ProposeError::Refused(Refusal::NameTaken { .. })) if has_service(&call, &spec) => call.replica.index(),
         result => result?.index,
     };
@@ -216,7 +225,8 @@ fn has_service(call: &Call, spec: &ServiceSpec) -> bool {
     call.replica.read(|state| state.find_service(&spec.name).is_ok_and(|service| service.spec == *spec))
 }
 
-/// Checks a request against the patterns of the runner and of its team.
+/// Checks that the runner's token, and its team if it has one, allow the requested secrets. Returns the matching names
+/// if the request has a prefix, and otherwise the spec of a service that delivers the secrets.
 fn resolve_lend_request(
     state: &State,
     operator: &Operator,

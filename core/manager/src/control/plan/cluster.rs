@@ -46,7 +46,8 @@ pub(crate) fn cluster_update(
         plan.add_step(PlanAction::Keep, "the cluster", "nothing changes");
     }
 
-    // The requested settings are part of the basis, so that a confirmed plan cannot be used for another request.
+    // Include the requested settings in the plan's fingerprint (its basis), so that confirming one plan does not
+    // authorize a different request.
     let settings = v1::UpdateClusterRequest { plan_only: false, plan_basis: String::new(), ..request.clone() };
     Ok(plan.finish(&format!("update {settings:?}"), key_inputs(state)))
 }
@@ -104,7 +105,8 @@ fn add_policy_steps(plan: &mut Plan, state: &State, cluster: &Cluster, request: 
     }
 }
 
-/// Adds what a restored cluster resumes once an admin confirms that the original cluster is shut down.
+/// Adds the plan steps for confirming that the original cluster of a restored backup is shut down. They list what was
+/// on hold until then, such as changing credentials and sending alerts.
 fn add_restore_confirmation(plan: &mut Plan, state: &State) {
     let detail = "resume changing credentials; programs in the old cluster would lose access";
     plan.add_step(PlanAction::Swap, "sources and hooks", detail);
@@ -187,7 +189,8 @@ pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Resu
     Ok(plan.finish("rotate root", [cluster.id.to_string(), cluster.version_index.to_string()]))
 }
 
-/// Says what a new root means for each operator whose certificate or token has not expired.
+/// Adds a step for each operator with a valid certificate or token, which says how the new root CA affects that
+/// operator.
 fn add_operator_steps(plan: &mut Plan, state: &State, now_ms: i64) {
     for operator in state.operators().values() {
         if operator.certificate.not_after_ms > now_ms {

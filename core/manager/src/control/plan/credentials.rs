@@ -47,8 +47,8 @@ pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, e
     }
 }
 
-/// Warns if the rotation may reuse a disabled account whose old sessions are still open. Once the account is in use
-/// again, its old sessions cannot be distinguished from the new ones.
+/// Warns if the rotation may reuse a disabled database account that still has open sessions. Once the account is in use
+/// again, we cannot tell those old sessions from new ones, so we cannot end them.
 fn warn_about_old_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
     let mut old_credentials = state.old_credentials(&secret.id).map(|(_, credential)| credential);
     let reusable =
@@ -63,7 +63,8 @@ fn warn_about_old_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
     }
 }
 
-/// Whether a running `render --watch` will write the rendered files at this location again.
+/// Whether a `render --watch` command is still running for the rendered files at `location`. If so, it will rewrite
+/// them with the new value.
 fn is_watched(state: &State, secret: &Secret, location: &str) -> bool {
     state.file_records_of_secret(&secret.id).any(|(key, _)| {
         let is_at_location = state.unconfirmed_copy(key).is_some_and(|copy| copy.location() == location);
@@ -71,8 +72,8 @@ fn is_watched(state: &State, secret: &Secret, location: &str) -> bool {
     })
 }
 
-/// Warns about each service that may take the new value without a restart. Its open database connections may still use
-/// the old account, so that account stays enabled.
+/// Warns about each service that may pick up the new database password without restarting. Such a program can keep its
+/// open connections to the old account, so we cannot disable that account until the service is restarted.
 fn warn_about_open_connections(plan: &mut Plan, state: &State, secret: &Secret) {
     for spec in state.services_with(&secret.id).map(|service| &service.spec) {
         let mut grants = spec.grants.iter().filter(|grant| grant.secret == secret.id && grant.pinned.is_none());
@@ -136,8 +137,11 @@ pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret,
     }
 }
 
-/// Adds a step for each credential that is written off, and warns if writing off `copies` lets the leader withdraw a
-/// credential.
+/// Adds a plan step for each of the `credentials` that an admin writes off, which means that wardroom stops trying to
+/// disable it.
+///
+/// Also warns if forgetting `copies` will cause an old account or key to be disabled, because only those copies made it
+/// count as in use.
 pub(super) fn add_to_write_off(
     plan: &mut Plan,
     state: &State,

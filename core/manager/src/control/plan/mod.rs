@@ -1,7 +1,9 @@
-//! Plans changes before they are made: steps, checks and affected workers, from one state.
+//! Builds plans. A plan previews a change: it lists the steps, the checks and the affected workers, all computed from
+//! one state.
 //!
-//! A plan's basis is a hash of everything it was made from. If the secret, its services or the nodes of their tasks
-//! have changed since, the basis differs and the plan is not executed.
+//! Each plan has a *basis*, a fingerprint of everything that it was computed from. The client sends the basis back when
+//! the user confirms the plan. If a relevant object has changed in between, the basis no longer matches and the change
+//! is refused.
 
 mod cluster;
 mod credentials;
@@ -52,8 +54,11 @@ impl Plan {
         self.proto.checks.push(new_check(level, text));
     }
 
-    /// Decides whether the plan can run, and computes its basis: a hash of `subject`, which names the change, and of
-    /// `inputs`, which identify the state that the plan depends on.
+    /// Completes the plan: decides whether it can run, and computes its basis, the fingerprint by which we later detect
+    /// that the plan is outdated.
+    ///
+    /// The basis is a hash of `subject`, which names the change, and `inputs`, which identify the state that the plan
+    /// depends on.
     ///
     /// The hash is FNV-1a, which is the same on every manager and in every build. It detects changes, but does not
     /// protect against forgery.
@@ -61,7 +66,8 @@ impl Plan {
         self.proto.runnable = self.check_runnable().is_ok();
         let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
         for text in std::iter::once(subject.to_owned()).chain(inputs) {
-            // The terminator 0xff distinguishes "ab", "c" from "a", "bc".
+            // End each text with 0xff, which never occurs in UTF-8, so that "ab", "c" and "a", "bc" hash different
+            // bytes.
             for byte in text.bytes().chain([0xff]) {
                 hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
             }
@@ -96,14 +102,16 @@ pub(crate) struct Health {
     pub(crate) leader: String,
     /// The node ids of the unreachable managers.
     pub(crate) unreachable: Vec<String>,
-    /// Whether a quorum has confirmed the leader recently. If so, enough managers are reachable, even if some of them
-    /// have not sent a status yet.
+    /// Whether a quorum has recently confirmed the leader. If so, we know that enough managers are up, even if
+    /// `unreachable` lists some because they have not sent us a status yet.
     pub(crate) confirmed: bool,
 }
 
 impl Health {
-    /// Fails with [`Failure::NoLeader`], which tells a script to try again, if an election has begun since the call
-    /// arrived.
+    /// Collects what this manager currently knows about the other managers.
+    ///
+    /// Fails with [`Failure::NoLeader`] if an election has begun since the request arrived. That error tells scripts to
+    /// try again.
     pub(crate) fn current(context: &Context) -> Result<Self, Failure> {
         let (leader, confirmed) = {
             let leadership = context.leadership.borrow();
@@ -122,7 +130,8 @@ impl Health {
         Ok(Self { leader, unreachable, confirmed })
     }
 
-    /// Without a quorum, fails with the same kind of error as every other call, so that a script knows to try again.
+    /// Fails if too few managers are reachable for a quorum. The error is `Unavailable`, as for any other request
+    /// without a quorum, so that scripts know to try again.
     pub(crate) fn check_quorum(&self, state: &State) -> Result<(), Failure> {
         let quorum = self.describe_quorum(state);
         if quorum.level() == v1::CheckLevel::Blocked { Err(Failure::Unavailable(quorum.text)) } else { Ok(()) }
@@ -155,7 +164,8 @@ impl Health {
     }
 }
 
-/// The inputs of a plan for a secret: the secret, the services that use it, and their tasks and nodes.
+/// The ids and versions that go into the fingerprint of a plan for a secret. They cover the secret, the services that
+/// use it, and those services' tasks and nodes.
 fn secret_inputs(state: &State, secret: &Secret) -> Vec<String> {
     let mut inputs = vec![secret.id.to_string(), secret.version_index.to_string()];
     for service in state.services_with(&secret.id) {
@@ -164,7 +174,8 @@ fn secret_inputs(state: &State, secret: &Secret) -> Vec<String> {
     inputs
 }
 
-/// The inputs of a plan for a service: the service, its live tasks, and their nodes.
+/// The ids and versions that go into the fingerprint of a plan for a service. They cover the service, its live tasks,
+/// and their nodes.
 fn service_inputs(state: &State, service: &Service) -> Vec<String> {
     let mut inputs = vec![service.id.to_string(), service.version_index.to_string()];
     for task in state.tasks_of(&service.id).filter(|task| task.is_live()) {
@@ -174,7 +185,8 @@ fn service_inputs(state: &State, service: &Service) -> Vec<String> {
     inputs
 }
 
-/// The inputs of a plan for a node: the node, its live tasks, and the managers.
+/// The ids and versions that go into the fingerprint of a plan for a node. They cover the node, its live tasks, and the
+/// managers.
 fn node_inputs(state: &State, node: &Node) -> Vec<String> {
     let mut inputs = vec![node.id.to_string(), node.version_index.to_string()];
     inputs.extend(state.tasks_on(&node.id).filter(|task| task.is_live()).map(|task| task.id.to_string()));
@@ -182,7 +194,8 @@ fn node_inputs(state: &State, node: &Node) -> Vec<String> {
     inputs
 }
 
-/// The inputs of a plan for the managers' keys: the cluster, its newest unlock key and DEK rotation, and its managers.
+/// The ids and versions that go into the fingerprint of a plan that changes the managers' keys. They cover the cluster
+/// object, its newest unlock key and disk key rotation, and the managers.
 fn key_inputs(state: &State) -> Vec<String> {
     let cluster_version = state.cluster().map(|cluster| cluster.version_index).unwrap_or_default();
     let keys = state.keys();

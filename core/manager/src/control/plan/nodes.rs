@@ -15,7 +15,7 @@ use crate::control::plan::{Health, Plan, counted, new_check, node_inputs};
 use crate::membership::QuorumRisk;
 use crate::placement::is_node_eligible;
 
-/// The same text as in Docker.
+/// The error for a demotion that would cost the cluster its quorum. The wording is the same as Docker's.
 const QUORUM_LOSS: &str = "can't remove member from the raft: this would result in a loss of quorum";
 
 /// Plans a change of a node's labels, availability and role. `risk` is set if demoting the node would lose the quorum.

@@ -49,7 +49,8 @@ pub(crate) fn rotation(
     let holders = Holders::find(state, &secret.id, |version| Some(version) == secret.current);
     holders.add_reachability_check(&mut plan);
     if erase_old {
-        // The rotation then reports the copies of all earlier values, not only those of the current one.
+        // A rotation that erases the old value also checks for copies of all earlier values. So the warning covers
+        // every version, not only the current one.
         unconfirmed_copies::warn_about_lost_copies(&mut plan, state, &secret.id, |_| true);
     }
     match unpinned_grants {
@@ -78,8 +79,8 @@ pub(crate) fn rotation(
     Ok(plan.finish("rotate", secret_inputs(state, secret)))
 }
 
-/// Adds the steps by which a new version of the secret reaches one service: its files, the templates that insert the
-/// value, and the tasks that `on-change=auto` may replace.
+/// Adds the plan steps that say how a new version of the secret affects one service. They cover the secret's own files,
+/// the templates that include its value, and the tasks that `on-change=auto` may restart.
 fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secret: &Secret) {
     let mut auto_targets = Vec::new();
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
@@ -88,7 +89,8 @@ fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secre
             continue;
         }
         for template in state.templates_inserting(service, grant) {
-            // The file of a template changes with the value that it inserts, even if the template itself is pinned.
+            // A template's file is rewritten when a value in it changes, even if the grant of the template is pinned.
+            // So describe it as unpinned.
             add_grant_step(plan, state, service, &Grant { pinned: None, ..template.clone() });
             if template.on_change == OnChange::Auto {
                 auto_targets.push(services::insertion_target(template, grant));
@@ -120,7 +122,8 @@ fn add_grant_step(plan: &mut Plan, state: &State, service: &Service, grant: &Gra
     let count = counted(tasks.len(), "task");
     match &grant.on_change {
         OnChange::Swap | OnChange::Auto => {
-            // Only a service with a health check gets a swapped file a few tasks at a time.
+            // With a health check, the file is replaced in a few tasks at a time, so we mention the pace. Without one,
+            // there is no pace to mention.
             let pace = if services::has_health_check(service) {
                 format!(", {}", services::describe_in_place_pace(&service.spec.update))
             } else {
@@ -197,8 +200,8 @@ fn has_current_value(secret: &Secret, version: &Version) -> bool {
     current.is_some_and(|current| current.fingerprint == version.fingerprint)
 }
 
-/// Warns that the rotation has to wait if the service is being updated. The caller may not know that, because the
-/// service can belong to another team, and the update may never finish.
+/// Warns if the service is being updated, because the rotation then has to wait for that update, which may never
+/// finish. The caller might not know about the update, since the service can belong to another team.
 fn warn_about_unfinished_update(plan: &mut Plan, service: &Service) {
     if let Some(status) = &service.update_status
         && matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted)
@@ -332,8 +335,8 @@ fn add_shredding(plan: &mut Plan, state: &State, health: &Health) {
     plan.add_check(CheckLevel::Warn, "earlier backups still contain the value");
 }
 
-/// Whether the value is already revoked, but its account or key may still work. Revoking it again then only retries the
-/// withdrawal at the database or the provider.
+/// Whether this request revokes a value again whose database account or key may still work. Such a request is not an
+/// error: it retries disabling the account or key.
 pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option<u32>) -> bool {
     let Ok(versions) = versions_to_revoke(secret, version) else { return false };
     let has_pending_withdrawal =
@@ -384,7 +387,8 @@ fn versions_to_revoke(secret: &Secret, requested_version: Option<u32>) -> Result
     Ok(versions.collect())
 }
 
-/// Returns the refusal for a revocation that has no version left to revoke and no grant left to remove.
+/// Returns an "already revoked" error if the revocation would do nothing, because no version is left to revoke and no
+/// grant to remove.
 fn already_revoked_refusal(
     state: &State,
     secret: &Secret,

@@ -42,7 +42,8 @@ pub(crate) fn grants(state: &State, updates: &[ServiceUpdate], health: &Health) 
     let mut bases = Vec::new();
     for update in updates {
         let service = state.find_service(update.id.as_str())?;
-        // The step for a grant names only the secret, which is ambiguous in a plan for several services.
+        // A step about a grant normally names only the secret. This plan covers several services, so add the service's
+        // name.
         let grant_suffix = format!(" of service {}", service.spec.name);
         let service_plan = SpecUpdate::new(state, service, &update.spec).plan(health, &grant_suffix).proto;
         plan.proto.steps.extend(service_plan.steps);
@@ -109,7 +110,8 @@ impl<'a> SpecUpdate<'a> {
             let version_index = state.secrets().get(&grant.secret).map(|secret| secret.version_index);
             inputs.push(version_index.unwrap_or(0).to_string());
         }
-        // The new spec is part of the basis, so that a confirmed plan cannot be used for another spec.
+        // Include the new spec in the plan's fingerprint (its basis), so that confirming one plan does not authorize a
+        // different spec.
         plan.finish(&format!("update {new_spec:?}"), inputs)
     }
 
@@ -161,8 +163,8 @@ impl<'a> SpecUpdate<'a> {
         self.state.secrets().get(&grant.secret).map(|secret| secret.name.as_str()).unwrap_or_default()
     }
 
-    /// Says how many tasks the update replaces. If it replaces none, says which ones `on-change=auto` may replace
-    /// later.
+    /// Adds a plan step that says how many tasks the update replaces. If it replaces none right away, the steps instead
+    /// name the tasks that `on-change=auto` may replace later.
     fn add_replacement_steps(&self, plan: &mut Plan) {
         let count = self.count_replaced_tasks();
         if self.service.spec.run != self.new_spec.run || count > 0 {
@@ -190,8 +192,8 @@ impl<'a> SpecUpdate<'a> {
     /// includes the tasks that a paused update has not replaced yet.
     fn count_replaced_tasks(&self) -> usize {
         let Self { state, service, new_spec, .. } = *self;
-        // A change that only scales or relabels the service starts no rollout. The tasks that a running update still
-        // has to replace do not belong in its plan.
+        // Scaling or relabeling a service replaces no tasks. An earlier update may still be replacing some, but that is
+        // not an effect of this change.
         let starts_rollout =
             service.spec.run != new_spec.run || service.spec.grants != new_spec.grants || service.is_paused();
         if !starts_rollout {
@@ -210,7 +212,8 @@ impl<'a> SpecUpdate<'a> {
             .count()
     }
 
-    /// Whether an added grant gives its file another value than the file had, or than a program has read from it.
+    /// Whether an added grant changes the value in its file, or gives the file a value other than the one that a
+    /// running program last read from it.
     fn brings_new_value(&self, grant: &Grant) -> bool {
         let replaces_other_value = self
             .removed_grants
@@ -278,8 +281,10 @@ impl<'a> SpecUpdate<'a> {
         }
     }
 
-    /// Warns about templates that lose a value which they insert. Also warns about new templates, because only a worker
-    /// finds out which values a template inserts.
+    /// Warns about templates that include a secret which the update takes away.
+    ///
+    /// Also warns that newly granted templates are unchecked. We only learn which secrets a template needs once a
+    /// worker expands it.
     fn add_template_warnings(&self, plan: &mut Plan) {
         let Self { state, service, new_spec, .. } = *self;
         for input in service.spec.grants.iter().filter(|grant| !has_target(new_spec, &grant.target)) {
@@ -317,7 +322,8 @@ fn has_target(spec: &ServiceSpec, target: &str) -> bool {
     spec.grants.iter().any(|grant| grant.target == target)
 }
 
-/// The target under which workers report the value of `input` inside the expanded file of `template`.
+/// The pseudo file name under which workers report that the expanded `template` contains the value of the grant
+/// `input`.
 pub(super) fn insertion_target(template: &Grant, input: &Grant) -> String {
     Insertion { template: &template.target, input: &input.target }.target()
 }
@@ -377,8 +383,8 @@ fn add_scaling_step(plan: &mut Plan, before: &ServiceSpec, after: &ServiceSpec) 
     }
 }
 
-/// Says which tasks `on-change=auto` may replace when the files at `targets` change, and which ones it leaves alone.
-/// The update settings are taken from `spec`.
+/// Adds plan steps that name the tasks which `on-change=auto` may restart when the files named in `targets` change, and
+/// the tasks which it leaves alone. The pace of the restarts is taken from `spec`.
 pub(super) fn add_auto_restart_steps(
     plan: &mut Plan,
     state: &State,

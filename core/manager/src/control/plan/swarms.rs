@@ -14,7 +14,7 @@ use super::{Plan, counted};
 pub(super) const UNCONFIRMED_ERASURE: &str =
     "Docker does not confirm erasure: the Swarm's managers keep the value in their Raft log until it is compacted";
 
-/// Counts the tasks that have one of the copies, by the name of their Swarm service.
+/// Maps the name of each Docker Swarm service to the number of its tasks that have one of `copies`.
 fn count_tasks_by_service<'a>(copies: impl Iterator<Item = &'a SwarmCopy>) -> BTreeMap<&'a str, usize> {
     let mut task_counts = BTreeMap::new();
     for service in copies.flat_map(|copy| &copy.services) {
@@ -80,7 +80,7 @@ pub(super) fn add_revocation_steps(plan: &mut Plan, copies: &[&SwarmCopy]) {
     }
 }
 
-/// Says what happens when a service of the swarm executor loses a grant.
+/// The plan text for removing a grant from a service that syncs secrets into a Docker Swarm.
 pub(super) fn describe_removed_grant(grant: &Grant) -> String {
     format!("{} stays in the Docker Swarm but receives no new versions; revoke the secret to remove it", grant.target)
 }

@@ -1,4 +1,5 @@
-//! Plans the write-off of copies whose erasure no worker will confirm, and warns of them in other plans.
+//! Plans write-offs, in which an admin tells the cluster to stop tracking copies of a value whose erasure no worker
+//! will ever confirm. Also adds warnings about such copies to other plans.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +35,8 @@ pub(super) fn warn_about_lost_copies(
     plan.add_check(CheckLevel::Warn, format!("unreachable and not erased: {}{others}", listed.join(", ")));
 }
 
-/// Describes where the affected versions have lost copies, including the removed machines that may have them.
+/// Lists the locations of copies that the cluster can no longer erase, for the versions that `is_affected` selects.
+/// This includes removed machines that may still have those versions.
 fn lost_copy_locations(state: &State, secret: &SecretId, is_affected: impl Fn(u32) -> bool) -> BTreeSet<String> {
     let mut locations = BTreeSet::new();
     for (key, _) in state.file_records_of_secret(secret) {
@@ -69,7 +71,7 @@ fn is_lost(state: &State, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
 pub(crate) struct WriteOff {
     pub(crate) copies: Vec<FileRecordKey>,
     pub(crate) machines: Vec<NodeId>,
-    /// The values for which the machines are written off. `None` stands for all values.
+    /// The secret values that we stop tracking on `machines`. `None` stands for all values.
     pub(crate) values: Option<SecretValues>,
     pub(crate) credentials: Vec<CredentialKey>,
 }

@@ -63,8 +63,8 @@ fn find_restorable_version<'a>(state: &State, secret: &'a Secret, number: u32) -
         };
         return Err(rollback_refusal(name, &problem));
     }
-    // Retention destroys the oldest versions first. So if a later version with this value is gone, someone has
-    // destroyed it on purpose.
+    // Refuse if a later version had the same value and is gone. Automatic cleanup destroys the oldest versions first,
+    // so somebody must have destroyed that value on purpose.
     if let Some(later) = with_same_value.iter().find(|other| other.number > number && other.encrypted.is_none()) {
         let problem = format!(
             "version {number} of {name} has the value of version {}, which was revoked or destroyed",
@@ -79,8 +79,10 @@ fn rollback_refusal(secret_name: &str, problem: &str) -> Failure {
     Failure::precondition(format!("{problem}; `wardroom secret versions {secret_name}` shows which versions are kept"))
 }
 
-/// Turns the plan of a rotation into that of a rollback to version `number`. Warns if the last rollback has replaced
-/// that value, or if removed operators know it.
+/// Turns the plan of a rotation into the plan of a rollback to version `number`.
+///
+/// Adds a warning if the previous rollback moved away from that very version, or if removed operators may know its
+/// value.
 pub(super) fn add_to_plan(plan: &mut Plan, state: &State, secret: &Secret, number: u32) {
     for step in plan.proto.steps.iter_mut().filter(|step| step.action() == PlanAction::Create) {
         step.detail = format!("{}, with the value of version {number}", step.detail);
@@ -99,8 +101,8 @@ pub(super) fn add_to_plan(plan: &mut Plan, state: &State, secret: &Secret, numbe
     }
 }
 
-/// Whether the current version is a rollback from version `number`: it directly follows that version, and has the value
-/// of an older one.
+/// Whether the current version was created to roll back version `number`. We assume so if it directly follows that
+/// version and has the same value as an older one.
 fn was_rolled_back(secret: &Secret, number: u32) -> bool {
     let Some(current) = secret.current.and_then(|current| secret.versions.get(&current)) else { return false };
     let is_previous = secret.versions.keys().rfind(|other| **other < current.number) == Some(&number);

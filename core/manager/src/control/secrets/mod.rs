@@ -63,7 +63,8 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     let version = encrypt(&call, &id, &value, origin);
     let expires_at_ms = value_ends_at_ms.or(requested_expiry(request.ends_at_ms));
     let expiry_command = set_expiry_command(&call, &id, &version, &value, expires_at_ms)?;
-    // A source that creates values, such as a database, is followed without a polling interval.
+    // A polling interval of 0 marks a source that creates each value on request, such as a database that sets a new
+    // password.
     let creating_source = match &schedule {
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from.as_str()),
         _ => None,
@@ -103,7 +104,8 @@ fn requested_expiry(at_ms: i64) -> Option<i64> {
     if at_ms == 0 { None } else { Some(at_ms) }
 }
 
-/// Whether the new secret has a schedule, or gets its first value from a source.
+/// Whether creating this secret may involve an external source of values: the request sets a rotation schedule, or
+/// takes the first value from a source.
 pub(crate) fn needs_source(request: &v1::CreateSecretRequest) -> bool {
     let source = request.value.as_ref().and_then(|value| value.source.as_ref());
     request.schedule.is_some() || matches!(source, Some(v1::value::Source::From(_)))
@@ -111,7 +113,8 @@ pub(crate) fn needs_source(request: &v1::CreateSecretRequest) -> bool {
 
 /// Fails if a secret or one of its versions has this name.
 fn check_name_is_free(state: &State, name: &str) -> Result<(), Refusal> {
-    // The lookup also finds a secret by its id, which does not count here.
+    // `find_secret` also matches ids. Only a match by the name of a secret or of a version means that the name is
+    // taken.
     if let Ok(secret) = state.find_secret(name)
         && (secret.name.eq_ignore_ascii_case(name) || wire::version_named(secret, name).is_some())
     {
@@ -120,8 +123,10 @@ fn check_name_is_free(state: &State, name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks the extra rights that are needed to change a source or a config. Every call that changes a secret begins with
-/// this. A missing secret passes, so that the call itself reports it.
+/// Checks the extra rights that are needed if the secret is really a config or holds the credentials of a source.
+/// Handlers call this before they change a secret.
+///
+/// If the secret does not exist, this succeeds and leaves the error to the handler.
 pub(super) fn check_may_change(call: &Call, reference: &str) -> Result<(), Failure> {
     let lookup = call
         .replica
@@ -157,7 +162,8 @@ struct RotationValue {
 pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> CallResult<v1::RotateSecretResponse> {
     let requested_value = request.value.take();
     check_may_change(&call, &request.reference)?;
-    // Do this before reading the secret, because disabling its previous database account changes the secret.
+    // Disabling the previous database account modifies the secret. So wait for that first, or the version that we read
+    // below would be outdated at once.
     accounts::wait_for_previous_account(&call, &request.reference, !request.plan_only).await;
     let secret = call.replica.read(|state| {
         let secret = find_whole_secret(state, &request.reference)?;
@@ -234,8 +240,10 @@ async fn obtain_rotation_value(
     Ok(RotationValue { bytes, origin, fingerprint, expires_at_ms, earlier_version })
 }
 
-/// Returns the expiry date that is recorded for an earlier version, unless a certificate in its value expires sooner.
-/// That can happen because older releases recorded only the expiry of the first certificate in a chain.
+/// The expiry date that is recorded for version `number`, to be reused in a rollback.
+///
+/// Returns `None` if there is none, or if a certificate in `value` expires earlier than that date. Older releases could
+/// record such a wrong date, because they looked only at the first certificate of a chain.
 fn recorded_expiry(context: &Context, secret: &SecretId, number: u32, value: &SecretBytes) -> Option<i64> {
     let at_ms = context.replica.read(|state| state.value_expiry(secret, number).map(|expiry| expiry.at_ms))?;
     if check_expiry_date(value, at_ms).is_ok() { Some(at_ms) } else { None }
@@ -297,8 +305,9 @@ fn prepare_rotation(
     let expiry_command = set_expiry_command(call, &secret.id, &version, &value.bytes, value.expires_at_ms)?;
     let version_id = version.id.clone();
     let id = RotationId::new(call.new_id());
-    // The secret must not have changed since it was read if the caller has confirmed a plan, if the value was compared
-    // with the current one, or in a rollback, whose earlier version could be revoked in the meantime.
+    // In three cases the rotation must fail if the secret has changed since we read it. The user may have confirmed a
+    // plan for the old state. We may have compared the new value with the current one (`if_changed`). Or this is a
+    // rollback, and the earlier version could have been revoked meanwhile.
     let must_be_unchanged = !request.plan_basis.is_empty() || request.if_changed || value.earlier_version.is_some();
     let rotate = Command::RotateSecret(RotateSecret {
         secret: secret.id.clone(),
@@ -340,7 +349,8 @@ fn find_new_version(
     Err(Refusal::NotFound { noun: Noun::Secret, reference: name.to_owned() })
 }
 
-/// Returns the index of the state if the secret's current value has this fingerprint.
+/// Checks whether the secret's current value has this fingerprint. If so, returns the current Raft index, which the
+/// caller puts in its "nothing changed" response.
 fn index_if_current(context: &Context, id: &SecretId, fingerprint: [u8; 32]) -> Option<u64> {
     context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
@@ -440,7 +450,8 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> 
     .await
 }
 
-/// Refuses an expiry date that would hide the expiry of a certificate in the secret's current value.
+/// If the secret's current value is a certificate (other than a bundle), refuses to record an expiry date later than
+/// the certificate's own. Our warning about the expiry would then come too late.
 fn check_new_expiry(call: &Call, reference: &str, at_ms: i64) -> Result<(), Failure> {
     let current = call.replica.read(|state| {
         let secret = state.find_secret(reference).ok()?;
@@ -490,7 +501,8 @@ fn update_commands(
         }));
     }
 
-    // Removing the schedule also removes its hours, which would surprise whoever sets the next schedule.
+    // When the schedule is removed, also clear the hours during which it may rotate. Otherwise they would silently
+    // apply to the next schedule.
     if request.rotate_hours.is_some() || request.schedule_off {
         let hours = request.rotate_hours();
         if hours != state.rotate_hours(&secret.id).unwrap_or_default() {
@@ -514,7 +526,8 @@ fn policy_command(secret: &Secret, request: &v1::UpdateSecretRequest) -> Result<
     }
     Ok(Some(Command::UpdateSecret(UpdateSecret {
         secret: secret.id.clone(),
-        // The new labels are based on those that were read, so another change in between must cause a conflict.
+        // The new labels are computed from the ones that we read. Fail if the secret has changed since, so that we do
+        // not overwrite somebody else's labels.
         expected: if changes_labels { Some(secret.version_index) } else { None },
         labels: if changes_labels { Some(labels) } else { None },
         max_age_ms: request.max_age_ms,
@@ -535,7 +548,8 @@ fn checked_schedule(call: &Call, schedule: Option<v1::Schedule>) -> Result<Optio
     Ok(Some(schedule))
 }
 
-/// Finds a secret. Refuses the name of a single version, so that a change never affects more than the caller named.
+/// Finds the secret that `reference` names, but refuses the name of a single version, such as `db_v2`. A caller who
+/// names one version would not expect the change to affect the whole secret.
 pub(super) fn find_whole_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, Failure> {
     let secret = state.find_secret(reference)?;
     match wire::version_named(secret, reference) {

@@ -18,8 +18,8 @@ use crate::sources::identities::{fingerprint_variants, key_fingerprint};
 
 /// Returns the warnings and blocking checks for rotating a secret to `new_value`.
 ///
-/// A retired value blocks the plan instead of causing an error, because a deployment also asks for a plan just to find
-/// out whether its file has changed.
+/// If the value has already been revoked at its provider, we return a blocking check instead of an error. A deployment
+/// asks for a plan just to find out whether its file has changed, and that must not fail.
 pub(super) fn plan_checks(
     context: &Context,
     id: &SecretId,
@@ -63,8 +63,10 @@ pub(super) fn plan_checks(
     checks
 }
 
-/// Whether the secret's retire hook may have revoked a key with one of these fingerprints. Fails if the audit log shows
-/// that an earlier release has retired such a key.
+/// Whether the secret's retire hook (the program that revokes old keys at their provider) may already have revoked a
+/// key with one of these fingerprints.
+///
+/// Fails if the audit log shows that this has definitely happened under an earlier release.
 fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> Result<bool, Refusal> {
     if !state.retire_hooks().contains_key(&secret.id) {
         return Ok(false);

@@ -19,10 +19,11 @@ struct RevokedSecret {
     /// `None` stands for all versions.
     version: Option<u32>,
     version_index: u64,
-    /// Says that the revocation itself has succeeded, for the error if its credentials then cannot be withdrawn.
+    /// A text such as `db v2 is revoked`. If disabling the secret's accounts or keys fails afterwards, the error
+    /// includes this text, so that the user knows which part succeeded.
     success_note: String,
-    /// The path of the secret's database if this call must disable the accounts itself: see
-    /// [`accounts::database_without_records`].
+    /// The source path of the secret's database, if this request has to disable the accounts itself instead of leaving
+    /// that to the leader. See [`accounts::database_without_records`].
     database: Option<String>,
     /// Whether the value is already revoked, so that the call only retries the withdrawal of its credentials.
     is_retry: bool,
@@ -48,8 +49,10 @@ impl RevokedSecret {
     }
 }
 
-/// Revokes or shreds one version or a whole secret. Then waits until its accounts and keys are withdrawn, unless the
-/// client follows that itself.
+/// Revokes or shreds one version of a secret, or all versions.
+///
+/// Then waits until the secret's database accounts and keys are disabled, unless the request says that the client will
+/// track that itself.
 pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
     check_may_change(&call, &request.reference)?;
     let RevokedSecret { id: secret, version, version_index, success_note, database, is_retry } =
@@ -89,12 +92,13 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
 /// The fields of a secret that a removal needs, copied out of the state.
 struct RemovedSecret {
     id: SecretId,
-    /// Says that the removal itself has succeeded, for the error if its credentials then cannot be withdrawn.
+    /// A text such as `db is removed`. If disabling the secret's accounts or keys fails afterwards, the error includes
+    /// this text, so that the user knows which part succeeded.
     success_note: String,
     /// The path of the source that creates the secret's accounts or certificates, if there is one.
     source_path: Option<String>,
-    /// The path of the secret's database if this call must disable the accounts itself: see
-    /// [`accounts::database_without_records`].
+    /// The source path of the secret's database, if this request has to disable the accounts itself instead of leaving
+    /// that to the leader. See [`accounts::database_without_records`].
     database: Option<String>,
 }
 
@@ -112,7 +116,8 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
         })
     })?;
     if let Some(from) = &source_path {
-        // After a restore, the original cluster may still be running, and its programs may still use the accounts.
+        // Removing the secret disables its accounts. Refuse that if this cluster was restored from a backup and the
+        // original may still be running, because programs there may still use the accounts.
         sources::check_may_change_credentials(&call, from)?;
     }
 

@@ -1,4 +1,5 @@
-//! Prunes old versions of secrets, sets their retire hooks and their hours, and pauses, resumes or cancels rotations.
+//! Handles requests about rotations: pausing, resuming and cancelling them, and pruning old versions. Also sets a
+//! secret's retire hook and the hours during which it may be rotated.
 
 use wardroom_api::v1;
 use wardroom_state::State;
@@ -102,7 +103,8 @@ pub(super) fn set_retire_hook(secret: &SecretId, name: &str) -> Command {
     Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(hook) }
 }
 
-/// Checks the hours to which the rotations of a secret with this schedule are limited. An empty text allows any time.
+/// Validates the times of day to which a secret's scheduled rotations should be limited, and checks that `schedule`
+/// supports such a limit. An empty `hours` means no limit.
 pub(super) fn check_hours(call: &Call, hours: &str, schedule: Option<&Schedule>) -> Result<(), Failure> {
     if hours.is_empty() {
         return Ok(());

@@ -22,14 +22,19 @@ use crate::control::secrets::StoredVersion;
 use crate::wire::SameNames;
 use crate::wire::error::Failure;
 
-/// A random window of text matches a mark with a probability of 1 in 2 to this power.
+/// Sets the rate of false positives in a scan. Random text matches the hash of some secret value at about one position
+/// in 2 to the power of this number.
 const RARITY: u32 = 12;
-/// The minimum delay before each answer.
+/// The minimum delay before each answer to a scan request, which slows down attempts to guess a value.
 const DELAY_MIN: Duration = Duration::from_millis(50);
-/// A real search hardly notices this delay, but a client that guesses values can test at most 20,000 passages a second.
+/// The delay for each passage of text that a client submits for checking. A real scan hardly notices it, but it limits
+/// a client that is guessing values to 20,000 guesses per second.
 const DELAY_PER_PASSAGE: Duration = Duration::from_micros(50);
 
-/// Reports which of the request's passages contain a secret value. A request without passages gets the marks instead.
+/// Reports which of the text passages in the request contain a secret value.
+///
+/// A request without passages is the first step of a scan. It gets short hashes of the values (marks), with which the
+/// client finds the passages that are worth submitting.
 pub(crate) async fn scan(call: Call, request: v1::ScanRequest) -> CallResult<v1::ScanResponse> {
     if request.passages.len() > PASSAGES_MAX {
         return Err(Failure::invalid(format!("at most {PASSAGES_MAX} passages can be searched at a time")));
@@ -48,8 +53,10 @@ pub(crate) async fn scan(call: Call, request: v1::ScanRequest) -> CallResult<v1:
     Ok(answer)
 }
 
-/// Fills in the answer with the leaks in the passages, or with the marks if there are no passages. Returns the detail
-/// for the audit record.
+/// Does the work of a scan request, and writes the result to `answer`. The result is the values found in `passages`, or
+/// the short hashes to search for if there are no passages.
+///
+/// Returns a summary for the audit log.
 fn search(call: &Call, passages: &[SecretBytes], answer: &mut v1::ScanResponse) -> Result<String, Failure> {
     let (values, not_sensitive) = searched_values(call)?;
     if passages.is_empty() {
@@ -68,7 +75,7 @@ fn search(call: &Call, passages: &[SecretBytes], answer: &mut v1::ScanResponse) 
     Ok(format!("{count}: {}", Vec::from_iter(leaked).join(", ")))
 }
 
-/// One version of a secret, with the pieces of its value to search for.
+/// One version of a secret, with the strings that a scan searches for to detect its value.
 struct SearchedValue {
     secret: String,
     version: u32,
@@ -107,19 +114,21 @@ fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Fai
     Ok((values, not_sensitive))
 }
 
-/// A scan leaves out configs, the credentials of sources, and the secrets that a team member cannot read.
+/// Whether a scan searches for this secret's values. It skips configs, the credentials of sources, and secrets that the
+/// calling team member cannot read.
 fn is_searchable(secret: &Secret, member: Option<Member<'_>>) -> bool {
     !secret.name.starts_with(CONFIG_PREFIX)
         && !secret.name.starts_with(SOURCE_PREFIX)
         && member.is_none_or(|member| member.can_read(secret))
 }
 
-/// Adds the marks of all values to the answer, with the hash key and the number of bits that the client needs to use
-/// them.
+/// Adds to `answer` the short hashes (marks) that the client searches for, together with the hash key and the hash
+/// length in bits. Also lists the secrets whose values are too simple to search for.
 fn add_marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanResponse) {
     let windows: BTreeSet<[u8; WINDOW]> =
         values.iter().flat_map(|value| &value.pieces).map(|piece| piece.window).collect();
-    // The key never changes, so that repeated requests reveal nothing more.
+    // Derive the hash key from the master key, so that it is the same in every request. With a new key each time,
+    // repeated requests would reveal more and more about the values.
     let master_key = context.keyring.master_key();
     let key = master_key.fingerprint(&context.config.cluster_id, "scan", &SecretBytes::default());
     answer.key = u64::from_le_bytes(key[..8].try_into().unwrap_or_default());
@@ -141,7 +150,8 @@ struct LeakedVersion<'a> {
     state: i32,
 }
 
-/// Returns one leak for each passage and version where the passage contains a piece of the version's value.
+/// Searches the passages for the secret values. Returns one `Leak` for each pair of a passage and a version that was
+/// found in it.
 fn find_leaks(values: &[SearchedValue], passages: &[SecretBytes]) -> Result<Vec<v1::Leak>, Failure> {
     let pieces: Vec<(&SearchedValue, &Piece)> =
         values.iter().flat_map(|value| value.pieces.iter().map(move |piece| (value, piece))).collect();

@@ -1,4 +1,5 @@
-//! Tests sources for operators, and refuses calls that would break a source or a secret that follows one.
+//! Lets operators test external sources of values, such as a Vault or a database. Also refuses requests that would
+//! break a source, or a secret that gets its values from one.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +21,8 @@ use crate::wire::error::Failure;
 /// Tests whether a source answers, with its stored credentials or with a new definition. The response describes the
 /// value at the path, but never contains it.
 pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Result<v1::TestSourceResponse, Failure> {
-    // Only a test of the stored source itself says whether its credentials work. A new definition or a mistyped path
-    // can fail for other reasons.
+    // We record the result as the source's status only if the request tests the stored source without a path. A new
+    // definition or a mistyped path could fail although the stored credentials work.
     let tests_credentials = request.definition.is_none() && !request.from.contains(':');
     let source_path = match request.definition.as_mut().and_then(|value| value.source.take()) {
         Some(v1::value::Source::Bytes(definition)) => {
@@ -55,8 +56,10 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
     })
 }
 
-/// Stops the rehearsal of a new secret whose value comes from a source, because the source may create credentials for
-/// it. Before that, checks what it can without changing anything at the source.
+/// Ends a dry run of creating a secret whose value comes from an external source, because asking the source for a value
+/// may create real credentials. The harmless checks are run first.
+///
+/// Does nothing if this is not a dry run, or if no source is involved.
 pub(super) async fn stop_rehearsal_at_source(call: &Call, request: &v1::CreateSecretRequest) -> Result<(), Failure> {
     let source = request.value.as_ref().and_then(|value| value.source.as_ref());
     if let Some(v1::value::Source::From(from)) = source
@@ -68,13 +71,14 @@ pub(super) async fn stop_rehearsal_at_source(call: &Call, request: &v1::CreateSe
     Ok(())
 }
 
-/// Allows only admins to define a source, because managers connect to any address that a source names, with their own
-/// network access.
+/// Fails if `secret` is the name of a source's definition and the caller is not an admin. The managers connect to
+/// whatever address a source names, so defining one gives access to their network.
 pub(crate) fn check_may_define(call: &Call, secret: &str) -> Result<(), Failure> {
     if secret.starts_with(SOURCE_PREFIX) { call.check_admin("define a source") } else { Ok(()) }
 }
 
-/// Refuses to set a value by hand if the secret follows a source, because the source would overwrite it soon.
+/// Refuses to set a value by hand if the secret is synced from an external source, which would soon overwrite that
+/// value.
 pub(crate) fn check_is_not_followed(secret: &Secret, value: Option<&v1::Value>) -> Result<(), Failure> {
     let Some(value) = value else { return Ok(()) };
     let Some(Schedule::Follow { from, .. }) = secret.schedule.as_deref() else { return Ok(()) };
@@ -88,8 +92,8 @@ pub(crate) fn check_is_not_followed(secret: &Secret, value: Option<&v1::Value>) 
     )))
 }
 
-/// Refuses to revoke the current credentials of a source, because they may be the only copy, as the key of a CA is.
-/// `version` is `None` if all versions are revoked.
+/// Refuses to revoke the credentials with which the managers currently use a source. They may be irreplaceable, such as
+/// the private key of a CA. `version` is `None` if all versions are being revoked.
 pub(crate) fn check_keeps_source_credentials(secret: &Secret, version: Option<u32>) -> Result<(), Failure> {
     let Some(name) = secret.name.strip_prefix(SOURCE_PREFIX) else { return Ok(()) };
     let revokes_current = version.is_none() || version == secret.current;
@@ -103,7 +107,8 @@ pub(crate) fn check_keeps_source_credentials(secret: &Secret, version: Option<u3
     Ok(())
 }
 
-/// Refuses to remove a source while secrets follow it, or while it has accounts to withdraw. Other secrets pass.
+/// Refuses to remove a source while secrets get their values from it, or while it is needed to disable old accounts.
+/// Sources are stored as secrets, and this check succeeds if `source` is an ordinary secret.
 pub(crate) fn check_is_unused(state: &State, source: &Secret) -> Result<(), Failure> {
     let Some(name) = source.name.strip_prefix(SOURCE_PREFIX) else {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Closes the records of copies whose erasure no worker will confirm, and of credentials that cannot be withdrawn.
+//! Lets an admin write off, that is, stop tracking, copies of values whose erasure no worker will confirm, and
+//! credentials that cannot be disabled. Also records erasures that a client confirms itself.
 
 use wardroom_api::v1;
 use wardroom_state::State;
@@ -13,7 +14,8 @@ use crate::control::plan::WriteOff;
 use crate::control::{list, plan};
 use crate::wire::error::Failure;
 
-/// The most copies that one call closes, so that its log entry stays small.
+/// The maximum number of copies that one request can write off or confirm as erased. This keeps its Raft log entry
+/// small.
 const COPIES_MAX: usize = 1_000;
 
 /// Stops tracking the unconfirmed copies, lost machines or failed credentials that the request selects. Erases nothing.
@@ -42,15 +44,15 @@ pub(crate) async fn write_off(
     Ok(v1::WriteOffCopiesResponse { plan: Some(plan.proto), written_off, index })
 }
 
-/// Whether a task still renders the copy, or syncs it into a Docker Swarm. Such a copy cannot be written off, because a
-/// later revocation needs its record.
+/// Whether a running task still maintains this copy, as a rendered file or in a Docker Swarm. We must keep tracking
+/// such a copy, because a later revocation has to find it.
 fn is_kept_up_to_date(state: &State, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
     let Some(task) = state.tasks().get(&key.task).filter(|task| task.is_live()) else { return false };
     let is_synced = task.files.iter().any(|file| file.secret == key.secret);
     copy.swarm().is_none() || (is_synced && state.version_with_value(&key.secret, key.version).is_some())
 }
 
-/// Finds what a write-off request refers to. Fails if that is nothing.
+/// Finds the copies, machines and credentials that the request asks to stop tracking. Fails if nothing matches.
 fn select_for_write_off(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff, Failure> {
     let v1::WriteOffCopiesRequest { reference, version, hostname, .. } = request;
     if reference.is_empty() && hostname.is_empty() {
@@ -63,8 +65,8 @@ fn select_for_write_off(state: &State, request: &v1::WriteOffCopiesRequest) -> R
     let copies = selector.copies(state);
     let values = secret.map(|id| SecretValues { secret: id.clone(), version });
     let machines = selector.machines(state, values.as_ref());
-    // Credentials are selected only if nothing else matches, so that nobody gives up a withdrawal by accident while
-    // writing off a copy.
+    // Credentials are selected only if no copy or machine matches. Otherwise an admin who only wants to forget a copy
+    // could accidentally stop our attempts to disable a working account.
     let selects_credentials = hostname.is_empty() && copies.is_empty() && machines.is_empty();
     let credentials = if selects_credentials { selector.failed_credentials(state) } else { Vec::new() };
     if copies.is_empty() && machines.is_empty() && credentials.is_empty() {
@@ -73,20 +75,21 @@ fn select_for_write_off(state: &State, request: &v1::WriteOffCopiesRequest) -> R
     Ok(WriteOff { copies, machines, values, credentials })
 }
 
-/// The conditions of a write-off request.
+/// The filters with which an admin selects what to write off (stop tracking).
 struct Selector<'a> {
     /// The name or id of a secret. An empty text selects every secret.
     reference: &'a str,
     /// The secret to which `reference` resolves. `None` if it is empty, or names a secret that has been removed.
     secret: Option<&'a SecretId>,
-    /// `None` selects every version.
+    /// The version to select, or `None` for every version.
     version: Option<u32>,
-    /// An empty text selects every machine.
+    /// The hostname of the machine to select, or an empty string for every machine.
     hostname: &'a str,
 }
 
 impl Selector<'_> {
-    /// Also compares the recorded name, so that the records of a removed secret can be selected.
+    /// Whether a record with this secret id and name is selected. We compare the name too, because a secret that was
+    /// removed can no longer be resolved to an id.
     fn matches_secret(&self, id: &SecretId, recorded_name: &str) -> bool {
         self.reference.is_empty() || self.secret == Some(id) || recorded_name.eq_ignore_ascii_case(self.reference)
     }
@@ -111,7 +114,8 @@ impl Selector<'_> {
             .collect()
     }
 
-    /// The matching lost machines. If the request names a secret, only those that may have one of its `values`.
+    /// The ids of the selected machines that were removed from the cluster but may still have secrets. If the request
+    /// names a secret, only machines that may have one of `values` are included.
     fn machines(&self, state: &State, values: Option<&SecretValues>) -> Vec<NodeId> {
         state
             .lost_machines()

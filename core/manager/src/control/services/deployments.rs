@@ -60,7 +60,8 @@ fn try_secret(call: &Call, state: &mut State, secret: v1::PlannedSecret) -> Resu
         fingerprint: [0; 32],
     };
     let command = match state.find_secret(&secret.name) {
-        // The lookup also finds a secret by its id or by the name of a version, which does not count here.
+        // `find_secret` also matches ids and the names of versions. Only a match by the secret's own name means that it
+        // exists.
         Ok(existing) if existing.name.eq_ignore_ascii_case(&secret.name) => Command::RotateSecret(RotateSecret {
             secret: existing.id.clone(),
             version,
@@ -84,7 +85,7 @@ fn try_secret(call: &Call, state: &mut State, secret: v1::PlannedSecret) -> Resu
 /// Creates the service in the copy of the state, or updates it if it exists.
 fn try_service(call: &Call, state: &mut State, mut spec: v1::ServiceSpec) -> Result<(), Failure> {
     let existing = match state.find_service(&spec.name) {
-        // The lookup also finds a service by its id, which does not count here.
+        // `find_service` also matches ids. Only a match by name means that the service exists.
         Ok(service) if service.spec.name.eq_ignore_ascii_case(&spec.name) => Some(service),
         _ => None,
     };

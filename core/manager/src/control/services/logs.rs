@@ -34,10 +34,10 @@ use crate::wire::error::Failure;
 
 type Stream = BoxStream<'static, Result<v1::LogLine, Status>>;
 
-/// Number of lines that may wait for a slow reader.
+/// The number of log lines that are buffered for a client that reads slowly.
 const QUEUED_LINES_MAX: usize = 256;
 const REFERENCES_MAX: usize = 1_000;
-/// How long a worker may take to start its answer.
+/// How long a worker may take to start sending logs before we report it as not responding.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Streams the output of the requested services and tasks, until it ends or the caller loses access.
@@ -53,8 +53,8 @@ pub(crate) async fn logs(context: &Context, request: Request<v1::LogsRequest>) -
     Ok(until_denied(lines, wait_until_denied(call, request).boxed()))
 }
 
-/// Passes the lines on until `denied` completes, and then ends the stream with its error. Without the error, the reader
-/// would assume that it has seen the whole output.
+/// Forwards log lines until the `denied` future completes, and then ends the stream with that future's error. If we
+/// just closed the stream, the client would think that it had seen all the output.
 fn until_denied(lines: Stream, denied: BoxFuture<'static, Failure>) -> Stream {
     // The state of the stream becomes `None` once the error has been sent.
     let stream = stream::unfold(Some((lines, denied)), |state| async move {
@@ -68,8 +68,10 @@ fn until_denied(lines: Stream, denied: BoxFuture<'static, Failure>) -> Stream {
     stream.boxed()
 }
 
-/// Waits until the caller may no longer read this output. The stream has to watch for that itself, because the
-/// connection of a Unix user stays open when the user is removed.
+/// Waits until the caller loses the right to read these logs, and returns the error to send.
+///
+/// We cannot rely on the connection being closed then, because a Unix user's connection stays open after the user is
+/// removed.
 async fn wait_until_denied(call: Call, request: v1::LogsRequest) -> Failure {
     let mut applied = call.replica.subscribe();
     loop {
@@ -158,8 +160,8 @@ impl LogSelection {
         Ok(Self { services, tasks })
     }
 
-    /// The selected tasks that have started on a node and whose output was not requested yet. Workers have no output of
-    /// tasks before their start.
+    /// The selected tasks whose logs we should request now: those that have started and are not in `requested_tasks`. A
+    /// worker has no logs for a task that has not started.
     fn new_tasks<'a>(
         &'a self,
         state: &'a State,
@@ -190,7 +192,7 @@ struct LogReader {
     request: v1::LogsRequest,
     selection: LogSelection,
     lines: LineSender,
-    /// Receives the id of each request to a worker that has ended, and how it ended.
+    /// When a log request to a worker ends, its id and the way it ended are sent here. They arrive on `end_receiver`.
     end_sender: mpsc::UnboundedSender<(String, LogRequestEnd)>,
     end_receiver: mpsc::UnboundedReceiver<(String, LogRequestEnd)>,
     requested_tasks: BTreeSet<TaskId>,
@@ -198,7 +200,7 @@ struct LogReader {
     disconnected_nodes: BTreeSet<NodeId>,
     /// The requests to workers that have not ended, by their ids.
     open_requests: BTreeMap<String, OpenRequest>,
-    /// Counts against the limit of concurrent readers.
+    /// Held for as long as this reader exists, to limit the number of concurrent log streams.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -259,7 +261,7 @@ impl LogReader {
 
     /// Sends the client an error that makes it request the logs again.
     async fn end_with_retry(&self, reason: &str) {
-        // Ignore the error: the reader has disconnected.
+        // Sending fails only if the client has disconnected, and then there is nobody to tell.
         let _ = self.lines.send(Err(Status::unavailable(reason))).await;
     }
 
@@ -313,8 +315,10 @@ impl LogReader {
         self.disconnected_nodes.insert(open.node);
     }
 
-    /// Handles the requests whose deadline has passed. A worker that has started to answer gets unlimited time. The
-    /// others are given up, because they hang or do not support logs.
+    /// Handles the log requests whose deadline has passed.
+    ///
+    /// If the worker has started to answer, we lift the deadline. Otherwise we cancel the request and tell the client,
+    /// because the worker hangs or does not support logs.
     async fn expire_requests(&mut self) {
         let now = Instant::now();
         let overdue_ids: Vec<String> =
@@ -333,7 +337,7 @@ impl LogReader {
         }
     }
 
-    /// Sends the reader one line for each task whose output is not available.
+    /// Tells the client why the logs of the tasks in this request are missing, with one log line per task.
     async fn send_notice(&self, open: &OpenRequest, reason: &str) {
         for (id, name) in &open.tasks {
             let line = v1::LogLine {
@@ -353,7 +357,8 @@ impl LogReader {
     }
 }
 
-/// Waits until tasks or services have changed. Returns `false` when the replica is gone.
+/// Waits until a task or a service changes. Returns false if this manager has stopped, so that no more changes will
+/// come.
 async fn wait_for_task_change(applied: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
     next_change(applied, |applied| applied.touches(|key| matches!(key, ObjectKey::Task(_) | ObjectKey::Service(_))))
         .await

@@ -45,8 +45,10 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
     Ok(v1::CreateServiceResponse { id: id.to_string(), index: committed.index })
 }
 
-/// Refuses settings that cannot work, unless the service already had them in `before`. The state machine accepts such
-/// settings, because earlier releases have stored them, and those services must remain changeable.
+/// Refuses service settings that cannot work, unless the service already had the same mistake in its spec `before`.
+///
+/// Earlier releases accepted such settings, and it must remain possible to update the services that have them. For the
+/// same reason, the state machine does not check this.
 fn check_new_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
     let old_mistakes = before.map(find_mistakes).unwrap_or_default();
     if let Some(mistake) = find_mistakes(spec).iter().find(|mistake| !old_mistakes.contains(mistake)) {
@@ -70,7 +72,8 @@ fn check_on_change_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) ->
             )));
         }
         if spec.run.executor == Executor::Files && matches!(grant.on_change, OnChange::Signal(_)) {
-            // An earlier release may have stored this mistake, and the service must remain changeable.
+            // Earlier releases accepted this setting. If the service already has it, let it pass, so that the service
+            // can still be updated.
             let is_old_mistake =
                 before.is_some_and(|before| before.run.executor == Executor::Files && before.grants.contains(grant));
             if !is_old_mistake {
@@ -85,7 +88,8 @@ fn check_on_change_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) ->
     Ok(())
 }
 
-/// Records in the audit log that a program will run in a task's container, because it can read the task's secrets.
+/// Records in the audit log that the caller is about to run a program in a task's container. That is worth recording
+/// because the program can read the task's secrets.
 pub(crate) async fn enter(call: Call, request: v1::EnterTaskRequest) -> CallResult<v1::EnterTaskResponse> {
     let id = TaskId::new(request.task_id);
     let name = call.replica.read(|state| state.tasks().get(&id).map(|task| task.name.clone()));
@@ -94,8 +98,9 @@ pub(crate) async fn enter(call: Call, request: v1::EnterTaskRequest) -> CallResu
     Ok(v1::EnterTaskResponse { index })
 }
 
-/// Refuses secrets in environment variables if the cluster forbids them. Environments leak into child processes,
-/// `inspect` and crash reports.
+/// Fails if the cluster forbids passing secrets in environment variables, and records the refusal in the audit log.
+///
+/// Clusters can forbid this because the environment leaks into child processes, `inspect` output and crash reports.
 pub(super) fn check_env_allowed(call: &Call) -> Result<(), Failure> {
     const REFUSED: &str = "this cluster does not allow secrets in environment variables; use a file, or ask an admin \
                            to allow them with `wardroom swarm update --refuse-env=false`";
@@ -128,7 +133,8 @@ fn set_registry_credentials(spec: &mut v1::ServiceSpec, credentials: Vec<u8>) {
 struct SpecChange {
     id: ServiceId,
     spec: ServiceSpec,
-    /// The version index of the service in that state.
+    /// The version of the service when we read it. The change must fail if the service has another version by the time
+    /// it is applied.
     expected: u64,
     before: ServiceSpec,
 }
@@ -167,7 +173,8 @@ async fn try_update(
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
     })?;
-    // The new spec is based on the one that was read, so another change in between must cause a conflict.
+    // The new spec is derived from the one that we read. Fail if the service has changed since, so that we do not
+    // overwrite somebody else's update.
     let command = Command::UpdateService { id: id.clone(), spec, expected: Some(expected) };
     let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
     Ok(v1::UpdateServiceResponse { id: id.to_string(), index, plan: Some(plan.proto) })
@@ -246,10 +253,11 @@ fn updated_spec(state: &State, service: &Service, request: &v1::UpdateServiceReq
     wire::validate_spec(state, spec)
 }
 
-/// Maximum number of services in one call.
+/// The maximum number of services whose grants one request can change.
 const SERVICES_MAX: usize = 1_000;
 
-/// Changes all services or none, with one plan and one proposal.
+/// Adds and removes grants in several services at once. The change is atomic: either all services are updated or none
+/// is.
 pub(crate) async fn update_grants(
     call: Call,
     request: v1::UpdateGrantsRequest,
@@ -275,7 +283,8 @@ async fn try_update_grants(call: &Call, request: &v1::UpdateGrantsRequest) -> Ca
     Ok(v1::UpdateGrantsResponse { plan: Some(plan.proto), index })
 }
 
-/// Returns one new spec for each named service, even if a service is named several times.
+/// Applies the grant changes to the services' current specs. Returns one update per service, even if several changes
+/// name the same service.
 fn grant_updates(state: &State, changes: &[v1::GrantChange]) -> Result<Vec<ServiceUpdate>, Failure> {
     let mut specs: BTreeMap<ServiceId, ServiceUpdate> = BTreeMap::new();
     for change in changes {
@@ -296,8 +305,8 @@ fn grant_updates(state: &State, changes: &[v1::GrantChange]) -> Result<Vec<Servi
     Ok(updates)
 }
 
-/// Returns the spec with grants added and removed. Removals come first, so that one request can replace the secret at a
-/// target.
+/// Returns a copy of `spec` with grants added and removed. The removals are applied first, so that one request can put
+/// a different secret under an existing file name.
 fn with_changed_grants(
     state: &State,
     spec: &ServiceSpec,

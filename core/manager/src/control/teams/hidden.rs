@@ -8,8 +8,8 @@ use wardroom_state::model::ids::OperatorId;
 use crate::auth::caller::{Caller, Identity};
 use crate::auth::member::Member;
 
-/// Removes from a service or a task of another team what the member may not see. Callers who are not in a team see
-/// everything.
+/// If `object` is a service or task of another team, strips the details that `member` may not see. Does nothing if
+/// `member` is `None`, because callers outside any team see everything.
 pub(crate) fn hide_from_member(member: Option<Member<'_>>, object: &mut v1::Object) {
     let Some(member) = member else { return };
     match &mut object.kind {
@@ -37,8 +37,8 @@ fn hide_service(service: &mut v1::Service) {
     }
 }
 
-/// Keeps only the settings that other teams may see. They are listed one by one, so that a new setting is hidden by
-/// default.
+/// Reduces a run spec to the settings that other teams may see. We copy the visible settings instead of clearing the
+/// others, so that a setting added in the future is hidden by default.
 fn visible_part(run: v1::RunSpec) -> v1::RunSpec {
     let mut visible = v1::RunSpec { executor: run.executor, image: run.image, ..Default::default() };
     if run.options.is_some_and(|options| options.job) {

@@ -57,8 +57,8 @@ pub(crate) fn check_change(
     }
 }
 
-/// Refuses to remove a team that still has a node. The services of all other teams could then run on a machine on which
-/// its members have been root.
+/// Refuses to remove a team that still has a node. Once the team is gone, other teams' services could be placed on that
+/// node, although the team's members may have had root access to it.
 pub(super) fn check_team_has_no_nodes(state: &State, team: &str) -> Result<(), Failure> {
     match state.nodes().values().find(|node| node.labels.get(NODE_LABEL).is_some_and(|label| label == team)) {
         None => Ok(()),

@@ -1,7 +1,8 @@
 //! Checks what a team member's service refers to, and keeps the service away from the workers of other teams.
 //!
-//! A member may keep what a service has already, because an admin has allowed that. Whoever changes a service can read
-//! its secrets, so only an admin shares a secret: by granting it to the service of another team.
+//! A member may keep any setting that a service already has, because an admin must have allowed it. Anyone who can
+//! change a service can read its secrets. So granting a secret to another team's service shares it with that team, and
+//! only an admin may do that.
 
 use wardroom_api::teams::{NODE_LABEL, STACK_LABEL};
 use wardroom_state::State;
@@ -19,8 +20,10 @@ use crate::wire;
 /// The networks that every Docker Engine has, and that give no access to the host's network. Every team may use them.
 const COMMON_NETWORKS: [&str; 3] = ["bridge", "default", "none"];
 
-/// Checks the spec of a member's service. If the service could break out of its container, restricts it to the team's
-/// own nodes, and fails if none of them is suitable. `before` is the service's current spec.
+/// Checks a service spec that a team member has submitted, and returns it, possibly with an added placement constraint.
+///
+/// If the service could break out of its container, it is confined to the team's own nodes. This fails if none of those
+/// nodes suits it. `before` is the service's current spec, if it exists.
 pub(crate) fn restrict_spec(
     member: Member<'_>,
     mut spec: ServiceSpec,
@@ -69,7 +72,8 @@ fn setting_that_reaches_others(member: Member<'_>, spec: &ServiceSpec) -> Option
     wire::way_out_of_container(member.state, &spec.run)
 }
 
-/// Refuses a member's deployment that lacks a shared secret, because the member could not grant it again.
+/// Refuses a team member's deployment if it would drop a secret that an admin has shared with the service. That is easy
+/// to do by accident, and only an admin could grant the secret again.
 pub(crate) fn check_shares_stay(
     state: &State,
     caller: &Caller,
@@ -89,7 +93,8 @@ pub(crate) fn check_shares_stay(
     ))
 }
 
-/// Refuses a member's rollback to a spec that lacks a shared secret, because the member could not grant it again.
+/// Refuses a team member's rollback if it would drop a secret that an admin has shared with the service, because only
+/// an admin could grant that secret again.
 pub(crate) fn check_rollback_keeps_shares(
     member: Member<'_>,
     previous: &ServiceSpec,
@@ -150,7 +155,8 @@ fn check_networks(member: Member<'_>, spec: &ServiceSpec, before: Option<&Servic
 
     for name in &spec.run.networks {
         let was_used = before.is_some_and(|before| before.run.networks.contains(name));
-        // These networks restrict the service to the team's own nodes, where the team can access everything anyway.
+        // No ownership check is needed for the network of the host or of another container. Using one confines the
+        // service to the team's own nodes (see `restrict_spec`), where the team has full access anyway.
         let is_host_or_container = name == "host" || name.starts_with("container:");
         if !was_used && !is_host_or_container && !COMMON_NETWORKS.contains(&name.as_str()) {
             member.check_owns("use network", name)?;
@@ -166,7 +172,8 @@ fn check_volumes(member: Member<'_>, spec: &ServiceSpec, before: Option<&Service
         if was_used {
             continue;
         }
-        // A template in the name can expand to any text. Only a pattern that ends with `*` matches its placeholder.
+        // A volume name such as `shop_{{.Task.Slot}}` can expand to anything after its prefix. We check it as
+        // `shop_{{...}}`, which only a team pattern that ends with `*` can match.
         let name = match name.split_once("{{") {
             Some((prefix, _)) => format!("{prefix}{{{{...}}}}"),
             None => name.to_owned(),
@@ -181,15 +188,16 @@ fn volume_names(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     named.map(|mount| mount.source.as_str())
 }
 
-/// The specs that grant a secret, among the services that use it. Previous specs count too, because a rollback brings
-/// them back.
+/// The service specs that grant `secret`. For each service that uses the secret, this also considers its previous spec,
+/// which a rollback would bring back.
 pub(crate) fn specs_with_grant<'a>(state: &'a State, secret: &'a SecretId) -> impl Iterator<Item = &'a ServiceSpec> {
     let specs = state.services_with(secret).flat_map(|service| std::iter::once(&service.spec).chain(&service.previous));
     specs.filter(|spec| spec.grants.iter().any(|grant| grant.secret == *secret))
 }
 
-/// Refuses a member's change to a config that is used by another team's service, or by one that can reach the workers
-/// of others. A config can be a program, so changing it changes what those services run.
+/// Refuses to let a team member change a config that is used by another team's service, or by a service that can break
+/// out of its container on other teams' workers. A config can be a script, so the member could otherwise run code
+/// there.
 pub(crate) fn check_config(member: Member<'_>, secret: &SecretId) -> Result<(), Denial> {
     let Some(config) = member.state.secret_name(secret).strip_prefix(CONFIG_PREFIX) else { return Ok(()) };
     for spec in specs_with_grant(member.state, secret) {

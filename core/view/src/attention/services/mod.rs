@@ -9,7 +9,7 @@ use super::{About, Check, Findings, Severity, earlier_values};
 use crate::service_status::{self, ServiceStatus};
 use crate::{Backend, Capabilities, format, grants, members, rotations};
 
-/// How long an update is reported after it was rolled back.
+/// How long we keep reporting a service update after it was rolled back.
 const ROLLBACK_REPORTED_FOR_MS: i64 = 24 * 60 * 60 * 1000;
 
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
@@ -19,7 +19,8 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
             Some(tasks) => tasks,
             None => &[],
         };
-        // A job whose runner was killed is not a problem of the cluster.
+        // This service belongs to a one-off job, such as a CI job, whose process is gone. That is not a problem of the
+        // cluster.
         if tasks.iter().any(|task| view.nodes.get(&task.node_id).is_some_and(members::is_unreachable_runner)) {
             continue;
         }

@@ -75,7 +75,7 @@ fn run_spec(service: &Service) -> Option<&RunSpec> {
     service.spec.as_ref()?.run.as_ref()
 }
 
-/// The running services of each network that workers create, by the network's name.
+/// Maps the name of each Docker network that workers create to the running services that are attached to it.
 fn services_by_network(view: &ClusterView) -> BTreeMap<&str, Vec<RunningService<'_>>> {
     let mut by_network: BTreeMap<&str, Vec<RunningService<'_>>> =
         worker_created_networks(view).into_iter().map(|name| (name, Vec::new())).collect();
