@@ -1,4 +1,5 @@
-//! Starts a worker and shuts it down. Both steps erase all of its files, except those of tasks that survive a restart.
+//! Starts a worker and shuts it down. Both steps erase the worker's secret files, except the files of tasks that keep
+//! running across a restart of the worker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,11 +28,12 @@ use crate::task::{Leftovers, Shared};
 use crate::template::Node;
 use crate::worker::{Worker, erase_expired_values};
 
-/// How long a shutdown waits for killed tasks after their grace period. A container engine may be slow.
+/// How much longer than the tasks' stop grace period a shutdown waits for them to end. A task is killed when the grace
+/// period is over, but a container engine may be slow to do that.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause before a session that panicked is opened again.
+/// How long to wait before reopening the session with the managers after the session's code has panicked.
 const PANIC_RESTART_DELAY: Duration = Duration::from_secs(1);
-/// How long a worker that shuts down may take to send its last receipts.
+/// How long a shutdown waits for the managers to acknowledge the last reports, such as those that confirm erasures.
 const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Error)]
@@ -46,7 +48,8 @@ pub enum StartError {
     NoManagers,
 }
 
-/// Everything outside a worker that it uses. With simulated dependencies, many workers can run in one process.
+/// The outside world as a worker sees it: randomness, network, files and ways to run tasks. Tests pass in simulated
+/// versions, which lets them run many workers in one process.
 #[derive(Clone)]
 pub struct AgentDependencies {
     pub random: Arc<dyn Random>,
@@ -58,7 +61,9 @@ pub struct AgentDependencies {
 }
 
 impl AgentDependencies {
-    /// The real dependencies: TCP, files in memory, processes of this host and containers of its engine.
+    /// Creates the production dependencies: TCP, files on tmpfs, and real processes and containers.
+    ///
+    /// This also locks the node's secrets directory and removes workloads that an earlier run left behind.
     pub fn real(config: &AgentConfig, host: &Host) -> Result<Self, RootError> {
         let Prepared { files, containers, service_paths } = host.prepare()?;
         if !files.root().is_swap_free() {
@@ -150,7 +155,8 @@ impl Agent {
         self.session.shared.outbox.wait_for_failure().await
     }
 
-    /// Like [`Self::shutdown`], but leaves the tasks that the next run of this worker can adopt, with their files.
+    /// Like [`Self::shutdown`], but leaves those tasks running, with their files, that the worker can adopt (take over)
+    /// when it starts again.
     pub fn shutdown_for_restart(self) -> BoxFuture<'static, Result<(), FilesError>> {
         self.session.shared.restart.cancel();
         self.shutdown()
@@ -166,7 +172,8 @@ impl Agent {
                 let grace = worker.longest_stop_grace().max(shared.timings.stop_grace);
                 (join_all(worker.close()), grace)
             };
-            // The timeout is needed because a task retries a failed erasure forever. Its files are erased below.
+            // A task retries a failed erasure forever, so it might never end. Stop waiting at some point: the next line
+            // erases the files of such a task.
             let _ = timeout(grace + KILL_TIMEOUT, tasks_ended).await;
             let erasure = erase_files_at_shutdown(shared);
 
@@ -209,7 +216,8 @@ async fn run(session: &SessionKeeper) {
         return;
     }
 
-    // Erase before the tasks end, because a task that erases its files at the same time would make this erasure fail.
+    // Erase the files before telling the tasks to end. An ending task erases its own files, and doing both at the same
+    // time could make this erasure fail.
     let _ = wipe_or_warn(&*session.shared.files);
     let tasks_ended = session.worker.lock().close();
     join_all(tasks_ended).await;
@@ -219,8 +227,11 @@ async fn run(session: &SessionKeeper) {
     }
 }
 
-/// Runs the session and the lease timer until the node is removed, and returns the manager's message about that. Both
-/// are restarted after a panic, because without them no secret could be revoked here, and no lease would expire.
+/// Runs the session with the managers, and the timer that erases values whose lease has expired. Returns the manager's
+/// explanation once this node is removed from the cluster.
+///
+/// The session and the timer are restarted after a panic. Otherwise secrets would stay on this node even after they
+/// were revoked or had expired.
 async fn serve_until_removed(session: &SessionKeeper) -> String {
     loop {
         let attempt = async {

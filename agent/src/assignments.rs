@@ -33,26 +33,30 @@ pub(crate) struct AssignedTask {
     pub(crate) run: Arc<RunSpec>,
     pub(crate) desired: Desired,
     pub(crate) files: Vec<AssignedFile>,
-    /// Assigned files that are missing from `files`, because their leases have expired.
+    /// Files that the managers have assigned, but that were taken out of `files` because their lease (the time for
+    /// which the worker may keep the value) has run out.
     pub(crate) expired: Vec<AssignedFile>,
-    /// Replaced files that are erased even if a program has them open.
+    /// Old versions of the task's files that must be erased now, even if a program still has them open.
     pub(crate) withdrawn: Vec<FileKey>,
-    /// The id under which the credentials for the image's registry are stored. They are never written to a file.
+    /// The id of the value that holds the login for the image's registry. That value is never written to a file.
     pub(crate) credentials: Option<VersionId>,
-    /// For a task of the swarm executor, the copies in the Docker Swarm that the managers know of.
+    /// Only for a task that syncs secrets into a Docker Swarm: the copies that the managers know to exist in that
+    /// swarm.
     pub(crate) swarm_values: Vec<SwarmValue>,
 }
 
 /// The state that the managers want a task to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Desired {
-    /// The task's files are complete, and its workload is not started yet.
+    /// Write the task's files, but do not start its process or container yet.
     Ready,
     Running,
     Stopped,
 }
 
-/// A file that a task should have. Its target is not validated until it is parsed as a `Target`.
+/// A secret or config file that a task should have.
+///
+/// `target` is the file's path as the manager sent it. It is not validated until it is parsed as a `Target`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AssignedFile {
     pub(crate) target: String,
@@ -68,7 +72,8 @@ pub(crate) struct AssignedFile {
     pub(crate) is_config: bool,
 }
 
-/// Identifies what a receipt is about: a version of a secret at a target of its task.
+/// Identifies one of a task's files by secret, version and path (`target`). A receipt, which is the worker's report
+/// that it has written or erased a file, refers to the file by this key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileKey {
     pub(crate) secret: SecretId,
@@ -81,14 +86,18 @@ impl AssignedFile {
         FileKey { secret: self.secret.clone(), version: self.version, target: self.target.clone() }
     }
 
-    /// Whether one of the `others` has the same version at the same target. Version ids are compared, because after a
-    /// restore from a backup, a different value can have the same version number.
+    /// Whether `others` contains a file with the same path and the same version as this file.
+    ///
+    /// This compares version ids instead of version numbers. After a cluster is restored from a backup, it can reuse a
+    /// version number for a different value.
     pub(crate) fn has_same_version_in(&self, others: &[Self]) -> bool {
         others.iter().any(|other| other.target == self.target && other.version_id == self.version_id)
     }
 
-    /// Describes the copy of this file's value inside the expanded `template`. The copy has the signal of the template,
-    /// because that is the file which the program sees change.
+    /// Describes the copy of this file's value that ends up in the output of `template`.
+    ///
+    /// The copy takes its change signal from the template, because the template's output is the file that the program
+    /// reads.
     pub(crate) fn inserted_into(&self, template: &Self) -> Self {
         let target = Insertion { template: &template.target, input: &self.target }.target();
         Self { target, signal: template.signal.clone(), ..self.clone() }
@@ -101,12 +110,12 @@ impl AssignedFile {
 pub(crate) struct Update {
     /// Whether the message lists all assignments, instead of the changes since the previous message.
     pub(crate) complete: bool,
-    /// The sequence numbers before and after this message.
+    /// The sequence number that the worker must be at for this message to apply. Afterwards it is at `results_in`.
     pub(crate) applies_to: u64,
     pub(crate) results_in: u64,
     pub(crate) values: BTreeMap<VersionId, Option<Value>>,
     pub(crate) tasks: BTreeMap<TaskId, Option<AssignedTask>>,
-    /// Tasks whose output cannot be requested any more.
+    /// Tasks whose logs nobody can request any more, so the worker need not keep their output.
     pub(crate) forgotten: Vec<TaskId>,
     /// Tasks that this worker has started, possibly in an earlier run.
     pub(crate) started: BTreeSet<TaskId>,
@@ -125,7 +134,7 @@ pub(crate) struct Assignments {
     /// The `results_in` of the last message, or `None` if the next message must be a complete one.
     sequence: Option<u64>,
     pub(crate) tasks: BTreeMap<TaskId, AssignedTask>,
-    /// The versions that the worker must keep, each with whether any task has used it yet.
+    /// The secret versions that the worker must keep. The flag turns true once some task has used the version.
     pub(crate) values: BTreeMap<VersionId, bool>,
 }
 
@@ -182,8 +191,10 @@ impl Assignments {
         changed_tasks
     }
 
-    /// Adds the new versions, and drops those that the manager has removed or whose last task is gone. A version that
-    /// no task has used yet is kept, because its task may arrive in a later message.
+    /// Updates which secret versions the worker keeps. Adds new versions, and drops a version if the manager has
+    /// removed it or no task uses it any more.
+    ///
+    /// A version that no task has used yet is kept, because its task may arrive in a later message.
     fn apply_values(&mut self, changes: &BTreeMap<VersionId, Option<Value>>) {
         for (version, value) in changes {
             if value.is_some() {

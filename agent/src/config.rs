@@ -14,7 +14,8 @@ pub struct AgentConfig {
     pub version: String,
     /// The `host:port` of the managers' TLS ports. One reachable manager is enough, because the leader sends the rest.
     pub managers: Vec<String>,
-    /// The program that implements the [`crate::executor::shim::COMMAND`] command.
+    /// The binary that the worker runs to set up a task's process, usually wardroom itself. It must implement the
+    /// hidden [`crate::executor::shim::COMMAND`] command.
     pub shim: PathBuf,
     pub timings: TaskTimings,
     /// Facts about this node to report to the managers, in addition to those that the agent finds itself.

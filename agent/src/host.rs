@@ -11,13 +11,13 @@ use crate::files::{Files, FilesError, RootError, TmpfsFiles, erase_node_files, l
 use crate::ids::TaskId;
 use crate::task::Leftovers;
 
-/// The locations on this machine at which a worker keeps its tasks.
+/// Describes where on this machine a worker keeps the containers, files and state of its tasks.
 #[derive(Clone, Debug)]
 pub struct Host {
     pub cluster_id: String,
     pub node_id: String,
     pub engine: LocalEngine,
-    /// The directory in which each service of the files executor gets its path.
+    /// The directory in which each service of the files executor gets a stable symlink to its current secret files.
     pub service_paths: Option<PathBuf>,
     /// The daemon's state directory. Without one, tasks are never adopted, and end together with the worker.
     pub state_dir: Option<PathBuf>,
@@ -31,8 +31,8 @@ pub enum HostError {
     Files(#[from] FilesError),
 }
 
-/// The machine's resources for a starting worker. Only the workloads of adoptable tasks still run, but other tasks may
-/// still have files.
+/// What `Host::prepare` hands to a starting worker. Leftover workloads have been stopped unless they can be adopted,
+/// but the files of the stopped tasks may not all be erased yet.
 pub(crate) struct Prepared {
     pub(crate) files: TmpfsFiles,
     pub(crate) containers: Containers,
@@ -48,8 +48,8 @@ impl Host {
         self.remove_workloads_except(files, &adoptable)
     }
 
-    /// Ends the tasks that cannot be adopted, and returns the number of the others. This is for a node whose agent
-    /// cannot start yet.
+    /// Ends and erases the leftover tasks that cannot be adopted, and returns how many adoptable tasks remain. This is
+    /// for a node whose agent cannot start yet.
     pub fn keep_adoptable_tasks(&self) -> Result<usize, HostError> {
         let Prepared { files, .. } = self.prepare()?;
         let leftovers = Leftovers::find(&files);
@@ -94,8 +94,9 @@ impl Host {
                     paths.unlink(service);
                 }
             }
-            // A task without a record may have a lease, so its files are erased before the containers get their grace
-            // period. An error is ignored here, because the caller erases again and reports it.
+            // Stopping the containers can take a whole grace period. Tasks without a record may hold values with a time
+            // limit (a lease), so erase their files first. Errors can be ignored, because the caller erases again and
+            // reports them.
             let _ = files.wipe_except(&Leftovers::find(&files).ids_with_records());
             containers.sweep().await;
         });

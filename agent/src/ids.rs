@@ -38,7 +38,8 @@ impl TaskId {
     }
 }
 
-/// Identifies the receipts of one file. Keys are ordered by their task first.
+/// Identifies the file that a receipt (a delivery or erasure report) is about. `task` comes first, so that the keys of
+/// one task sort together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReceiptKey {
     pub(crate) task: String,

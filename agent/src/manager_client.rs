@@ -1,5 +1,7 @@
-//! Calls managers to join, to leave, and for certificates and secrets. Each call opens its own connection, and tries
-//! one manager after another. A join has only the root's hash to verify; all other calls use the node's certificate.
+//! Makes one-off calls to the managers: to join or leave the cluster, and to fetch certificates and secrets.
+//!
+//! Each call opens its own connection, and tries one manager after another. A joining node has no certificate yet, and
+//! verifies the manager against the root CA hash in its join token. All other calls use the node's certificate.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -30,7 +32,8 @@ pub enum CallFailure {
     /// A manager has refused the request.
     #[error("{}", .0.message())]
     Refused(Status),
-    /// No manager has accepted or refused it. Contains the most serious obstacle, and the reason for each manager.
+    /// No manager gave a definite answer. Holds the most serious `Obstacle`, and a message that says what went wrong at
+    /// each address.
     #[error("{1}")]
     Unanswered(Obstacle, String),
     /// This node's own certificate has expired, so no manager would accept it.
@@ -53,7 +56,7 @@ fn unreachable(reason: impl Into<String>) -> CallFailure {
     CallFailure::Unanswered(Obstacle::Unreachable, reason.into())
 }
 
-/// Asks the managers in turn until one accepts or refuses. That answer is final.
+/// Calls each manager address in turn, and returns the first definite answer, whether it is a success or a refusal.
 async fn in_turn<T, F>(addresses: &[String], mut call_one: impl FnMut(String) -> F) -> Result<T, CallFailure>
 where
     F: Future<Output = Result<T, CallFailure>>,

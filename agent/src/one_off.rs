@@ -27,23 +27,24 @@ use wardroom_engine::{Engine as Docker, EngineError, LocalEngineError, ProgramOu
 
 use crate::executor::{ContainerError, Job, LocalEngine, Remover, images, kill, remove_container, standalone_request};
 
-/// The limits for input that was typed, but that the container has not read yet.
+/// Limits on how much of our stdin is buffered for the container: the number of chunks, and the size of each.
 const PIECES_MAX: usize = 16;
 const PIECE_BYTES: usize = 4096;
 
 /// How long to wait for the last output after the container has ended.
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The number of requests to stop after which the container is killed, as in Docker.
+/// How many SIGINT or SIGTERM signals it takes until we kill the container instead of forwarding the signal, as Docker
+/// does.
 const STOP_REQUESTS_MAX: u32 = 3;
 
-/// What a container gets in addition to the caller's output. The fields are the options `-i` and `-t` of `docker run`.
+/// Whether the container gets the caller's stdin and a terminal, as with `docker run -i` and `-t`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attachment {
     pub stdin: bool,
     pub tty: bool,
 }
 
-/// A container, with the settings in which `docker run` differs from a service.
+/// Describes a one-off container: the same run spec as a service has, plus the options that only `docker run` has.
 pub struct OneOff {
     pub run: RunSpec,
     pub name: Option<String>,
@@ -87,7 +88,8 @@ pub fn run_attached<'a>(
 ) -> BoxFuture<'a, Result<i32, OneOffError>> {
     Box::pin(async move {
         let docker = engine.connect().await?;
-        // An error is ignored, because a proxy in front of the engine may allow only requests about containers.
+        // If the request fails, assume that there is no `SELinux`. A proxy in front of Docker may allow only requests
+        // about containers.
         let needs_selinux_labels = docker.info().await.is_ok_and(|info| info.needs_selinux_labels());
         let remover = Remover::start(engine).map_err(OneOffError::Remover)?;
 
@@ -96,13 +98,14 @@ pub fn run_attached<'a>(
         let mut request = create_request(one_off, secrets_dir, needs_selinux_labels);
         request["Labels"] = remover.labels();
         let response = docker.post(&path, &request).await;
-        // The request's variables can be secret values. Dropping it makes the allocator wipe them now, instead of after
-        // the container has ended.
+        // The environment variables in the request may hold secret values. Our allocator wipes freed memory, so drop
+        // the request now instead of keeping it for as long as the container runs.
         drop(request);
         let Created { id } = match response {
             Ok(response) => json::read(&response),
             Err(error) => {
-                // Without an answer from the engine, the container may exist, and the remover has to look for it.
+                // If Docker answered with an error, no container exists and the cleanup helper is not needed. If the
+                // answer was lost, the container may exist, so leave the helper running to remove it.
                 let has_engine_refused = error.status().is_some();
                 if has_engine_refused {
                     remover.cancel();
@@ -129,7 +132,7 @@ fn create_request(one_off: OneOff, secrets_dir: PathBuf, needs_selinux_labels: b
     let OneOff { run, network, ports, attachment, .. } = one_off;
     let mut body = standalone_request(&Job { run: Arc::new(run), secrets_dir, ..Job::default() }, needs_selinux_labels);
     set_port_bindings(&mut body, ports);
-    // The engine then removes the ended container even if the remover is killed together with this process.
+    // Have Docker remove the container when it exits, in case both this process and its cleanup helper get killed.
     body["HostConfig"]["AutoRemove"] = true.into();
     if let Some(network) = network {
         body["HostConfig"]["NetworkMode"] = network.into();
@@ -168,7 +171,8 @@ impl Container<'_> {
         let connection = self.docker.attach(&self.attach_path()).await.map_err(|error| self.explain(error))?;
         let (output, input) = tokio::io::split(connection);
         let removal = self.docker.watch_removal(&self.id).await.map_err(|error| self.explain(error))?;
-        // Without input the terminal stays as it is, so that ctrl-c still sends a signal.
+        // Switch to raw mode only if we forward stdin. Otherwise leave the terminal alone, so that ctrl-c still sends a
+        // signal.
         let _raw_terminal = if tty && stdin { RawTerminal::enable() } else { None };
         let start_path = format!("/containers/{}/start", self.id);
         self.docker.post(&start_path, &Value::Null).await.map_err(|error| self.explain(error))?;
@@ -178,7 +182,8 @@ impl Container<'_> {
         let wait_for_exit = async {
             let exit_code = removal.exit_code().await.map_err(|error| self.explain(error));
             container_ended.cancel();
-            // An error is passed on inside `Ok`, so that it does not cut off the remaining output.
+            // Wrap the result in `Ok` even if it is an error. Otherwise `try_join!` would stop copying the remaining
+            // output.
             Ok(exit_code)
         };
         let copy_output_until_exit = async {
@@ -194,8 +199,8 @@ impl Container<'_> {
     }
 
     fn attach_path(&self) -> String {
-        // The engine detaches the terminal when these keys are typed. Choose a sequence that is never typed, because
-        // the container would be left without a terminal.
+        // Docker disconnects us from the container when the user types the detach keys, which would leave the container
+        // running without a terminal. So choose a key sequence that nobody types.
         let keys = percent_encode(&["ctrl-^"; 16].join(","));
         let stdin = self.attachment.stdin;
         format!("/containers/{}/attach?stream=1&stdin={stdin}&stdout=1&stderr=1&detachKeys={keys}", self.id)
@@ -230,8 +235,10 @@ impl Container<'_> {
         }
     }
 
-    /// Passes signals on to the container. The first process of a container ignores signals that it does not handle,
-    /// so repeated requests to stop kill the container.
+    /// Forwards the signals that this process receives to the container.
+    ///
+    /// PID 1 of a container ignores signals for which it has no handler, so ctrl-c may have no effect. After
+    /// `STOP_REQUESTS_MAX` stop signals, we therefore send SIGKILL.
     async fn forward_signals(&self, signals: &mut UnboundedReceiver<i32>) {
         let mut stop_requests = 0;
         while let Some(number) = signals.recv().await {
@@ -263,6 +270,7 @@ impl Container<'_> {
     }
 }
 
+/// Copies this process's stdin to the container, and closes the container's input at the end.
 async fn copy_input(mut to: impl AsyncWrite + Unpin) {
     let mut pieces = read_stdin();
     while let Some(bytes) = pieces.recv().await {
@@ -279,7 +287,8 @@ async fn copy_output(
     container_ended: &CancellationToken,
 ) -> Result<(), OneOffError> {
     loop {
-        // The engine may never end the stream. The limit restarts for each chunk, so a slow reader loses nothing.
+        // Docker may keep the stream open after the container has exited, so give up after a short silence. The timer
+        // starts again for each chunk, so no output is lost if our own stdout is slow.
         let engine_timeout = async {
             container_ended.cancelled().await;
             sleep(LAST_OUTPUT_TIMEOUT).await;
@@ -334,7 +343,8 @@ impl Drop for RawTerminal {
     }
 }
 
-/// Reads this process's input until its end. A read cannot be cancelled, so the thread ends with the process.
+/// Starts a thread that reads stdin in chunks and sends them to the returned channel. A blocking read cannot be
+/// cancelled, so the thread may live until the process exits.
 fn read_stdin() -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel(PIECES_MAX);
     std::thread::spawn(move || {

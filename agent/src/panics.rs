@@ -15,7 +15,7 @@ pub(crate) fn catch<T>(work: impl Future<Output = T>) -> impl Future<Output = Re
     AssertUnwindSafe(CAUGHT.scope((), work)).catch_unwind()
 }
 
-/// Whether the worker would recover from a panic in the calling code.
+/// Whether the calling code runs inside `catch`, so that the worker would survive a panic here.
 pub fn recovers_from_panic() -> bool {
     CAUGHT.try_with(|()| ()).is_ok()
 }

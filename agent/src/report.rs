@@ -1,5 +1,5 @@
-//! Collects task states and receipts for the manager, and keeps each until it is acknowledged. Only the latest state of
-//! each task and file is kept.
+//! Collects task states and receipts for the manager, and keeps each until it is acknowledged. A *receipt* says that a
+//! secret file was written or erased, or that this failed. Only the latest state of each task and file is kept.
 //!
 //! ```text
 //! tasks ──> Ledger ──take──> ReportRequest ──> manager
@@ -24,14 +24,17 @@ use wardroom_api::v1::{self, FileRecordState, ReadReceipt, Receipt, ReportReques
 use crate::ids::{ReceiptKey, TaskId};
 use crate::reads::Reading;
 
-/// How long a read receipt waits for others, so that one report and one entry of the managers' log contain them all.
+/// How long to hold back the news that a program has read a file. Reads tend to come in bursts, and batching them into
+/// one report saves entries in the managers' Raft log.
 const READS_PAUSE: Duration = Duration::from_millis(200);
-/// The size limits of a report. A manager stores each report as one entry of its log, and refuses one of about 1 MiB or
-/// with more than 2000 tasks or more than 2000 receipts. An inventory may have 8000, because it cannot be split.
+/// The size limits of a report, chosen a little below those that the managers enforce.
+///
+/// A manager stores each report as one Raft log entry. It refuses a report of about 1 MiB, or with more than 2000 tasks
+/// or 2000 receipts. An inventory (the full list of a worker's files) cannot be split, so it may have 8000.
 const ITEMS_MAX: usize = 1900;
 const INVENTORY_ITEMS_MAX: usize = 7900;
 const BYTES_MAX: usize = 960 * 1024;
-/// The bytes that an item may need in a manager's log in addition to its size on the wire.
+/// The overhead of one task state or receipt in the managers' Raft log, on top of its protobuf size.
 const ITEM_BYTES: usize = 20;
 
 /// The remaining capacity of one report.
@@ -45,8 +48,8 @@ impl Budget {
         Self { items, bytes: BYTES_MAX }
     }
 
-    /// Reserves space for the item, and returns whether it fits. The first item always fits, so that an oversized one
-    /// cannot block the queue.
+    /// Reserves space in the report for `item`, and returns whether it fits. The first item always fits, because an
+    /// oversized item would otherwise block the queue forever.
     fn try_reserve(&mut self, item: &impl Message) -> bool {
         let bytes = ITEM_BYTES + item.encoded_len();
         let is_first_item = self.bytes >= BYTES_MAX;
@@ -85,7 +88,7 @@ struct Batch {
 #[derive(Clone)]
 struct Read {
     reading: Reading,
-    /// The receipt as it is sent, except for its age.
+    /// The message for the managers. Its `age_ms` is filled in when it is sent.
     receipt: ReadReceipt,
 }
 
@@ -125,13 +128,16 @@ pub(crate) struct Ledger {
     current: Batch,
     /// The changes that still have to be sent.
     pending: Batch,
-    /// Receipts that are sent before all others, and that no later receipt replaces. They are about files that were
-    /// erased because their lease expired, and files that could not be erased when their task ended.
+    /// Receipts that are sent before anything else, and that a later receipt for the same file does not replace.
+    ///
+    /// There are two kinds: a file was erased because its lease expired, or a file could not be erased when its task
+    /// ended.
     urgent: BTreeMap<ReceiptKey, Receipt>,
     /// The report that was sent and is not acknowledged yet.
     in_flight: Option<(Batch, ReportKind)>,
     inventory_pending: bool,
-    /// When the pending read receipts are sent, unless another report takes them along earlier.
+    /// The time at which the pending read receipts are sent in a report of their own. If another report goes out
+    /// earlier, they are included in it.
     reads_due: Option<Instant>,
     /// Tasks that are writing or erasing files at this moment.
     changing_tasks: BTreeSet<TaskId>,
@@ -168,13 +174,14 @@ impl Ledger {
             FileRecordState::Erased => {
                 self.current.receipts.remove(&key);
                 self.current.reads.remove(&key);
-                // An unsent read stays, because a program may have read the file and ended before the next report.
+                // Keep an unsent "was read" report even though the file is gone. A short-lived program may read its
+                // file and exit between two reports, and the managers still need to know.
                 let was_read = matches!(self.pending.reads.get(&key), Some(Read { reading: Reading::Read(_), .. }));
                 if !was_read {
                     self.pending.reads.remove(&key);
                 }
             }
-            // The file could not be written or erased, so its earlier receipt is still valid.
+            // Writing or erasing has failed, so the file's presence has not changed and `current` stays as it is.
             _ => {}
         }
         self.pending.receipts.insert(key, receipt);
@@ -185,9 +192,11 @@ impl Ledger {
         let previous = self.current.reads.get(key).map(|read| read.reading);
         let is_new = match (previous, reading) {
             (None, _) => true,
-            // A later read means that the program has returned to this version.
+            // A newer read of the same version is news too: the program has gone back to this version, as after a
+            // rollback.
             (Some(Reading::Read(previous_time)), Reading::Read(time)) => time > previous_time,
-            // A read is never taken back, and writing the same file again does not reset what is known about it.
+            // Never downgrade what we know. "Read" stays "read", and `Watched`, which is reported when the same version
+            // is written again, does not replace an existing status.
             (Some(Reading::Read(_)), _) | (Some(_), Reading::Watched) => false,
             (Some(previous), _) => reading != previous,
         };
@@ -197,7 +206,7 @@ impl Ledger {
         }
     }
 
-    /// Queues the read receipt of a file, if the file's own receipt says that it is present.
+    /// Queues a report on whether the file has been read. Does nothing unless the file has been reported as present.
     fn queue_read_receipt(&mut self, key: &ReceiptKey) {
         if let Some(read) = self.current.reads.get(key)
             && self.current.receipts.contains_key(key)
@@ -209,9 +218,10 @@ impl Ledger {
         }
     }
 
-    /// Queues the receipt of a file that was erased because its lease expired, and drops the file's pending receipts.
-    /// This receipt is sent first, even if the file is restored later. The ledger still remembers whether the file was
-    /// read, because the program may still have the value.
+    /// Queues the receipt for a file that was erased because its lease expired, replacing the file's unsent receipts.
+    ///
+    /// The receipt is urgent: it is sent first, even if the file is written again in the meantime. We keep the file's
+    /// read status, because the program may still have the value in memory.
     pub(crate) fn queue_lease_expiry(&mut self, receipt: Receipt) {
         let key = receipt_key(&receipt);
         self.current.receipts.remove(&key);
@@ -220,8 +230,10 @@ impl Ledger {
         self.urgent.insert(key, receipt);
     }
 
-    /// Repeats the receipts of the files of `task` that could not be erased. Call this before the task's end is queued,
-    /// because when a task ends, the manager counts each file as erased that it does not know to be present.
+    /// Reports once more, and urgently, that the files of `task` still exist, because they could not be erased.
+    ///
+    /// Call this before queueing the task's end. When a task ends, the manager assumes that its files are erased unless
+    /// it has been told otherwise.
     pub(crate) fn repeat_present_receipts(&mut self, task: &TaskId) {
         for (key, receipt) in &self.current.receipts {
             if key.task == task.as_str() {
@@ -230,7 +242,8 @@ impl Ledger {
         }
     }
 
-    /// Notes that files of `task` are being written or erased. No inventory is sent until [`Self::end_file_change`].
+    /// Notes that files of `task` are being written or erased. The inventory (the full list of this worker's files)
+    /// would be wrong meanwhile, so it is held back until [`Self::end_file_change`].
     pub(crate) fn begin_file_change(&mut self, task: &TaskId) {
         self.changing_tasks.insert(task.clone());
     }
@@ -239,14 +252,15 @@ impl Ledger {
         self.changing_tasks.remove(task);
     }
 
-    /// Removes an unassigned task from later inventories. Its pending receipts are still sent.
+    /// Stops tracking a task that is no longer assigned, so that new sessions do not report it. Receipts that are
+    /// already queued are still sent.
     pub(crate) fn forget(&mut self, task: &TaskId) {
         self.current.tasks.remove(task);
         self.current.reads.retain(|key, _| key.task != task.as_str());
         self.changing_tasks.remove(task);
     }
 
-    /// Queues the whole current state for a new session, which must begin with an inventory.
+    /// Queues the state of all tasks and files again. A new session must begin with this full list, the *inventory*.
     pub(crate) fn begin_session(&mut self) {
         self.requeue_in_flight();
         self.inventory_pending = true;
@@ -306,11 +320,11 @@ impl Ledger {
         if batch.is_empty() { None } else { Some((batch, ReportKind::Plain)) }
     }
 
-    /// Takes all current and pending items as an inventory. Returns `None` if they do not fit into one report, or if
-    /// another report must be sent first.
+    /// Builds the inventory, a single report with all tasks and files of this worker, and removes its items from the
+    /// queue. Returns `None` if it would be too large, or if another report must be sent first.
     fn take_inventory(&mut self) -> Option<Batch> {
-        // If a file still exists after a failure, the inventory must list it as present. That would replace the
-        // receipt of the failure, which is therefore sent first.
+        // If a file still exists after a failed write or erasure, the inventory lists it as present, and the failure
+        // would never be reported. So let a plain report with the failure go first.
         for (key, receipt) in &self.pending.receipts {
             if !is_present(receipt) && self.current.receipts.contains_key(key) {
                 return None;
@@ -334,8 +348,10 @@ impl Ledger {
         Some(Batch { tasks, receipts, reads })
     }
 
-    /// Takes as many pending items as fit into one plain report. While an inventory is pending, the receipts of present
-    /// files wait until nothing else is left, because the inventory will repeat them.
+    /// Takes as many queued items as fit into one ordinary report.
+    ///
+    /// If an inventory is waiting to be sent, "file is present" receipts go last, because the inventory will contain
+    /// them anyway.
     fn take_pending(&mut self) -> Batch {
         let mut budget = Budget::new(ITEMS_MAX);
         let tasks = budget.take_from(&mut self.pending.tasks, |report| report);
@@ -421,7 +437,7 @@ impl Batch {
     }
 }
 
-/// The ledger that the tasks and the session share.
+/// The queue of reports for the managers. Tasks add to it, and the session takes reports out and sends them.
 #[derive(Default)]
 pub(crate) struct Outbox(watch::Sender<Ledger>);
 
@@ -447,7 +463,8 @@ impl Outbox {
             let mut next_report = None;
             let mut wake_at = None;
             self.0.send_if_modified(|ledger| {
-                // Read the clock before `take`, or read receipts that become due in between would not set the timer.
+                // Read the clock before calling `take`. Otherwise the read receipts could become due between the two
+                // steps, and we would neither send them nor set a timer.
                 let now = Instant::now();
                 next_report = ledger.take(session_id);
                 if ledger.reads_due.is_some_and(|due| due > now) {

@@ -1,5 +1,7 @@
-//! Runs a worker inside the process of `wardroom run`, for a machine without a daemon. This worker joins with a runner
-//! token, holds the files of one program only, and leaves the cluster when that program ends.
+//! Implements a *runner*: a temporary worker inside the process of `wardroom run`, for a machine without a daemon.
+//!
+//! A runner joins the cluster with a runner token, holds the secret files of a single program, and leaves when that
+//! program ends.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use crate::manager_client::{self, CallFailure};
 use crate::reads::{Watcher, process_start_time};
 use crate::task::TaskTimings;
 
-/// How long a runner that leaves waits for a manager. Without one, the cluster removes it after some heartbeats.
+/// How long to wait for a manager to confirm that this temporary worker has left. If none does, the cluster removes the
+/// worker anyway after a few missed heartbeats.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +44,8 @@ pub enum RunnerError {
     TaskFailed { error: String },
 }
 
-/// A worker for one program. If it is dropped without [`Runner::leave`], the cluster notices that it is gone only after
-/// several missed heartbeats.
+/// A temporary worker that holds the secrets of one program. If it is dropped without [`Runner::leave`], the cluster
+/// notices that it is gone only after several missed heartbeats.
 pub struct Runner {
     agent: Agent,
     tls: NodeTls,
@@ -75,7 +78,8 @@ impl Runner {
             // Wipe the tokens now, because they are no longer needed.
             drop((message, token.join));
             let tls = NodeTls::new(&node.roots_pem, &node.certificate_pem, &key.key, Arc::new(SystemClock))?;
-            // The addresses in the token come first, because the others may not be reachable from here.
+            // Try the manager addresses from the token first. The addresses that the cluster advertises may not be
+            // reachable from this machine.
             let mut managers = token.managers;
             managers.extend(node.managers);
 

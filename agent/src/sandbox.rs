@@ -41,7 +41,8 @@ const HIDDEN_DIRECTORIES: [HiddenDirectory; 5] = [
     HiddenDirectory { path: "/var/tmp", line: "PrivateTmp=no" },
 ];
 
-/// A directory of the worker that other programs on the machine cannot see.
+/// The error that one of the worker's directories is on a private mount, which other programs on the machine cannot
+/// see.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivateMountError {
     #[error("the mount with the secret files is visible only to the daemon; {MOUNT_ON_HOST}")]
@@ -54,20 +55,20 @@ pub enum PrivateMountError {
     ServicePaths(PathBuf),
 }
 
-/// Whether the machine's first process, such as systemd, has started this one.
+/// Whether this process's parent is PID 1, which usually means that systemd has started it.
 pub fn is_system_service() -> bool {
     getppid() == Some(Pid::INIT)
 }
 
-/// Whether this process has only some of the machine's user ids.
+/// Whether this process runs in a user namespace that maps only part of the host's user ids.
 pub(crate) fn has_user_namespace() -> bool {
     let Ok(uid_map) = fs::read_to_string("/proc/self/uid_map") else { return false };
     let maps_all_ids = uid_map.split_whitespace().eq(["0", "0", "4294967295"]);
     !maps_all_ids
 }
 
-/// Fails if the machine's programs and its container engine cannot see the worker's `files`, or the directory with its
-/// service paths.
+/// Checks that the host's programs and Docker can see the worker's secrets directory (`files`) and its directory of
+/// per-service symlinks (`service_paths`). A systemd unit can make either private to the daemon.
 pub(crate) fn check_host_sees(files: &Path, service_paths: Option<&Path>) -> Result<(), PrivateMountError> {
     if !host_sees(files) {
         return Err(PrivateMountError::Files);
@@ -95,8 +96,8 @@ fn host_sees(path: &Path) -> bool {
     }
 }
 
-/// A suffix for an error about a path. If the unit hides that path from this process, the suffix says how to make it
-/// visible. Otherwise it is empty.
+/// A hint to append to an error message about a path. If the daemon's systemd unit hides the path, as `ProtectHome=`
+/// does, it displays advice on how to fix that. Otherwise it displays nothing.
 #[derive(Debug, Default)]
 pub struct HiddenDirectoryHint(Option<HiddenDirectory>);
 

@@ -26,14 +26,14 @@ use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
 use crate::sandbox;
 
 const TARGET: &str = "self-test";
-/// The hidden command that is the program of the test's task.
+/// The hidden subcommand that the self-test runs as a task. It just reads the test file.
 const READ_COMMAND: &str = "internal-read";
 /// The id of the user and the group `nobody`. A numeric id works even if the machine has no such account.
 const NOBODY: u32 = 65534;
-/// The time limit for the test's program, and again for the kernel's report of its read.
+/// How long the self-test waits for its process to exit, and then how long for the kernel to report the file read.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Numbers the tests of this process, because several may run at once.
+/// A counter that gives each self-test a unique name, because several may run at once in this process.
 static TESTS: AtomicU32 = AtomicU32::new(0);
 
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +56,7 @@ enum TrialError {
     ReadNotReported,
 }
 
-/// The results of a test. Its file exists until this is dropped.
+/// The results of a self-test. The test file stays in place until this is dropped, so that the caller can check it too.
 pub struct SelfTest {
     pub trials: Vec<Trial>,
     delivery: Option<Delivery>,
@@ -107,8 +107,8 @@ struct TestFiles {
 
 impl Drop for TestFiles {
     fn drop(&mut self) {
-        // `leave` fails if the unit forbids opening files. Then none were written, and the empty directory can still be
-        // removed. After any other failure, the next worker that starts cleans up.
+        // `wipe_and_release` fails if the systemd unit forbids opening files. In that case no file was written either,
+        // and the empty directory can still be removed. After any other failure, the next worker that starts cleans up.
         if self.tmpfs.wipe_and_release().is_err() {
             let _ = self.tmpfs.root().release();
         }

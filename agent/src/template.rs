@@ -51,14 +51,14 @@ pub(crate) enum ExpandError {
 /// The result of a template.
 pub(crate) struct Expanded {
     pub(crate) text: Result<SecretBytes, ExpandError>,
-    /// The targets that the template has asked for, including those that the task does not have.
+    /// The paths of the secrets and configs that the template has asked for, even if the task does not have them.
     pub(crate) inputs: BTreeSet<String>,
 }
 
 impl TemplateContext {
     pub(crate) fn new(task: &AssignedTask, node: &Node) -> Self {
         let service = &task.service;
-        // A task of a global service has no slot number, so Docker uses the node's id instead.
+        // A task of a global service has no replica number (`slot` is 0). Like Docker, use the node's id instead.
         let slot = if task.slot == 0 { node.id.clone() } else { task.slot.to_string() };
         let name = format!("{}.{}", task.name, task.id);
         let fields = tmap! {
@@ -176,10 +176,11 @@ fn index(args: &[Value]) -> Result<Value, TemplateError> {
     Ok(if matches!(element, Value::Nil) { "".to_value() } else { element })
 }
 
-/// The files whose values a template can insert.
+/// The task's secrets and configs that a template can insert, by their *target*, that is, their path in the task.
 struct Targets {
     files: BTreeMap<String, Arc<Secret>>,
-    /// The template's own text. An error shows a target's name only if it appears here, and so was not computed.
+    /// The template's source text. An error message shows a requested name only if it appears literally in this text. A
+    /// name that the template has computed could contain a secret value.
     source: String,
     /// The targets that the template has asked for so far.
     requested: Mutex<BTreeSet<String>>,

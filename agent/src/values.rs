@@ -1,9 +1,9 @@
 //! Holds the plaintext of assigned versions in memory. A value is wiped when no task needs it, or when its lease has
 //! expired. Each version is stored once.
 //!
-//! Each lease counts from the last contact with the leader. Leases use the monotonic clock, which stops while the
-//! machine is suspended. During that time no program can read the secrets, and this worker could not erase them. After
-//! the machine resumes, the rest of the lease still applies.
+//! A *lease* is how long the worker may keep a value without contact with the leader. Leases use the monotonic clock,
+//! which stops while the machine is suspended. During that time no program can read the secrets, and this worker could
+//! not erase them. After the machine resumes, the rest of the lease still applies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::ids::VersionId;
 #[derive(Default)]
 pub(crate) struct Value {
     pub(crate) bytes: SecretBytes,
-    /// The key with which the digests in this value's receipts are computed.
+    /// The key for the keyed hash by which the worker proves to the managers that it has written this value correctly.
     pub(crate) digest_key: SecretBytes,
     pub(crate) driver: Driver,
     /// How long the value may be kept without contact with the leader. `None` means indefinitely.
@@ -49,7 +49,8 @@ impl Driver {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Leases {
-    /// The shortest running lease. The leader must be contacted more often than that.
+    /// The shortest lease (time limit without contact) among the values held. The worker must reach the leader more
+    /// often than this, or it has to erase that value.
     pub(crate) shortest: Option<Duration>,
     /// Whether an assigned value is missing because its lease has expired. Only a new session brings it back.
     pub(crate) any_expired: bool,
@@ -59,7 +60,7 @@ pub(crate) struct Leases {
 pub(crate) struct Values(Mutex<Store>);
 
 struct Store {
-    /// The last contact with the leader, from which all leases count.
+    /// When the worker last heard from the leader. A value expires when its lease time has passed since then.
     last_contact: Instant,
     /// `None` for an assigned version that was erased because its lease had expired.
     values: BTreeMap<VersionId, Option<Arc<Value>>>,
@@ -78,14 +79,16 @@ impl Store {
 }
 
 impl Values {
-    /// Stores a value. Returns whether the tasks that use it need a new order: either the value is back after its lease
-    /// had expired, or it has gained or lost a lease.
+    /// Stores a value, and returns whether the tasks that use it must be sent their assignment again.
+    ///
+    /// That is the case if the value had expired and is now back, or if it has gained or lost a lease (a time limit).
     pub(crate) fn insert(&self, version: VersionId, value: Value) -> bool {
         let has_lease = value.lease.is_some();
         match self.0.lock().values.insert(version, Some(Arc::new(value))) {
             Some(None) => true,
             Some(Some(previous)) => previous.lease.is_some() != has_lease,
-            // An adopted task may already have a file with this value, and assumes that it has no lease.
+            // The value is new to this run of the worker, but an adopted task may already have it in a file. Adopted
+            // tasks assume that their values have no lease, so they must be told if this one does.
             None => has_lease,
         }
     }
@@ -103,8 +106,9 @@ impl Values {
         self.0.lock().values.get(version).cloned().flatten()
     }
 
-    /// Renews all leases from `contact` on. That is the time at which a message from the leader arrived, or at which a
-    /// request was sent that the leader has answered.
+    /// Restarts the leases of all values, because the worker was in contact with the leader at the time `contact`.
+    ///
+    /// That is when a message from the leader arrived, or when we sent a request that the leader then answered.
     pub(crate) fn renew_leases(&self, contact: Instant) {
         let mut store = self.0.lock();
         store.last_contact = store.last_contact.max(contact);

@@ -18,7 +18,7 @@ pub(crate) struct Worker {
     tasks: BTreeMap<TaskId, Task>,
     /// Tasks that are no longer assigned, but have not finished erasing their files.
     ending: BTreeMap<TaskId, Task>,
-    /// The reason for each task of the previous run that had a record, but was not adopted.
+    /// The tasks that the worker's previous run saved for adoption but that could not be adopted, each with the reason.
     unadopted: BTreeMap<TaskId, RecordError>,
     shared: Shared,
     /// Tells the session and the expiry timer about the leases of the current values.
@@ -27,7 +27,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Adopts the tasks that an earlier run has left. The leader's first message keeps, changes or ends each of them.
+    /// Creates a worker, and adopts (takes over) the tasks that its previous run has left running. The leader's first
+    /// message then decides whether each of them stays, changes or ends.
     pub(crate) fn new(shared: Shared, leftovers: Leftovers) -> Self {
         Self {
             assignments: Assignments::default(),
@@ -42,8 +43,8 @@ impl Worker {
 
     /// Applies one message. After an error nothing has changed, and the stream must be opened again.
     ///
-    /// New values are stored before the tasks get their orders, and old values are dropped afterwards. So a task that
-    /// misses a value always finds a newer order.
+    /// New values are stored before the tasks get their new assignments, and old values are dropped afterwards. So if a
+    /// task cannot find a value, a newer assignment without that value is already waiting for it.
     pub(crate) fn apply(&mut self, mut update: Update) -> Result<(), Gap> {
         if self.is_closed {
             return Ok(());
@@ -52,7 +53,8 @@ impl Worker {
         self.shared.values.renew_leases(Instant::now());
         let versions_with_new_lease = self.store_values(update.values);
 
-        // New tasks come last, so that they find their predecessors already told to stop.
+        // Handle new tasks last. A new task waits for the tasks that it replaces only if they have already been told to
+        // stop.
         let (existing_tasks, new_tasks): (Vec<_>, Vec<_>) =
             changed_tasks.into_iter().partition(|task| self.tasks.contains_key(&task.id));
         self.end_unassigned_tasks();
@@ -62,7 +64,8 @@ impl Worker {
         }
 
         self.shared.values.retain(|version| self.assignments.values.contains_key(version));
-        // These tasks need a new order even if the message has not changed their assignment.
+        // Tasks whose values have come back, or have gained or lost a lease, must hear of it even if their assignment
+        // is unchanged.
         self.update_tasks_with(&versions_with_new_lease);
 
         for task in &update.forgotten {
@@ -101,7 +104,7 @@ impl Worker {
         }
     }
 
-    /// Sends a new order to each task that has a file with one of the `versions`.
+    /// Sends the current assignment again to each task that uses one of the secret `versions`.
     fn update_tasks_with(&mut self, versions: &[VersionId]) {
         for assignment in self.assignments.tasks_with(versions).cloned().collect::<Vec<_>>() {
             let was_started = false;
@@ -122,8 +125,10 @@ impl Worker {
         self.assignments.values.contains_key(version) && self.shared.values.has_expired(version)
     }
 
-    /// Creates a task. If the managers say that it `was_started` here, but this run of the worker has never had it, the
-    /// task ended with an earlier run. It is then reported as ended, and not started again.
+    /// Creates and starts a task for a new assignment.
+    ///
+    /// `was_started` means that, according to the managers, this worker has started the task before. If we do not know
+    /// the task, it must have ended with an earlier run of the worker. It is then only reported as ended.
     fn spawn_task(&mut self, assignment: AssignedTask, was_started: bool) {
         let id = assignment.id.clone();
         let instance = self.ending.remove(&id);
@@ -143,7 +148,8 @@ impl Worker {
         }
     }
 
-    /// Erases the values whose leases have expired. Returns when the next lease expires without further contact.
+    /// Erases the secret values whose leases have expired, and tells their tasks to erase the files. Returns when the
+    /// next lease will expire if the leader stays out of reach.
     fn erase_expired(&mut self) -> Option<Instant> {
         let expired = self.shared.values.expired();
         if !expired.is_empty() {
@@ -152,7 +158,8 @@ impl Worker {
                 "no manager could be reached before the leases expired; these secrets are erased until a manager \
                  responds"
             );
-            // Send the orders first, so that a task that misses a value also finds the order to run without it.
+            // Tell the tasks before dropping the values. A task that then fails to find a value already has a new
+            // assignment without it.
             self.update_tasks_with(&expired);
             for version in &expired {
                 self.shared.values.expire(version);
@@ -176,8 +183,10 @@ impl Worker {
         graces.max().unwrap_or_default()
     }
 
-    /// Ends every task and ignores all further messages. Returns futures that complete when the tasks have ended; await
-    /// them without this worker's lock. A second call returns the tasks that are still ending.
+    /// Tells all tasks to end, drops all secret values, and ignores any further assignments.
+    ///
+    /// Returns a future for each task that completes when the task has ended. Release the worker's lock before awaiting
+    /// them. A second call returns futures for the tasks that are still ending.
     pub(crate) fn close(&mut self) -> Vec<impl Future<Output = ()> + use<>> {
         self.is_closed = true;
         self.shared.values.clear();
@@ -188,8 +197,10 @@ impl Worker {
     }
 }
 
-/// Erases the values of `worker` whenever their leases expire. Contact with the leader does not reset the timer.
-/// Instead, the leases are checked when the timer fires, and the timer is set again.
+/// Runs forever, and erases the worker's secret values when their leases expire.
+///
+/// Contact with the leader extends the leases, but does not touch this timer. The timer then simply fires early, finds
+/// that nothing has expired, and is set again.
 pub(crate) async fn erase_expired_values(worker: &Mutex<Worker>) -> Infallible {
     let mut leases = worker.lock().leases.subscribe();
     loop {

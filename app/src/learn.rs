@@ -1,4 +1,5 @@
-//! Runs `wardroom learn`: opens a lesson on a new demo cluster, lists the lessons, or checks a trainer's lesson.
+//! Runs `wardroom learn`: opens an interactive lesson on a new demo cluster, lists the lessons, or checks a custom
+//! lesson file for mistakes.
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -41,7 +42,7 @@ pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
         sharing: learn.sharing,
     };
     let lesson = open_lesson(learn.lesson.as_deref())?;
-    // Only built-in lessons have a number. A trainer's lesson may need other programs, which are unknown here.
+    // Only built-in lessons have a number. For a custom lesson file, we do not know which programs it needs.
     if lesson.number.is_some() {
         check_required_programs()?;
     }
@@ -49,8 +50,8 @@ pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
     open_demo(&demo, arguments, Some(lesson))
 }
 
-/// Fails for a root user who cannot create mount namespaces, as is usual in a container. A worker that runs as root
-/// starts each task in such a namespace.
+/// Fails if we are root but lack `CAP_SYS_ADMIN`, as is usual in a container. A worker that runs as root creates a
+/// mount namespace for each task, so no task could start.
 fn check_mount_capability() -> Result<(), Report> {
     let is_restricted = capabilities(None).is_ok_and(|sets| !sets.effective.contains(CapabilitySet::SYS_ADMIN));
     if geteuid().is_root() && is_restricted {

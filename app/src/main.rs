@@ -46,9 +46,11 @@ use wardroom_keys::process_hardening;
 use wardroom_report::{Exit, Report};
 use zeroizing_alloc::ZeroAlloc;
 
-/// Values and keys pass through buffers of gRPC, TLS and protobuf, which free them without wiping. This allocator wipes
-/// each block before it frees it. A buffer that grows leaves nothing behind either, because the allocator always copies
-/// it to a new block and wipes the old one. That costs about 20 ns for a block of 1 KiB.
+/// The global allocator, which overwrites every block with zeros before it frees it.
+///
+/// Secrets and keys pass through gRPC, TLS and protobuf buffers that those libraries free without wiping. Growing a
+/// buffer leaves no copy behind either, because the allocator moves it to a new block and wipes the old one. Wiping
+/// costs about 20 ns for a block of 1 KiB.
 #[global_allocator]
 static WIPING_ALLOCATOR: ZeroAlloc<System> = ZeroAlloc(System);
 
@@ -76,7 +78,7 @@ fn main() -> ExitCode {
 
 struct CommandLine {
     arguments: Arguments,
-    /// The command, but only if this command line would change the cluster.
+    /// The selected subcommand, if it would change the cluster. `None` for a read-only one. `--read-only` checks this.
     changing_command: Option<&'static Command>,
 }
 
@@ -96,19 +98,23 @@ fn parse_command_line() -> Result<CommandLine, ExitCode> {
     Ok(CommandLine { arguments, changing_command: grammar::change(&matches) })
 }
 
-/// Forbids core files and tracing by other processes of the same user, because every command may handle values, keys
-/// and passphrases. Tasks are not affected, because the helper that starts a task never gets this far in `main`.
+/// Disables core dumps, and tracing by other processes of the same user, because any command may have secrets in
+/// memory.
+///
+/// Tasks do not inherit these settings. The helper process that starts a task leaves `main` before this is called.
 fn harden_process() {
     for result in [process_hardening::forbid_core_files(), process_hardening::forbid_tracing()] {
         if let Err(error) = result {
-            // Neither call needs a privilege, so a sandbox must have refused it. wardroom still works there.
+            // Neither call needs a privilege, so a sandbox must have blocked it. Print a note and carry on.
             let _ = writeln!(io::stderr(), "note: this process could not be hardened: {error}");
         }
     }
 }
 
-/// Prints the error of a command, and returns the exit code. Commands in its hint get the options of `selection`, so
-/// that they apply to the same cluster.
+/// Prints a command's error, and returns the exit code.
+///
+/// If the error suggests further commands, the options that selected the cluster, such as `--context`, are added to
+/// them. The user can then paste them as they are.
 fn print_command_error(report: &Report, selection: &Selection) -> ExitCode {
     if !report.quiet {
         let text = config_names::with_config_names(&report.to_string());
@@ -146,7 +152,7 @@ fn print_clap_message(error: &clap::Error) -> ExitCode {
     ExitCode::from(if error.use_stderr() { Exit::Usage as u8 } else { Exit::Ok as u8 })
 }
 
-/// With `--read-only`, refuses a command that would change the cluster before it sends anything.
+/// If `--read-only` is set, fails for a command that would change the cluster. This runs before any request is sent.
 fn check_read_only(arguments: &Arguments, changing_command: Option<&Command>) -> Result<(), Report> {
     if !arguments.read_only {
         return Ok(());
@@ -164,6 +170,7 @@ fn check_read_only(arguments: &Arguments, changing_command: Option<&Command>) ->
     Err(Report::new(Exit::Permission, message).hint(hint))
 }
 
+/// Runs the command that `arguments` select, or opens the console if there is none. Returns the exit code.
 fn run(arguments: &Arguments) -> Result<u8, Report> {
     match &arguments.command {
         None => open_console(arguments),
@@ -199,7 +206,8 @@ fn handle_console_exit(mut console_exit: ConsoleExit, arguments: &Arguments) -> 
     }
 }
 
-/// Runs the console on the cluster of `context`. If that fails, the commands in the error's hint select that context.
+/// Runs the console on the cluster of the saved `context`. If that fails and the error suggests a command, `--context`
+/// is added to that command.
 fn run_console_on_context(context: String, arguments: &Arguments) -> Result<ConsoleExit, Report> {
     let selection = Selection { context: Some(context), ..Selection::default() };
     run_console_on(&selection, arguments).map_err(|report| {
@@ -226,7 +234,8 @@ fn exec_wardroom(command: &str, arguments: &Arguments) -> Report {
 fn run_console_on(selection: &Selection, arguments: &Arguments) -> Result<ConsoleExit, Report> {
     let selected_cluster = ClusterEndpoint::choose(selection, &endpoint::environment)?;
     let (target, advice) = match offer_docker_swarm::offer(&selected_cluster)? {
-        // Commands in a shell do not offer the Docker Swarm, so those that the console suggests must select it.
+        // The user chose the Docker Swarm at our prompt, but other commands do not prompt. So the command lines that
+        // the console suggests need an option that selects the Swarm.
         Some(swarm) => {
             let advice = Advice::new(&swarm.selection(), &COMMANDS);
             (swarm, advice)
@@ -340,7 +349,8 @@ fn context_names() -> Vec<String> {
     contexts.names().into_iter().map(str::to_owned).collect()
 }
 
-/// Returns the operator as whom the console connects, or `None` if it does not connect with an operator's certificate.
+/// Returns the id and role of the operator (the user) whose certificate the console connects with. Returns `None` if
+/// the connection does not use an operator's certificate.
 fn operator_identity(target: &ClusterEndpoint) -> Option<OperatorIdentity> {
     let (id, role) = target.operator()?;
     // A node's certificate does not identify an operator, and the managers will refuse the session.

@@ -8,7 +8,7 @@ use wardroom_commands::nouns::backup::credential::{BackupContents, BackupCredent
 use wardroom_manager::backup::{self, BackupKey};
 use wardroom_report::{Report, sanitize};
 
-/// How much of a backup file is read into memory at most. No real cluster has a state of this size.
+/// The most that is read from a backup file into memory. No real cluster's backup is this large.
 const BACKUP_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
 /// Decrypts a backup in memory, with the same code as a manager, and returns a summary of its contents. If `take_value`

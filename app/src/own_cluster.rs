@@ -26,7 +26,7 @@ use crate::share::{self, SharedDir};
 
 pub type ConsoleResult = Result<wardroom_console::Exit, Report>;
 
-/// The size of the cluster that `wardroom` creates.
+/// How many managers and workers the local cluster has that plain `wardroom` creates on its first run.
 const MANAGERS: u8 = 3;
 const WORKERS: u8 = 2;
 
@@ -80,7 +80,7 @@ pub fn run_demo<F: Future<Output = ConsoleResult>>(
     let console_exit =
         two_thread_runtime()?.block_on(run_with_console(cluster_dir, options, samples, shared_dir, console))?;
     drop(temp_dir);
-    // Print the message only if the user has quit. After a signal, for example, the terminal may be closed.
+    // Print the closing message only after a normal quit. After a signal such as SIGHUP, the terminal may be gone.
     if console_exit == wardroom_console::Exit::Quit {
         let remaining_dir = if demo.dir.is_some() || demo.keep { Some(dir.as_path()) } else { None };
         output.text(&final_message(remaining_dir))?;
@@ -194,13 +194,14 @@ struct DemoSetup {
 }
 
 impl DemoSetup {
-    /// Creates the sample data and the viewer for `--share`, if they were requested. Errors are only logged.
+    /// Creates the demo's sample data and the read-only operator for `--share`, if they were requested. Errors are only
+    /// logged.
     async fn run(self, set_clock: impl Fn(Duration)) {
         if let Some(files) = self.samples {
             samples::fill(&self.address, &files, set_clock).await;
         }
-        // The samples are created with the clock set to the past. A certificate issued then might already have expired,
-        // so the viewer is added afterwards.
+        // Add the read-only operator only now. While the samples are created, the cluster's clock is weeks in the past,
+        // so a certificate issued then might already have expired.
         if let Some(shared_dir) = &self.shared_dir
             && let Err(report) = share::add_viewer(&self.address, shared_dir).await
         {
@@ -249,7 +250,8 @@ async fn run_headless(
         biased;
         _ = &mut stop_signal => Ok(()),
         report = &mut failure => Err(report),
-        // If the preparation succeeds, this pattern does not match, and `select!` keeps waiting for the other two.
+        // If `prepare_headless` succeeds, the `Err` pattern does not match, and `select!` keeps waiting for a signal or
+        // a failure.
         Err(report) = prepare_headless(&cluster, &address, samples.as_ref(), shared_dir, output) => Err(report),
     };
 
@@ -260,8 +262,8 @@ async fn run_headless(
     result
 }
 
-/// Waits until the cluster is unlocked, creates the sample data and the viewer if they were requested, and prints how
-/// to connect.
+/// Finishes starting a headless demo: waits until the cluster is unlocked, creates the sample data and the read-only
+/// operator for `--share` if they were requested, and prints how to connect.
 async fn prepare_headless(
     cluster: &EmbeddedCluster,
     address: &str,

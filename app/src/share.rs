@@ -1,4 +1,5 @@
-//! Lets other users of this machine watch a demo. They get the certificate of an operator who may only read.
+//! Lets other users of this machine watch a demo. For that, it creates a read-only operator, the *viewer*, and shares
+//! its *bundle*, the file with its certificate and key.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -10,10 +11,12 @@ use wardroom_commands::advice::quoted;
 use wardroom_console::lesson::{WATCHER, run_command};
 use wardroom_report::Report;
 
-/// How long to wait for the removal of the viewer. A demo without a quorum can never complete that removal.
+/// How long to wait for the read-only operator to be removed. If the demo cluster has lost its quorum, the removal
+/// would never finish.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A temporary directory for the viewer's bundle, which all users of this machine can read. It is removed on drop.
+/// A world-readable temporary directory for the read-only operator's credentials file (its bundle). It is removed on
+/// drop.
 pub struct SharedDir(TempDir);
 
 impl SharedDir {
@@ -28,8 +31,8 @@ impl SharedDir {
         self.0.path()
     }
 
-    /// Returns the lines that tell other users how to connect. They must copy the bundle first, because wardroom
-    /// accepts a bundle only from a file that nobody else can read.
+    /// Returns the lines that tell other users how to connect. They must first make a private copy of the credentials
+    /// file (the bundle), because wardroom refuses one that other users can read.
     pub fn instructions(&self) -> Vec<String> {
         let bundle = bundle_path(self.path()).display().to_string();
         vec![
@@ -65,7 +68,8 @@ fn args_with_viewer_name(command: &str) -> Vec<String> {
 
 /// Creates a read-only operator in the cluster at `address`, and puts its bundle into `shared_dir` for all users.
 pub async fn add_viewer(address: &str, shared_dir: &Path) -> Result<(), Report> {
-    // An earlier demo on the same cluster may have left this operator behind. Its bundle is gone, so replace it.
+    // An earlier demo on the same cluster may have left this operator behind. We no longer have its credentials, so
+    // remove it and create it again.
     remove_viewer(address, shared_dir).await;
     let args = args_with_viewer_name("operator add --role viewer");
     run_command(address, shared_dir, &args).await.map_err(sharing_error)?;

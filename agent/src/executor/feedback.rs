@@ -15,11 +15,12 @@ use wardroom_api::host_files::RELOAD_TIMEOUT_MS;
 const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
 const ANSWER_BYTES_MAX: u64 = 512;
 
-/// Whether a program works with its changed files.
+/// The verdict of `wardroom run` on whether its program works after the secret files have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Accepted,
-    /// The reason must contain no secret, because everyone who can view the cluster can read it.
+    /// The program does not work, for the given reason. The reason must contain no secret, because everyone who can
+    /// view the cluster can read it.
     Failed(String),
 }
 
@@ -45,7 +46,8 @@ fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// The address of the abstract socket of `process`, which is given as `PID:STARTED`.
+/// The abstract Unix socket address at which a `wardroom run` process listens. `process` is its process id and start
+/// time, as `PID:STARTED`.
 pub fn address(process: &str) -> PathBuf {
     format!("\0wardroom-run-{process}").into()
 }
@@ -66,13 +68,14 @@ pub(super) enum Answer {
     Ended,
 }
 
-/// A `wardroom run` process that answers questions about its program.
+/// A client that asks one `wardroom run` process whether its program works with the current secret files.
 pub(super) struct Feedback {
     process: String,
 }
 
 impl Feedback {
-    /// Returns `None` if `process`, which is given as `PID:STARTED`, does not listen at its socket.
+    /// Creates a client for `process`, given as `PID:STARTED` (process id and start time). Returns `None` if that
+    /// process does not listen at its feedback socket.
     pub(super) async fn if_listening(process: &str) -> Option<Self> {
         let feedback = Self { process: process.to_owned() };
         feedback.connect().await.ok()?;

@@ -22,10 +22,11 @@ use crate::files::service_paths::{ServicePath, ServicePaths};
 use crate::reads::{TaskReads, process_start_time};
 use crate::sandbox;
 
-/// Ties a task to a process, as `PID:STARTED`: the process id and the 22nd field of its `/proc/PID/stat`.
+/// The environment variable that makes a task end when a given process exits. Its value is `PID:STARTED`: the process
+/// id and the start time, which is the 22nd field of `/proc/PID/stat`.
 pub(super) const FOR_PROCESS: &str = "WARDROOM_RUN_PID";
 
-/// The complete files of a task.
+/// The directory with a task's fully written secret files, and the tracker that records who reads them.
 #[derive(Clone)]
 pub struct HeldFiles {
     pub dir: PathBuf,
@@ -34,9 +35,10 @@ pub struct HeldFiles {
 
 #[derive(Default)]
 pub struct FilesOnly {
-    /// The files of the task that has started last. Only a runner sets this.
+    /// Publishes the files of the most recently started task. This is used only in a runner, that is, a worker that is
+    /// embedded in `wardroom run`.
     pub held_files: watch::Sender<Option<HeldFiles>>,
-    /// This process as `PID:STARTED`, if it is a `wardroom run` with a worker inside.
+    /// If this worker is embedded in `wardroom run`, the id and start time of this process, as `PID:STARTED`.
     pub runner: Option<String>,
     /// Gives each service a path that stays the same when its task is replaced.
     pub service_paths: Option<Arc<ServicePaths>>,
@@ -48,7 +50,8 @@ impl Executor for FilesOnly {
         FileAccess::Host
     }
 
-    /// Refuses the task if the host's programs could not see its files, so that they never count as delivered.
+    /// Fails if the secrets directory is hidden from other programs on the host. Otherwise the files would be reported
+    /// as delivered even though no program could read them.
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
         let Some(secrets_root) = &job.secrets_root else { return Ok(()) };
         Ok(sandbox::check_host_sees(secrets_root, self.service_paths.as_deref().map(ServicePaths::base_dir))?)
@@ -87,7 +90,8 @@ impl Executor for FilesOnly {
         let had_path = paths.current_target(&job.service.name).is_some();
         let path = paths.adopt(&job.service.name, &job.secrets_dir)?;
         if !had_path {
-            // The path was removed, because it pointed to another task of the service that was not adopted.
+            // The service's path was removed during cleanup, because it pointed to a task that was not adopted. It now
+            // points to this task, so tell the host's programs to read the files again.
             notify_of_new_task(job).await;
         }
         Ok(Box::new(FilesTask { job: job.clone(), lifetime: Lifetime::UntilStopped, path: Some(path), feedback: None }))
@@ -95,7 +99,8 @@ impl Executor for FilesOnly {
 }
 
 impl FilesOnly {
-    /// Returns the service paths if this task gets one. The temporary task of a `wardroom run` does not.
+    /// Returns the registry of stable per-service paths, if this task should get such a path. The temporary task of a
+    /// `wardroom run` gets none.
     fn service_paths_for(&self, job: &Job) -> Option<&Arc<ServicePaths>> {
         if tied_process(job).is_some() {
             return None;
@@ -118,13 +123,15 @@ impl FilesTask {
         self.path.as_ref().is_none_or(ServicePath::is_current)
     }
 
-    /// The systemd unit that has copies of this task's files, if any.
+    /// The systemd unit that copies this task's files when it starts, as with `LoadCredential=`. Returns `None` if the
+    /// service names no such unit, or the unit uses the files of another task.
     fn unit_with_copies(&self) -> Option<&str> {
         let unit = restarted_unit(&self.job)?;
         if self.is_current() { Some(unit) } else { None }
     }
 
-    /// Gives up the service's path. If it pointed to this task, returns the directory of the task that gets it now.
+    /// Stops using the service's stable path for this task. If the path pointed to this task and now moves on to
+    /// another task of the service, returns that task's secrets directory.
     fn release_path(&mut self) -> Option<PathBuf> {
         let path = self.path.take()?;
         if path.is_current() { path.successor() } else { None }
@@ -136,7 +143,7 @@ fn restarted_unit(job: &Job) -> Option<&str> {
     job.run.reload.as_ref()?.restarted_unit()
 }
 
-/// Tells the host's programs to read the files of `job`, by the service's reload hook.
+/// Runs the service's reload hook, if it has one, which makes programs on the host read the job's files again.
 async fn run_reload_hook(job: &Job) -> Result<(), ReloadError> {
     let Some(hook) = &job.run.reload else { return Ok(()) };
     if let Some(unit) = hook.restarted_unit() {
@@ -164,7 +171,7 @@ async fn notify_of_new_task(job: &Job) {
 /// How long a task without a process of its own runs.
 enum Lifetime {
     UntilStopped,
-    /// The task ends together with a process. The handle becomes readable when that process exits.
+    /// The task ends when another process exits. This is a pidfd of that process, which then becomes readable.
     UntilProcessExits(AsyncFd<OwnedFd>),
     Ended,
 }
@@ -255,7 +262,8 @@ impl Running for FilesTask {
     }
 }
 
-/// The process with which the task must end, as `PID:STARTED`, if its environment names one.
+/// Returns the process whose exit also ends this task, as `PID:STARTED` (process id and start time). Returns `None` if
+/// the task's environment does not set `FOR_PROCESS`.
 fn tied_process(job: &Job) -> Option<&str> {
     job.run.env.iter().find_map(|variable| variable.strip_prefix(FOR_PROCESS)?.strip_prefix('='))
 }

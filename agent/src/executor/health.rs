@@ -1,5 +1,7 @@
-//! Runs a process's health check at intervals, and decides when it counts as healthy or unhealthy. Consecutive failures
-//! count, as in Docker. Failures during the start period only count after a first success.
+//! Runs a process's health check at intervals, and decides whether the process is healthy.
+//!
+//! As in Docker, a process is unhealthy after a number of failures in a row. Failures during the start period are
+//! ignored, unless a check has already succeeded.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -61,7 +63,8 @@ impl Checks {
         }
     }
 
-    /// Runs checks until one has a result to report. Can be cancelled without losing anything.
+    /// Runs health checks on schedule until there is a failure or a recovery to report. This is cancel safe: the next
+    /// call continues with the check that was running.
     pub(super) async fn next(&mut self) -> WorkloadEvent {
         loop {
             let Some((started_at, check)) = &mut self.running else {

@@ -53,13 +53,14 @@ pub struct Job {
     pub service: Arc<ServiceInfo>,
     pub run: Arc<RunSpec>,
     pub secrets_dir: PathBuf,
-    /// The path on the host that contains other tasks' files. The workload must not see it.
+    /// The host directory that contains the secret files of all tasks. It must be hidden from the task's process.
     pub secrets_root: Option<PathBuf>,
     pub log: Arc<Log>,
-    /// Must be notified of health checks and `exec` sessions, because they read the task's files, too.
+    /// Tracks who reads the task's files. The executor must tell it about health checks and `exec` sessions, so that
+    /// their reads are not mistaken for reads by the task's program.
     pub reads: Arc<TaskReads>,
     pub credentials: RegistryCredentials,
-    /// The progress of the preparation, as text for users.
+    /// The executor sends progress messages for users here while it prepares the task, such as `pulling image nginx`.
     pub progress: Arc<watch::Sender<String>>,
 }
 
@@ -96,7 +97,7 @@ pub enum WorkloadEvent {
     Ended(Exit),
 }
 
-/// The host's ids that correspond to user 0 and group 0 in a task.
+/// With user namespaces, the host's user id and group id to which root inside a container is mapped. Otherwise zero.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct IdOffsets {
     pub uid: u32,
@@ -106,7 +107,7 @@ pub struct IdOffsets {
 /// Runs workloads of one kind.
 #[tonic::async_trait]
 pub trait Executor: Send + Sync {
-    /// Which users need access to the task's directory by its path on the host.
+    /// How this executor's workloads reach their files, which decides who may enter the task's directory on the host.
     fn file_access(&self) -> FileAccess;
 
     /// The offsets to add to the owner and the group of each file, if workloads run in a user namespace.
@@ -134,7 +135,8 @@ pub trait Executor: Send + Sync {
         Err(ExecutorError::NoContainers)
     }
 
-    /// Whether workloads keep running without the worker, so that its next run can adopt them.
+    /// Whether this executor's workloads keep running when the worker exits, so that a restarted worker can adopt (take
+    /// over) them.
     fn can_adopt(&self) -> bool {
         false
     }
@@ -176,7 +178,8 @@ pub trait Running: Send {
         }
     }
 
-    /// Whether the workload keeps copies of its files, which must be gone before the receipt of an erasure is sent.
+    /// Whether the workload makes its own copies of the secret files, as a systemd unit with `LoadCredential=` does.
+    /// Those copies must be removed before the worker reports a file as erased.
     fn keeps_copies(&self) -> bool {
         false
     }
@@ -187,7 +190,7 @@ pub trait Running: Send {
         Ok(())
     }
 
-    /// Whether [`Running::notify_changed`] waits until the program of `wardroom run` works with the new files.
+    /// Whether [`Running::notify_changed`] waits for `wardroom run` to say if its program works with the new files.
     fn gives_feedback(&self) -> bool {
         false
     }
@@ -198,7 +201,8 @@ pub trait Running: Send {
         Ok(())
     }
 
-    /// Sends the signal that a grant specifies for changes, such as `SIGHUP`.
+    /// Sends a signal, such as `SIGHUP`, to the workload. A service can ask for this whenever one of its secrets
+    /// changes.
     async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError>;
 
     /// Asks the workload to stop, kills it after `grace`, and returns when it has ended.

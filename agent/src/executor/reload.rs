@@ -24,7 +24,7 @@ use crate::output::read_tail;
 use crate::sandbox::HiddenDirectoryHint;
 
 const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
-/// The search path for host programs, because the command gets no environment.
+/// The `PATH` for commands that the worker runs on the host. They do not inherit the worker's environment.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 #[derive(Debug, thiserror::Error)]
@@ -114,7 +114,7 @@ pub fn host_command(program: impl AsRef<OsStr>) -> Command {
 
 /// The process group of a running command. It is killed when this is dropped.
 pub struct ProcessGroup {
-    /// `None` once the command was reaped, because its id may then be reused.
+    /// The id of the group's first process. `None` once that process was reaped, because the id may then be reused.
     leader: Option<Pid>,
 }
 

@@ -1,5 +1,5 @@
-//! Mounts a task's secrets, drops privileges, and then replaces itself with the task's command. The worker starts its
-//! own program a second time for this.
+//! The shim: a helper process that mounts a task's secrets, drops privileges, and then executes the task's command. The
+//! worker runs its own binary with a hidden subcommand for this.
 //!
 //! ```text
 //! wardroom internal-task REQUEST COMMAND ARGS...
@@ -36,17 +36,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::sandbox;
 
-/// The hidden command that makes a program with an embedded worker act as the shim.
+/// The hidden subcommand that runs the shim, the helper that sets up a task's process and then executes its command.
 pub const COMMAND: &str = "internal-task";
 /// The variable with the path of the task's directory of files.
 pub const SECRETS_DIR: &str = "WARDROOM_SECRETS_DIR";
 const MOUNTED_AT: &str = "/run/secrets";
-/// Marks the mount of the task's program, but not that of a health check, so that `reads` can tell which of them has
-/// read a secret. The flag has no other effect that matters, because the access times of secrets directories are never
-/// used.
+/// A mount flag that we set on the secrets mount of a task's program, but not on that of its health checks.
+///
+/// The `reads` module looks at this flag to tell which of the two has read a secret. The flag's real meaning, not to
+/// update the access times of directories, does not matter here.
 const PROGRAM_MARK: MountFlags = MountFlags::NODIRATIME;
 
-/// The exit code of a shell when a command cannot be run.
+/// The shim's exit code when it cannot run the command. Shells use the same code for that.
 const CANNOT_RUN: u8 = 126;
 
 /// Why the command could not be started. The shim sends the message to the worker.
@@ -85,7 +86,7 @@ fn step(action: &'static str) -> impl Fn(Errno) -> FailedStep {
     move |source| FailedStep { action, source }
 }
 
-/// The request to the shim, as its first argument.
+/// Tells the shim how to set up the process before it executes the command. Passed as JSON in the first argument.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     /// The id of the parent process. The command is killed when that process ends.
@@ -97,8 +98,8 @@ pub struct Request {
     pub check: bool,
     /// The directory with the files of all tasks, which the command must not see.
     pub hide: Option<PathBuf>,
-    /// The user id and the group id. This must stay a pair, because a running worker may start the shim of a newer
-    /// release.
+    /// The user id and group id to switch to. Do not change this tuple's JSON format: after an upgrade, a worker that
+    /// still runs the old release may start the new binary as its shim.
     pub user: Option<(u32, u32)>,
     pub groups: Vec<u32>,
     pub dir: Option<PathBuf>,
@@ -132,7 +133,7 @@ pub fn run_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<Exit
 
 /// Runs the shim with the arguments that follow [`COMMAND`]. Returns only if that fails.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    // Standard input is a pipe to the worker, which the command must not inherit.
+    // The worker passed a pipe for error messages as our stdin. Move it aside, so that the command does not inherit it.
     let error_pipe = take_error_pipe();
     let mut args = args.into_iter();
     let Err(error) = match parse_request(args.next()) {
@@ -206,7 +207,7 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
     if let Some((uid, gid)) = request.user {
         switch_user(uid, gid, &request.groups)
             .map_err(|failure| with_advice(request, failure, sandbox::ALLOW_USERS))?;
-        // Request the signal again, because a change of user resets it.
+        // Switching the user has cleared the parent-death signal, so set it again.
         end_with_parent(request.parent)?;
     }
 
@@ -296,7 +297,8 @@ fn mount_secrets(request: &Request) -> Result<(), FailedStep> {
     mount_bind_recursive(&request.secrets_dir, MOUNTED_AT).map_err(step("bind the secrets directory"))?;
     // Repeat all flags, because a remount drops those that are missing.
     let restrictions = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    // A health check must not inherit the mark from the host's mount, so it sets RELATIME instead.
+    // Only the program's mount gets `PROGRAM_MARK`. A health check sets `RELATIME` explicitly, because a remount
+    // without any access time flag would keep those of the host's mount, which may include the mark.
     let mark = if request.check { MountFlags::RELATIME } else { PROGRAM_MARK };
     mount_remount(MOUNTED_AT, MountFlags::BIND | MountFlags::RDONLY | restrictions | mark, "")
         .map_err(step("make the secrets read-only"))?;

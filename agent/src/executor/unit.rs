@@ -1,7 +1,7 @@
 //! Stops and starts a systemd unit that copies a task's files at its start, as `LoadCredential=` does.
 //!
-//! systemd removes those copies when the unit stops. So the unit is stopped before a file is replaced or erased, and
-//! the receipt of an erasure also covers the copy.
+//! systemd removes those copies when the unit stops. So the unit is stopped before a file is replaced or erased. When
+//! the worker then reports the file as erased, systemd's copy is gone too.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -14,11 +14,14 @@ use super::reload::{ReloadError, host_command, systemctl};
 
 const TIMEOUT: Duration = Duration::from_millis(UNIT_TIMEOUT_MS);
 
-/// The base directory of the service paths that `wardroom-files@.service` waits for. No unit is bound to any other.
+/// The directory in which the `wardroom-files@.service` units expect each service's files. If a worker uses a different
+/// directory, no systemd unit depends on its files.
 const WATCHED_DIR: &str = "/run/wardroom/files";
 
-/// Stops the units that are bound to the paths of the `services` in `base_dir`, and waits until they have stopped. A
-/// service name may be a systemd pattern such as `*`.
+/// Stops `wardroom-files@NAME.service` for each of the `services`, and with it the units that are bound to it.
+///
+/// A name may be a systemd pattern such as `*`. Failures are only logged. Does nothing unless `base_dir` is
+/// `WATCHED_DIR`.
 pub(crate) async fn stop_bound_units(base_dir: &Path, services: &[String]) {
     if base_dir != Path::new(WATCHED_DIR) {
         return;

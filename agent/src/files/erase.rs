@@ -1,4 +1,4 @@
-//! Erases files in memory: overwrites them with zeros, truncates them, then unlinks them.
+//! Erases files on tmpfs: overwrites them with zeros, truncates them, then unlinks them.
 //!
 //! On tmpfs, overwriting changes the same memory pages. A process that still has the file open reads zeros, then
 //! nothing. Unlinking alone would leave the bytes readable for that process, and in freed pages.

@@ -15,11 +15,12 @@ use nix::sys::signal::SigSet;
 
 use super::{RootError, erase_node_files};
 
-/// The hidden command that makes this program the helper process.
+/// The hidden subcommand with which the wardroom binary is started as the helper process that erases the files.
 const COMMAND: &str = "internal-erase";
 /// The variable that decides where a worker without root keeps its files.
 const RUNTIME_DIR_VARIABLE: &str = "XDG_RUNTIME_DIR";
-/// The erasure is retried, because a killed process closes the pipe shortly before it releases the lock on its files.
+/// How many times the helper tries to erase the files. The first tries may fail, because a killed worker closes the
+/// pipe to the helper shortly before it releases the lock on its secrets directory.
 const TRIES: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -56,9 +57,10 @@ pub fn run_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<Exit
 }
 
 fn erase_after_worker_ends(node: &str) -> ExitCode {
-    // A CI system that cancels a job sends a signal to all its processes. This one must survive that.
+    // Block all signals. A CI system that cancels a job signals all of the job's processes, and this helper must
+    // survive that to clean up.
     let _ = SigSet::all().thread_block();
-    // The input ends when the worker's process does.
+    // Wait for the worker to end. Our stdin is a pipe from the worker's process, so it closes when that process ends.
     let _ = io::stdin().read_to_end(&mut Vec::new());
 
     for _ in 0..TRIES {

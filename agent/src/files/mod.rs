@@ -1,4 +1,5 @@
-//! Keeps the plaintext files of tasks in memory, in complete sets that replace each other atomically.
+//! Keeps the plaintext secret files of tasks on tmpfs. A task's files form a *set*, which is a directory. To change any
+//! file, the worker writes a new set and switches to it atomically.
 //!
 //! ```text
 //! <root>/<task>/secrets/..set-7/tls/pay.pem     the bytes, in a directory of their own
@@ -65,7 +66,7 @@ pub use tmpfs::TmpfsFiles;
 use crate::ids::TaskId;
 use crate::sandbox;
 
-/// A file of a set that is about to be published.
+/// A file to write as part of a new set, that is, a new directory with all of a task's files.
 #[derive(Clone, Copy)]
 pub struct NewFile<'a> {
     pub target: &'a Target,
@@ -75,7 +76,8 @@ pub struct NewFile<'a> {
     /// The permission bits. Set-id and sticky bits are removed.
     pub mode: u32,
     pub value: &'a SecretBytes,
-    /// An earlier set that contains this file unchanged. The file is not written again, and the new set links to it.
+    /// If the file has not changed, the earlier set (directory) that already contains it. The new set then gets a link
+    /// to that file instead of a second copy.
     pub unchanged_in: Option<&'a SetName>,
 }
 
@@ -86,11 +88,11 @@ pub enum FileAccess {
     Task,
     /// No other user, because the files are mounted into a container. Only containers can have files at absolute paths.
     Container,
-    /// The users who own the files or belong to their group, because they read the files by their path on the host.
+    /// Also the files' owners and groups, because programs on the host read the files directly by their path.
     Host,
 }
 
-/// The name of the directory of one set of files, such as `..set-7`.
+/// The name of a set, such as `..set-7`. A set is a directory with all of a task's files at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SetName(pub String);
 
@@ -102,9 +104,9 @@ pub struct FileState {
     pub changed: (i64, u64),
 }
 
-/// A complete file that is not visible yet.
+/// A file that has just been written completely, but that the task cannot see yet.
 pub struct Written<'a> {
-    /// The index of the file among those to be published.
+    /// The position of this file in the `files` argument of `Files::publish_with`.
     pub index: usize,
     /// The bytes that were read from the file after it was written.
     pub read_back: SecretBytes,
@@ -113,17 +115,20 @@ pub struct Written<'a> {
     pub handle: Option<BorrowedFd<'a>>,
 }
 
-/// The record and the files of one task, as an earlier run of the worker has left them.
+/// What an earlier run of the worker has left in a task's directory: the secret files, and the saved task record that
+/// is needed to adopt the task.
 #[derive(Debug, Default)]
 pub struct Leftover {
     pub task: TaskId,
     pub record: Vec<u8>,
     pub visible_set: Option<SetName>,
-    /// Every set, with the paths of the files whose bytes are in it.
+    /// For each set directory, the paths of the regular files in it. Links to files in other sets are not listed.
     pub sets: BTreeMap<SetName, BTreeSet<String>>,
 }
 
-/// Keeps sets of files in memory. Calls are short and never block.
+/// Stores the tasks' secret files, on tmpfs or in a simulation. Calls are short and never block.
+///
+/// A task's files form a *set*: a directory that is written completely and then replaces the previous set in one step.
 pub trait Files: Send + Sync {
     /// The path on the host of the directory that `task` sees as its secrets directory.
     fn directory(&self, task: &TaskId) -> PathBuf;
@@ -152,7 +157,8 @@ pub trait Files: Send + Sync {
     /// as a read.
     fn file_state(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError>;
 
-    /// Fails if a task does not find the file with this state at `target`.
+    /// Checks that the task sees, at `target`, exactly the file that `state` describes. Fails if the file has been
+    /// replaced or modified.
     fn check_visible(&self, task: &TaskId, target: &Target, state: FileState) -> Result<(), FilesError> {
         if self.file_state(task, target)? == state {
             return Ok(());
@@ -173,16 +179,18 @@ pub trait Files: Send + Sync {
     /// Overwrites and removes all sets of a task, and its record.
     fn erase_task(&self, task: &TaskId) -> Result<(), FilesError>;
 
-    /// Whether a later run of the worker may adopt tasks. Without that, no record is written.
+    /// Whether task records are saved. A record lets a restarted worker adopt a task that is still running. If this is
+    /// false, `write_record` does nothing.
     fn keeps_records(&self) -> bool;
 
-    /// Replaces the record of a task in one step.
+    /// Atomically replaces the task's record, the data from which a restarted worker can adopt the task.
     fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError>;
 
     /// Removes the record of a task. This succeeds if there is no record, and needs no free memory.
     fn remove_record(&self, task: &TaskId) -> Result<(), FilesError>;
 
-    /// Lists the tasks that have a record. A record or a list of sets that cannot be read is returned as empty.
+    /// Lists the tasks for which a record was saved, so that a restarted worker can adopt them. If a task's record or
+    /// directory cannot be read, the corresponding field is left empty.
     fn leftovers(&self) -> Vec<Leftover>;
 
     /// A handle by which the file at `target` can be watched. Simulated files have none.
@@ -215,7 +223,8 @@ pub enum FilesError {
         action: String,
         errno: Errno,
     },
-    /// A set could be neither completed nor erased. It may contain any of its values.
+    /// Writing a new set of files failed, and so did erasing the half-written set. Its directory may still contain
+    /// secret values, so the caller must erase it later.
     #[error("{cause}")]
     Abandoned { set: SetName, cause: Box<FilesError> },
 }

@@ -12,7 +12,7 @@ const STRICT: ResolveFlags = ResolveFlags::BENEATH
     .union(ResolveFlags::NO_MAGICLINKS)
     .union(ResolveFlags::NO_XDEV);
 
-/// How often finding a file is retried if renames elsewhere on the host interfere.
+/// How many times `find` calls `openat2`, which can fail with `EAGAIN` if anything on the host is renamed meanwhile.
 const TRIES: usize = 1000;
 
 /// Opens a directory. No element of `path` may be a link or another file system.

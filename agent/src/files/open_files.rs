@@ -16,8 +16,10 @@ use super::to_errno;
 /// the `libc` crate does not define it.
 const F_SETSIG: c_int = 10;
 
-/// Whether another process has `file` open. `file` must be open for writing only, and must be this worker's only
-/// handle to the file.
+/// Whether another process has `file` open or mapped.
+///
+/// `file` must be open for writing only, and must be this worker's only handle to the file. As a side effect, this may
+/// make the worker the file's owner.
 pub(super) fn is_open_elsewhere(file: &OwnedFd) -> bool {
     let mut result = request_write_lease(file);
     if result == Err(Errno::ACCESS) {

@@ -1,5 +1,6 @@
-//! Writes the record of a task into the task's own directory, which no task sees, and finds what an earlier run of the
-//! worker has left there.
+//! Reads and writes a task's record, the file from which a restarted worker can adopt the running task.
+//!
+//! The record is stored next to the task's secrets directory, where the task itself cannot see it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -49,15 +50,16 @@ pub(super) fn read(task_dir: &OwnedFd) -> Option<Vec<u8>> {
     Some(record)
 }
 
-/// Whether a daemon will adopt tasks in `root` when it starts again. That needs a task with a record whose link to the
-/// daemon's state directory still leads somewhere.
+/// Whether `root` holds tasks that a daemon will adopt when it starts again.
+///
+/// That is the case if some task has a record, and its `owner` symlink points to a state directory that still exists.
 pub(super) fn has_owner(root: &Path) -> bool {
     let Ok(entries) = fs::read_dir(root) else { return false };
     let mut task_dirs = entries.flatten().map(|entry| entry.path());
     task_dirs.any(|task_dir| task_dir.join(RECORD).exists() && task_dir.join(OWNER).exists())
 }
 
-/// The set to which `link` points.
+/// Returns the name of the set of files that the task currently sees, by reading the symlink `link`.
 pub(super) fn visible_set(secrets: &OwnedFd, link: &str) -> Option<SetName> {
     let link_target = readlinkat(secrets, link, Vec::new()).ok()?;
     link_target.into_string().ok().map(SetName)

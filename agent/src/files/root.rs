@@ -1,4 +1,4 @@
-//! Checks with the kernel that a directory is in memory, and locks it for this worker.
+//! Checks that a worker's secrets directory is on tmpfs or ramfs, and locks it against other workers.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,8 @@ use crate::sandbox;
 const TMPFS_MAGIC: u64 = 0x0102_1994;
 const RAMFS_MAGIC: u64 = 0x8584_58f6;
 
-/// A directory in memory that belongs to this worker only. It stays locked until this is dropped.
+/// The directory on tmpfs or ramfs under which one worker keeps all secret files. It stays locked against other workers
+/// until this is dropped.
 pub struct Root {
     path: PathBuf,
     /// The open directory. It also holds the lock, which the kernel releases however the process ends.
@@ -64,7 +65,8 @@ impl Root {
         }
     }
 
-    /// Locks an existing directory, and closes it to other users. It must be in memory and belong to this user.
+    /// Locks an existing directory, and sets its mode so that other users cannot list it. Fails unless the directory is
+    /// on tmpfs or ramfs and belongs to this user.
     pub(super) fn lock(path: &Path) -> Result<Self, RootError> {
         Self::check_in_memory(path)?;
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -103,12 +105,12 @@ impl Root {
         &self.handle
     }
 
-    /// Whether the directory was removed before it was locked.
+    /// Whether the open directory has been deleted, which another worker's cleanup may do just before we lock it.
     pub(super) fn is_removed(&self) -> bool {
         fstat(&self.handle).is_ok_and(|stat| stat.st_nlink == 0)
     }
 
-    /// Removes the empty directory, or its mount.
+    /// Removes the directory, which must be empty. If it is a mount point, unmounts it first.
     pub(crate) fn release(&self) -> Result<(), Errno> {
         if is_mount_point(&self.path) {
             unmount(&self.path, UnmountFlags::DETACH)?;

@@ -1,4 +1,5 @@
-//! Chooses where a worker keeps its secrets: a tmpfs of its own, or a directory already in memory.
+//! Chooses a worker's *root*, the directory for its secret files. That is a newly mounted tmpfs if possible, and
+//! otherwise a directory on an existing tmpfs such as `/dev/shm`.
 //!
 //! The best available location is used, but never a disk. Secrets that killed workers left at these locations are wiped
 //! first, because such workers may never start again: a demo cluster, for example, has new node ids every time. The
@@ -24,17 +25,19 @@ const OPTIONS: &CStr = c"size=64m,nr_inodes=16k,mode=0711";
 /// `noswap` keeps the files out of swap. It needs Linux 6.4; older kernels reject the option.
 const OPTIONS_WITHOUT_SWAP: &CStr = c"noswap,size=64m,nr_inodes=16k,mode=0711";
 
-/// The longest time between the creation of a root and its locking. An empty directory that is older is abandoned.
+/// How long a starting worker may take to lock the secrets directory that it has just created. An empty, unlocked
+/// directory that is older than this counts as abandoned.
 const LOCKED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Makes the workers in one process take turns, so that the cleanup of one does not remove the root that another has
-/// just created.
+/// Serializes the creation and cleanup of secrets directories within this process. Without it, one worker's cleanup
+/// could remove a directory that another worker has just created.
 static ROOT_LOCK: Mutex<()> = Mutex::new(());
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct RootLocation {
     path: PathBuf,
-    /// Whether a tmpfs is mounted at this path for this worker. Otherwise, the directory above it is already in memory.
+    /// Whether the worker should mount its own tmpfs at `path`. If false, `path` is a plain directory, and its parent
+    /// must already be on tmpfs or ramfs.
     is_mount: bool,
 }
 
@@ -52,8 +55,10 @@ pub(crate) fn lock_root(node: &str) -> Result<Root, RootError> {
     lock_first_usable(&locations(node))
 }
 
-/// Erases the files of killed workers, which [`lock_root`] has skipped. Files that `node` has outside of `root` are
-/// erased even if they have records, because its agent would never find them.
+/// Erases the secrets directories of killed workers, a step that [`lock_root`] leaves out.
+///
+/// This includes directories of `node` itself other than `root`, even if they hold adoptable tasks. The node's worker
+/// looks only in `root`, so it would never adopt those tasks.
 pub(crate) fn wipe_other_roots(node: &str, root: &Root) -> Result<(), RootError> {
     let _one_at_a_time = ROOT_LOCK.lock();
     for location in locations(node) {
@@ -94,8 +99,8 @@ fn erase_and_release(root: &Root) -> Result<(), Errno> {
     root.release()
 }
 
-/// Locks the first usable location. All locations are cleaned up first, because an earlier worker may have used
-/// another one.
+/// Erases what killed workers have left in any of the `locations`, and then locks the first usable one. All locations
+/// are cleaned because an earlier worker may have chosen a different one.
 fn sweep_and_lock(locations: &[RootLocation], node: &str) -> Result<Root, RootError> {
     for location in locations {
         sweep(&location.path, node, location.is_mount);
@@ -149,7 +154,7 @@ fn check_node_id(node: &str) -> Result<(), RootError> {
     Ok(())
 }
 
-/// Creates a directory for the secrets of one worker, and locks it. Fails if it would not be in memory.
+/// Creates a directory for the secrets of one worker, and locks it. Fails if `path` is not on tmpfs or ramfs.
 pub fn root_at(path: &Path) -> Result<Root, RootError> {
     if let Some(parent) = path.parent() {
         create_directory(parent)?;
@@ -186,7 +191,7 @@ fn mount_root_at(path: &Path) -> Result<Root, RootError> {
         Err(error) => Err(RootError::io("make private", path)(error)),
     };
     if result.is_err() {
-        // Ignore the error, because another one is already reported. The next start uses a remaining mount again.
+        // Undo the mount. If that fails too, the first error is the one to report, and the next start reuses the mount.
         let _ = unmount(path, UnmountFlags::DETACH);
     }
     result
@@ -226,10 +231,10 @@ fn short_reason(error: &RootError) -> String {
 fn sweep(path: &Path, node: &str, is_mount: bool) {
     let Some(parent) = path.parent() else { return };
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else { return };
-    // All users share `/dev/shm`. There, the directories of this user's workers have the same prefix as this one.
+    // `/dev/shm` is shared by all users, so look only at entries that start like ours, with `wardroom-UID-`.
     let prefix = name.strip_suffix(node).unwrap_or(name);
-    // A directory that is empty here can be the mount point of a worker that runs in another mount namespace. The
-    // kernel would end that mount if the directory were removed.
+    // A directory that looks empty to us may be the mount point of a worker in another mount namespace. Removing the
+    // directory would unmount that worker's tmpfs, so such directories have to stay.
     let may_hide_mounts = is_mount && !is_mount_point(parent);
     for entry in entries(parent).filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)) {
         let path = entry.path();
@@ -244,8 +249,11 @@ pub(crate) fn is_abandoned(root: &Path) -> bool {
     !is_empty(root) && !record_file::has_owner(root) && Root::lock(root).is_ok()
 }
 
-/// Erases and removes a root, unless a worker has locked it or will adopt its tasks. An empty root is removed only with
-/// `may_remove_if_empty`, and only once it is too old for a worker to be about to lock it.
+/// Erases and removes the secrets directory at `path`, unless a running worker has locked it or a daemon will adopt the
+/// tasks in it.
+///
+/// An empty directory is removed only if `may_remove_if_empty` is set and it is older than `LOCKED_WITHIN`. A younger
+/// one may belong to a worker that is just starting.
 fn wipe_if_abandoned(path: &Path, may_remove_if_empty: bool) {
     let is_old = age(path).is_some_and(|age| age > LOCKED_WITHIN);
     if is_empty(path) && !(may_remove_if_empty && is_old) {

@@ -1,4 +1,4 @@
-//! Gives the files of a service a path that stays the same with every task: `<base>/SERVICE/TARGET`.
+//! Gives a service's files a stable path, `<base>/SERVICE/TARGET`, which does not change when its task is replaced.
 //!
 //! ```text
 //! <base>/web -> ..services/web/task
@@ -42,11 +42,14 @@ pub enum ServicePathError {
 #[derive(Debug)]
 pub struct ServicePaths {
     base_dir: PathBuf,
-    /// The directories of each service's tasks on this node. The service's path leads to the last one.
+    /// For each service name, the secrets directories of its tasks on this node. The service's stable path points to
+    /// the last directory in the list.
     tasks: Mutex<BTreeMap<String, Vec<PathBuf>>>,
 }
 
-/// Registers one task for the path of its service. When it is dropped, the path is pointed at another task or removed.
+/// A guard that keeps one task registered as a possible target of its service's stable path.
+///
+/// Dropping it points the path at another task of the service, or removes the path if no task is left.
 pub(crate) struct ServicePath {
     paths: Arc<ServicePaths>,
     service: String,
@@ -58,7 +61,8 @@ impl ServicePaths {
         Self { base_dir, tasks: Mutex::default() }
     }
 
-    /// The services whose paths an earlier run has left, except those that point to one of the `adopted` directories.
+    /// Lists the services whose stable path is left over from an earlier run of the worker. A path that points to one
+    /// of the `adopted` task directories is still in use, and is not listed.
     pub(crate) fn stale_services(&self, adopted: &[PathBuf]) -> Vec<String> {
         let Ok(entries) = fs::read_dir(self.base_dir.join(SERVICES)) else { return Vec::new() };
         let mut services = Vec::new();
@@ -99,7 +103,10 @@ impl ServicePaths {
         Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
 
-    /// Creates or updates the links from the path of `service` to `directory`, and sets the mode of the gate.
+    /// Points the stable path of `service` at `directory`.
+    ///
+    /// The path leads through a per-service directory, the *gate*. This also sets the gate's mode, which decides
+    /// whether other users can reach the files.
     fn link(&self, service: &str, directory: &Path) -> io::Result<()> {
         let components: Vec<_> = Path::new(service).components().collect();
         let is_single_name = matches!(components[..], [Component::Normal(_)]);
@@ -111,7 +118,8 @@ impl ServicePaths {
         create_directory(&self.base_dir.join(SERVICES), OPEN)?;
         create_directory(&gate, CLOSED)?;
 
-        // The gate closes before the link changes and opens after it, so that neither task's files are exposed.
+        // If the new files need protection, restrict the gate directory before switching the link. If they do not,
+        // relax it only afterwards. That way other users never reach files that they should not.
         let mode = gate_mode(directory);
         if mode == CLOSED {
             fs::set_permissions(&gate, Permissions::from_mode(CLOSED))?;
@@ -140,7 +148,7 @@ impl ServicePaths {
 }
 
 impl ServicePath {
-    /// Leaves the path as it is, for the next run of the worker.
+    /// Consumes this guard without touching the service's symlinks, so that they survive a restart of the worker.
     pub(crate) fn detach(self) {
         std::mem::forget(self);
     }
@@ -156,7 +164,8 @@ impl ServicePath {
         tasks.get(&self.service)?.iter().rfind(|directory| **directory != self.directory).cloned()
     }
 
-    /// Opens or closes the path for other users, after the task's files have changed.
+    /// Decides again whether other users may follow the service's path. Call this after the task's files have changed,
+    /// because the answer depends on the files' modes.
     pub(crate) fn update(&self) -> Result<(), ServicePathError> {
         let tasks = self.paths.tasks.lock();
         let current = tasks.get(&self.service).and_then(|tasks| tasks.last()).unwrap_or(&self.directory);
@@ -216,7 +225,9 @@ fn remove_empty_directories(path: &Path) -> io::Result<()> {
     fs::remove_dir(path)
 }
 
-/// The mode of the gate to `directory`. It is open only if there are files, and all of them keep other users out.
+/// Chooses the mode of the gate, the directory through which the host's programs reach the files in `directory`.
+///
+/// Other users may pass only if there are files and none of them is world-readable or world-writable.
 fn gate_mode(directory: &Path) -> u32 {
     match file_modes(directory) {
         Ok(modes) if !modes.is_empty() && modes.iter().all(|mode| mode & 0o006 == 0) => OPEN,

@@ -1,5 +1,7 @@
-//! Checks the target paths of grants, which are relative to the task's directory, or absolute in a container. The
-//! managers already refuse invalid targets. This worker checks them again, because it creates the files as root.
+//! Validates a *target*, the path at which a task sees a secret. A target is relative to the task's secrets directory
+//! or, in a container, may be absolute.
+//!
+//! The managers already refuse invalid targets. The worker checks them again, because it creates the files as root.
 //!
 //! Names that begin with `..` are reserved for the links and directories of the sets, as in Kubernetes' atomic writer.
 //!
@@ -13,7 +15,8 @@ use thiserror::Error;
 
 use super::FileAccess;
 
-/// The directory in a set for files with absolute targets.
+/// The subdirectory that holds files with an absolute target. For example, the target `/etc/key` is stored as
+/// `..absolute/etc/key`.
 pub(crate) const ABSOLUTE_DIR: &str = "..absolute";
 /// The path of the secrets directory inside a container.
 pub(crate) const CONTAINER_SECRETS_DIR: &str = "/run/secrets";

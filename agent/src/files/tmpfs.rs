@@ -1,4 +1,5 @@
-//! Writes a task's files to tmpfs as a new set, and makes it visible with one rename. The old set is erased later.
+//! Writes a task's files to tmpfs as a new *set* (a directory with all of them), and makes the set visible with one
+//! rename. The old set is erased later.
 //!
 //! Each file is created with mode 0 in a directory that is not visible yet. Owner, mode and content are set through the
 //! open handle. So the bytes never have a wrong owner or too wide a mode.
@@ -25,7 +26,7 @@ use super::{
 };
 use crate::ids::TaskId;
 
-/// The link to the visible set, and the temporary link that replaces it.
+/// The symlink to the directory whose files the task currently sees. It is switched by renaming `NEXT_LINK` over it.
 const CURRENT_LINK: &str = "..data";
 const NEXT_LINK: &str = "..data_tmp";
 /// The directory with a task's files, inside the task's own directory.
@@ -48,8 +49,10 @@ impl TmpfsFiles {
         Self { root, next_set_number: AtomicU64::new(1), owner: None }
     }
 
-    /// Sets the state directory of the daemon that owns the files. Only then do tasks get records, and other workers
-    /// leave their files alone while the daemon is down.
+    /// Sets the state directory of the daemon that owns the files, which lets tasks survive a restart of that daemon.
+    ///
+    /// With an owner, each task gets a record from which it can be adopted, and other workers do not clean up its files
+    /// while the daemon is down.
     #[must_use]
     pub fn owned_by(self, state_dir: Option<PathBuf>) -> Self {
         Self { owner: state_dir, ..self }
@@ -70,8 +73,10 @@ impl TmpfsFiles {
             .map_err(FilesError::io(format!("open the directory of task {task}")))
     }
 
-    /// Opens the task's directory, or creates it. If the new files need stricter `access`, that is applied now. Access
-    /// for everybody must wait until they have replaced the old files, which may have wider modes.
+    /// Opens the task's directory, or creates it, before new files are written.
+    ///
+    /// A restrictive `access` is applied right away. `Everybody` is left to the caller to apply later, because the old
+    /// files are still there and may be world-readable.
     fn prepare_task_dir(&self, name: &str, access: DirectoryAccess) -> rustix::io::Result<OwnedFd> {
         let Ok(task_dir) = open_beneath::directory(self.root.handle(), name) else {
             return make_directory(self.root.handle(), name, 0o700);
@@ -82,8 +87,8 @@ impl TmpfsFiles {
         Ok(task_dir)
     }
 
-    /// Returns the name for a new set. Names that exist are skipped, because an adopted task has sets that an earlier
-    /// run has numbered.
+    /// Returns a name for a new set directory that does not exist in `secrets` yet. The counter starts again with each
+    /// run of the worker, so an adopted task may already have a set with the next number.
     fn unused_set_name(&self, secrets: &OwnedFd) -> SetName {
         loop {
             let name = format!("{SET_PREFIX}{}", self.next_set_number.fetch_add(1, Ordering::Relaxed));
@@ -105,12 +110,12 @@ impl TmpfsFiles {
     }
 }
 
-/// Who besides the worker's user may enter the directory of a task. Its path is no protection, because everyone who can
-/// view the cluster knows it.
+/// Who, besides the worker's user, may enter a task's directory. Relying on an obscure path would not work, because
+/// everyone who can view the cluster knows the path.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DirectoryAccess {
     Nobody,
-    /// The members of the group that all files have.
+    /// The members of this group, which is the group of all of the task's files.
     Group(u32),
     /// Every user, because the modes of the files themselves keep other users out.
     Everybody,
@@ -299,7 +304,8 @@ fn write_files(
     Ok(())
 }
 
-/// Links `target` to its file in `home_set`. The link is relative, because tasks see the directory at different paths.
+/// Creates `target` in the new set as a symlink to the unchanged file in the earlier set `home_set`. The link is
+/// relative, because the directory has a different path inside a task than on the host.
 fn link_to_earlier_set(set_dir: &OwnedFd, target: &Target, home_set: &SetName) -> rustix::io::Result<()> {
     let mut path_to_secrets = String::from("../");
     for directory in target.directories() {
@@ -383,7 +389,7 @@ fn link_var_run_name(secrets: &OwnedFd, set: &SetName, name: &str) -> rustix::io
     symlinkat(format!("{ABSOLUTE_DIR}{VAR_RUN_SECRETS}/{name}"), set_dir, name)
 }
 
-/// Removes the visible names that the current set does not contain.
+/// Removes the top-level symlinks in `secrets` that belong to files which the task no longer has.
 fn remove_stale_links(secrets: &OwnedFd) -> rustix::io::Result<()> {
     let current_names = names_in_visible_set(secrets)?;
     for (name, kind) in open_beneath::entries(secrets)? {

@@ -1,5 +1,7 @@
-//! Recognizes withdrawn secret values in a task's output, which a program may print long after their erasure. Only the
-//! length and a fingerprint of each value are kept. A fingerprint is a rolling hash (Rabin-Karp) with a random key.
+//! Recognizes former secret values in a task's output, without keeping those values in memory.
+//!
+//! A program may print a value long after the worker has erased it. So we keep the length and a fingerprint of each
+//! value. A fingerprint is a rolling hash (Rabin-Karp) with a random key.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,17 +18,17 @@ pub(super) struct Fingerprints {
     /// The base of the rolling hash. It is 0 until it is chosen at random for the first value.
     key: u64,
     by_length: BTreeMap<usize, SameLength>,
-    /// The length and the fingerprint of each text, the oldest first.
+    /// The length and fingerprint of each remembered secret string, oldest first, so that the oldest can be evicted.
     history: VecDeque<(usize, u64)>,
-    /// Whether any of the texts has contained a space.
+    /// Whether any remembered secret string contains a space. If so, a secret can span several words of a line.
     pub(super) has_spaces: bool,
 }
 
-/// The fingerprints of all texts of one length.
+/// The fingerprints of all remembered secret strings that have the same length.
 #[derive(Clone)]
 struct SameLength {
-    /// The factor by which the hash has multiplied the first byte of such a text. It is stored because computing it
-    /// takes as many steps as the text has bytes.
+    /// The weight of the first byte in the rolling hash, `key` to the power of `length - 1`. It is needed each time the
+    /// search window moves on by a byte, so it is computed once.
     first_byte_factor: u64,
     fingerprints: BTreeSet<u64>,
 }
@@ -53,7 +55,7 @@ impl Fingerprints {
         self.history.is_empty()
     }
 
-    /// Saves these fingerprints together with those of `texts`, without any limit on their number.
+    /// Returns these fingerprints plus those of `texts` in serializable form. `FINGERPRINTS_MAX` does not apply here.
     pub(super) fn save_with(&self, texts: &[SecretBytes]) -> SavedFingerprints {
         let mut combined = self.clone();
         combined.add(texts);
@@ -68,6 +70,7 @@ impl Fingerprints {
         fingerprints
     }
 
+    /// Adds the fingerprints of `texts`. The first call also chooses the random key of the hash.
     fn add(&mut self, texts: &[SecretBytes]) {
         if self.key == 0 {
             self.key = OsRandom.next_u64() % (MODULUS - 256) + 256;

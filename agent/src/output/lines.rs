@@ -15,16 +15,17 @@ use super::{Log, Stream};
 const READ_BYTES: usize = 8 * 1024;
 /// How long to wait after the end of a workload for output of processes that outlive it.
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How much of the end of an output is kept to explain an error.
+/// How many bytes from the end of a failed command's output are kept for the error message.
 const END_BYTES: usize = 4096;
 
 pub(super) const LINE_BYTES_MAX: usize = 16 * 1024;
-/// The length at which an unfinished line is split. It is larger than [`LINE_BYTES_MAX`], so that a secret value that
-/// begins just before the split is complete, and can be masked.
+/// How much of an unfinished line is buffered before its first [`LINE_BYTES_MAX`] bytes are written to the log.
+///
+/// The extra bytes are lookahead. Without them, a secret that straddles the cut would not be recognized and masked.
 const WINDOW_BYTES: usize = LINE_BYTES_MAX + PIECE_BYTES;
 
-/// Reads a process's output into its task's log until the last writer has closed the stream. It never makes the process
-/// wait.
+/// Copies a process's stdout or stderr into the task's log, until the pipe is closed. The pipe is read continuously, so
+/// the process does not block on a full one.
 pub(crate) async fn drain(mut source: impl AsyncRead + Unpin, log: Arc<Log>, stream: Stream) {
     let mut lines = Lines::default();
     loop {
@@ -85,8 +86,10 @@ pub async fn read_tail(source: Option<impl AsyncRead + Unpin>) -> SecretBytes {
     }
 }
 
-/// Splits one stream into lines. Each line is passed to a function `write`, which returns how many bytes it has stored.
-/// The rest of a long line is passed to it again.
+/// Splits one output stream into lines, and passes each line to a `write` callback.
+///
+/// The callback returns how many bytes it has stored. If that is less than the whole line, it is called again with the
+/// rest.
 #[derive(Default)]
 pub(crate) struct Lines {
     /// The part of the current line that has not been written yet.

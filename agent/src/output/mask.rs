@@ -16,28 +16,30 @@ use crate::values::Value;
 
 /// The text that replaces a value. It is the same for every value, so that it does not reveal the length.
 const BULLETS: &str = "•••••";
-/// Shorter values are not masked, because they occur by chance, and a mask would reveal where.
+/// Values shorter than this are not masked. Such a short string also occurs in ordinary output, where masking it would
+/// let readers guess the value.
 const VALUE_BYTES_MIN: usize = 5;
-/// Shorter lines of a multi-line value are not masked, because they are often generic.
+/// In a multi-line value, lines shorter than this are not masked. They tend to be generic, like `}` in JSON.
 const VALUE_LINE_BYTES_MIN: usize = 8;
-/// Longer values are searched for in pieces of this size, so that a part of a value is found, too.
+/// A value longer than this is cut into pieces of this size, and each piece is searched for separately. That way it is
+/// masked even if a program prints only part of it.
 pub(super) const PIECE_BYTES: usize = 1024;
-/// Larger values are searched for in plain text only.
+/// The largest value whose base64 and hex encodings are masked too. A larger value is only masked in plain text.
 const ENCODED_BYTES_MAX: usize = 16 * 1024;
-/// The maximum length of an output excerpt in a report.
+/// The maximum number of characters of a command's output that are quoted in an error message.
 const EXCERPT_CHARS_MAX: usize = 300;
 
-/// Searches text for the current values.
+/// Finds the task's current secret values in a line of output.
 enum Searcher {
     Automaton(AhoCorasick),
-    /// The values need more states than the search library supports.
+    /// The Aho-Corasick automaton could not be built, because the values are too large. Whole lines are then masked.
     TooLarge,
 }
 
 #[derive(Default)]
 pub(super) struct Mask {
     pub(super) values: BTreeMap<VersionId, Arc<Value>>,
-    /// Built for the first line after each change of the `values`.
+    /// The searcher for `values`. It is reset when they change, and rebuilt when the next line needs it.
     searcher: Option<Searcher>,
     /// The fingerprints of the values that the task had earlier.
     former: Fingerprints,
@@ -55,8 +57,8 @@ impl Mask {
         self.searcher = None;
     }
 
-    /// Saves the fingerprints of all values. That includes the current ones, because the next run of the worker may
-    /// never receive them.
+    /// Returns fingerprints (hashes) of all current and former values, so that masking can continue after a restart of
+    /// the worker. The current values are included because the restarted worker may never receive them again.
     pub(super) fn save(&self) -> SavedFingerprints {
         self.former.save_with(&all_search_patterns(&self.values))
     }
@@ -79,8 +81,10 @@ impl Mask {
         self.hide_before(line, end.min(line.len()))
     }
 
-    /// Like [`Self::hide_line`], for a line whose beginning may be missing. It may begin with the end of a value, which
-    /// no search finds. So its first word is masked too, or the whole line if any value contains a space.
+    /// Like [`Self::hide_line`], but for a line whose beginning may have been missed.
+    ///
+    /// Such a line could start with the tail of a secret, which the search would not recognize. So the first word is
+    /// always masked, or the whole line if any secret contains a space.
     pub(super) fn hide_partial_line(&mut self, line: &[u8]) -> (SecretBytes, usize) {
         let (masked, length) = self.hide_line(line);
         if self.values.is_empty() && self.former.is_empty() {
@@ -102,7 +106,7 @@ impl Mask {
         let mut position = 0;
         for (start, end) in self.find_values(line).into_iter().take_while(|(start, _)| *start < limit) {
             masked.extend_from_slice(&line[position..start]);
-            // Adjacent pieces of one value are masked once.
+            // A long value matches as several adjacent pieces. Write the bullets only once for all of them.
             let continues_previous_value = position > 0 && start == position;
             if !continues_previous_value {
                 masked.extend_from_slice(BULLETS.as_bytes());
@@ -191,7 +195,7 @@ fn search_patterns(value: &[u8]) -> Vec<SecretBytes> {
 fn push_in_pieces(text: &[u8], patterns: &mut Vec<SecretBytes>) {
     let mut remainder = text;
     while remainder.len() > PIECE_BYTES {
-        // The last piece must be long enough that it does not occur by chance.
+        // Cut earlier if the last piece would be very short. A short piece would also match ordinary output.
         let would_leave_short_piece = remainder.len() - PIECE_BYTES < VALUE_LINE_BYTES_MIN;
         let length = if would_leave_short_piece { PIECE_BYTES / 2 } else { PIECE_BYTES };
         patterns.push(SecretBytes::new(remainder[..length].to_vec()));

@@ -34,7 +34,7 @@ use self::ring::Ring;
 use crate::ids::{TaskId, VersionId};
 use crate::values::Value;
 
-/// The limits for the output of ended tasks: in bytes for one service, and in bytes and tasks for the whole worker.
+/// Limits on the logs that are kept for tasks that have ended: bytes per service, bytes in total, and number of tasks.
 const ENDED_SERVICE_BYTES_MAX: usize = 1024 * 1024;
 const ENDED_BYTES_MAX: usize = 16 * 1024 * 1024;
 const ENDED_TASKS_MAX: usize = 1000;
@@ -55,7 +55,8 @@ pub(crate) fn masked_excerpt(output: &[u8], values: impl Iterator<Item = Arc<Val
 /// The masked output of one task.
 #[derive(Default)]
 pub struct Log {
-    /// Readers are woken by new lines and by the end of the log. Other changes return `false` from `send_if_modified`.
+    /// The log's content. It is in a watch channel so that readers wake up for new lines and for the end of the log.
+    /// Changes that readers do not care about return `false` from `send_if_modified`.
     state: watch::Sender<LogState>,
 }
 
@@ -74,8 +75,10 @@ pub(crate) struct Ending {
 }
 
 impl Log {
-    /// Sets the values to mask. Earlier values are still masked, but only their fingerprints are kept. Has no effect
-    /// after the end of the log.
+    /// Replaces the secret values that are masked in new lines.
+    ///
+    /// Values that are no longer listed are still masked, but the log keeps only a hash of them. Does nothing once the
+    /// log has ended.
     pub(crate) fn set_masked_values(&self, values: BTreeMap<VersionId, Arc<Value>>) {
         self.state.send_if_modified(|state| {
             if state.ending.is_none() {
@@ -119,7 +122,8 @@ impl Log {
         let at_ms = SystemClock.now_ms();
         let mut consumed = text.len();
         self.state.send_if_modified(|state| {
-            // An ended log can no longer mask values, so it drops the output of a process that outlives its task.
+            // Once the log has ended, it has dropped the secret values and cannot mask them. So discard any output that
+            // still comes, for example from a child process that outlives the task.
             if state.ending.is_some() {
                 return false;
             }
@@ -131,7 +135,8 @@ impl Log {
         consumed
     }
 
-    /// Returns the end of a check's or hook's output as one masked line, for use in a report.
+    /// Masks the secrets in the output of a health check or reload hook, and returns the end of that output as a single
+    /// line for an error message. Nothing is added to the log.
     pub(crate) fn excerpt(&self, output: &[u8]) -> String {
         let mut excerpt = String::new();
         self.state.send_if_modified(|state| {
@@ -181,14 +186,15 @@ impl Log {
     }
 }
 
-/// The logs of all tasks. Those of ended tasks are in the order in which the tasks ended.
+/// The logs of all tasks of this worker. A log moves to the end of the list when its task ends, so the logs of ended
+/// tasks are sorted from oldest to newest.
 #[derive(Default)]
 pub(crate) struct Logs(Mutex<Vec<TaskLog>>);
 
 struct TaskLog {
     task: TaskId,
     log: Arc<Log>,
-    /// The id of the task's service. It is set when the task ends.
+    /// `None` while the task runs, and the id of the task's service once it has ended.
     ended_service: Option<String>,
 }
 
@@ -201,7 +207,8 @@ impl Logs {
         log
     }
 
-    /// Ends a log, which stays available. If the logs of ended tasks exceed their limits, the oldest lose their lines.
+    /// Marks a task's log as ended. It can still be read, but the logs of ended tasks have size limits, so this may
+    /// drop lines or whole logs of tasks that ended earlier.
     pub(crate) fn end(&self, log: &Arc<Log>, service: &str, summary: &str) {
         log.end(summary);
         let mut entries = self.0.lock();

@@ -37,7 +37,7 @@ pub(crate) struct Chunk {
     pub(crate) lines: Vec<Line>,
     /// The number of the next line to read.
     pub(crate) next_line: u64,
-    /// Whether lines before these were dropped before the reader has received them.
+    /// Whether the reader has missed lines, because they were dropped from the buffer before it asked for them.
     pub(crate) has_gap: bool,
 }
 

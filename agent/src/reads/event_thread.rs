@@ -1,4 +1,4 @@
-//! Runs the thread that receives the kernel's events about a worker's files.
+//! Runs the thread that receives fanotify or inotify events when a process opens one of the worker's secret files.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,11 +17,13 @@ use super::watched_files::{FileId, Opening, Report, WatchedFiles};
 use super::{Opener, Readers, Reading, ReadingCallback};
 use crate::ids::ReceiptKey;
 
-/// The pause after events that only repeat earlier ones. The kernel merges those that arrive meanwhile, so a program
-/// that reads its files constantly causes little load.
+/// How long the thread sleeps after a batch of events that told it nothing new.
+///
+/// The kernel merges identical events that queue up meanwhile. So a program that reads its secrets in a tight loop does
+/// not keep this thread busy.
 const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
 
-/// The watch on a worker's files. Its thread ends when this is dropped.
+/// A handle to the thread that watches for reads of the worker's secret files. Dropping it stops the thread.
 pub(crate) struct EventThread {
     shared: Arc<Shared>,
 }
@@ -38,7 +40,8 @@ struct Shared {
 /// What other threads have asked the event thread to do.
 #[derive(Default)]
 struct Requests {
-    /// The health checks and `exec` sessions that have ended, each with the readers of its task.
+    /// The health checks and `exec` sessions that have ended, by name. The thread removes each name from the `Readers`
+    /// that it is paired with.
     ended_sessions: Vec<(Arc<Readers>, String)>,
     stop: bool,
 }
@@ -60,11 +63,13 @@ impl EventThread {
         Ok(Self { shared })
     }
 
-    /// Watches a file, and reports the `initial` reading for each of its `keys`. If the file cannot be watched, nothing
-    /// is reported, which tells the managers that its readers are unknown.
+    /// Starts watching a file for reads, and reports the status `initial` for each of the `keys`.
+    ///
+    /// If the file cannot be watched, nothing is reported. The managers take that to mean that its readers are unknown.
     pub(super) fn watch(&self, file: BorrowedFd<'_>, keys: Vec<ReceiptKey>, readers: &Arc<Readers>, initial: Reading) {
         let tracker = &self.shared.tracker;
-        // Keep the lock until the file is registered, so that events about it wait for that.
+        // Hold the lock until the file is in `files`. Otherwise the event thread could get an event for a file that it
+        // does not know yet, and would ignore it.
         let mut files = tracker.files.lock();
         match self.shared.events.watch(file) {
             Ok(id) => {
@@ -77,14 +82,16 @@ impl EventThread {
         }
     }
 
-    /// Counts `file` as read by the task's program, although this process has opened it.
+    /// Records that the task's program has read `file`, although it was this process that opened it on the program's
+    /// behalf.
     pub(super) fn opened_for_program(&self, file: BorrowedFd<'_>) {
-        // Inotify needs no help, because it reports this process like any other.
+        // Only our fanotify code ignores opens by this process. With inotify, the open is counted like any other.
         if let Events::Fanotify(_) = &self.shared.events
             && let Ok(id) = inode_id(file)
         {
             self.shared.tracker.handle_opening(id, Opener::Program, ProcFs::find(std::process::id()));
-            // The thread may have a new process to wait for.
+            // The version may now count as read only once some other process exits. Wake the thread, so that it watches
+            // for that exit.
             self.shared.wake_thread();
         }
     }
@@ -95,7 +102,7 @@ impl EventThread {
 
     pub(super) fn restore(&self, task: &str, saved: BTreeMap<String, SavedReads>) {
         self.shared.tracker.files.lock().restore(task, saved);
-        // The thread may have new processes to wait for.
+        // The restored state may name processes whose exit matters. Wake the thread, so that it watches them.
         self.shared.wake_thread();
     }
 
@@ -107,7 +114,8 @@ impl EventThread {
         self.shared.tracker.files.lock().forget_task(task);
     }
 
-    /// Asks the thread to remove the session `name` from `readers`, after it has handled all queued events.
+    /// Asks the thread to mark the health check or `exec` session `name` as ended. The thread first handles the queued
+    /// events, because they may stem from that session.
     pub(super) fn end_session(&self, readers: &Arc<Readers>, name: &str) {
         self.shared.requests.lock().ended_sessions.push((Arc::clone(readers), name.to_owned()));
         self.shared.wake_thread();
@@ -133,7 +141,8 @@ impl Shared {
         std::mem::take(&mut *self.requests.lock())
     }
 
-    /// The thread's main loop, which handles events, requests and the exits of awaited processes.
+    /// The thread's main loop. Handles file events, requests from other threads, and exits of processes that still had
+    /// an old secret version. Returns when asked to stop, or after an error.
     fn run(&self) {
         if let Events::Fanotify(_) = self.events {
             raise_thread_priority();
@@ -147,8 +156,8 @@ impl Shared {
                 continue;
             }
 
-            // Take the requests before reading the events. All events of an ended session are then in the queue, so the
-            // session can be removed once the queue has been read.
+            // Take the requests first, and read the file events second. Any session that the requests list as ended has
+            // then queued all its events, so it is safe to remove after the read.
             let requests = match self.wait_for_work(&exits) {
                 Ok(requests) => requests,
                 Err(error) => return self.give_up(error),
@@ -178,7 +187,8 @@ impl Shared {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error),
         }
-        // Without a wake-up, go straight to the events, because their readers may exit at any moment.
+        // Read the requests only if we were woken for them. File events are urgent: the process that opened the file
+        // may exit before we have identified it.
         let was_woken = !poll_fds[1].revents().is_empty();
         Ok(if was_woken { self.take_requests() } else { Requests::default() })
     }
@@ -194,7 +204,7 @@ impl Shared {
     }
 }
 
-/// Applies events to the watched files, and reports the results. Both the thread and the tasks use it.
+/// Turns file events into reports of which secrets have been read. The event thread and the tasks share it.
 pub(super) struct Tracker {
     files: Mutex<WatchedFiles>,
     processes: ProcFs,
@@ -206,10 +216,12 @@ impl Tracker {
         self.files.lock().readers(id)
     }
 
-    /// Handles the opening of a file. `reader` is `None` if the process is unknown or has exited. Returns `false` if
-    /// the opening only repeats an earlier one.
+    /// Records that a process has opened a watched file, and reports any version that now counts as read.
+    ///
+    /// `reader` is `None` if the process is unknown or has exited. Returns `false` if the event told us nothing new.
     pub(super) fn handle_opening(&self, id: FileId, opener: Opener, reader: Option<Process>) -> bool {
-        // Listing all processes is slow, so fill their cache before taking the lock for which deliveries wait.
+        // `handle_opening` may need the list of all processes, which is slow to build. Load it into the cache now,
+        // without holding the `files` lock, because writing a new secret file needs that lock too.
         if self.files.lock().needs_search(id) {
             self.processes.all();
         }
@@ -222,14 +234,16 @@ impl Tracker {
     fn handle_exits(&self, exited: &[Process]) {
         for process in exited {
             self.processes.forget(*process);
-            // Fill the cache of processes before taking the lock for which deliveries wait.
+            // Load the slow process list into its cache before locking `files`, so that we do not hold up the writing
+            // of new secret files.
             self.processes.all();
             let reports = self.files.lock().handle_exit(*process, Instant::now(), &self.processes);
             self.report(reports);
         }
     }
 
-    /// Reports all watched files as unknown after lost events, because each of them may have been read.
+    /// Reports the read status of all watched files as unknown. Called when events were lost, so that any file may have
+    /// been read without our noticing.
     pub(super) fn handle_lost_events(&self) {
         let keys = self.files.lock().handle_lost_events();
         self.report(keys.into_iter().map(|key| (key, Reading::Unknown)));

@@ -1,9 +1,9 @@
 //! Learns from the kernel that a file was opened. Fanotify tells which process did it, and through which mount, but
 //! needs root. Inotify tells neither.
 //!
-//! With inotify, the watched events are reads, and closes of files that were not open for writing. The latter cover
-//! programs that map a file into memory, which causes no read event. This worker writes and erases files without
-//! causing either event.
+//! With inotify, we watch for two events: a read, and the close of a file that was not open for writing. The close
+//! event catches programs that map a file into memory, which causes no read event. The worker itself writes and erases
+//! files without causing either event.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -26,7 +26,8 @@ use super::processes::{ProcFs, opener_in_container};
 use super::watched_files::FileId;
 use super::{Opener, Readers};
 
-/// The flags of the mount through which a task's program reads its files. The shim sets `NODIRATIME` only as a mark.
+/// The mount flags by which we recognize that a file was opened by a task's program, and not by a health check. The
+/// shim sets `NODIRATIME` on the program's secrets mount just for this purpose.
 const PROGRAM_MOUNT_FLAGS: StatVfsMountFlags = StatVfsMountFlags::RDONLY.union(StatVfsMountFlags::NODIRATIME);
 /// The size of the buffer for inotify, which holds a thousand events without file names.
 const BUFFER_BYTES: usize = 16 * 1024;
@@ -34,7 +35,8 @@ const BUFFER_BYTES: usize = 16 * 1024;
 /// The result of reading the kernel's queue of events.
 pub(super) enum QueueState {
     Drained,
-    /// Events have only repeated earlier ones, so the caller should pause before it reads again.
+    /// The events told us nothing new, as happens when a program reads its files in a loop. The caller should pause
+    /// before it reads more events.
     Repeating,
 }
 
@@ -45,8 +47,10 @@ pub(super) enum Events {
 }
 
 impl Events {
-    /// Uses fanotify if the worker is root and the kernel allows it, and inotify otherwise. Only the tasks of root have
-    /// the mounts by which fanotify can tell readers apart.
+    /// Uses fanotify if the worker is root and the kernel allows it, and inotify otherwise.
+    ///
+    /// Fanotify would not help without root: we identify readers by their mount, and only root can give each task its
+    /// own mount.
     pub(super) fn open() -> io::Result<Self> {
         if geteuid().is_root() {
             match Self::fanotify() {
@@ -78,7 +82,8 @@ impl Events {
 
     /// Starts watching `file`, and returns the id by which events refer to it.
     pub(super) fn watch(&self, file: BorrowedFd<'_>) -> Result<FileId, Errno> {
-        // The file is marked by its path, because the handle of an adopted file is not open for reading or writing.
+        // Refer to the file by its `/proc` path. The descriptor may be an `O_PATH` handle, which `fanotify_mark` does
+        // not accept directly.
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         match self {
             Self::Fanotify(fanotify) => {

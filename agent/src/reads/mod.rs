@@ -47,7 +47,7 @@ pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
 use crate::ids::{ReceiptKey, TaskId};
 
-/// Whether the task's program has read one file.
+/// Whether a task's program has read a given secret file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {
     /// The file is watched, and the task's program has not read it.
@@ -64,7 +64,7 @@ pub enum Watcher {
     #[default]
     Disabled,
     Kernel,
-    /// For simulated workers, whose programs read every version at once.
+    /// For simulated workers in tests. Every file is reported as read as soon as it is written.
     Simulated,
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn check_fanotify() -> Result<(), Errno> {
 /// Receives each new [`Reading`] of a file. It is called from any thread, and must not block.
 pub(crate) type ReadingCallback = Arc<dyn Fn(ReceiptKey, Reading) + Send + Sync>;
 
-/// The watch on all files of one worker. It ends when the last handle to it is dropped.
+/// Detects reads of the secret files of all tasks of one worker. Detection stops when this is dropped.
 #[derive(Default)]
 pub(crate) enum Reads {
     #[default]
@@ -89,7 +89,8 @@ pub(crate) enum Reads {
 }
 
 impl Reads {
-    /// Starts the watch. If the kernel does not allow it, nothing is reported.
+    /// Starts detecting reads, and passes each result to `callback`. If the kernel refuses, this logs a warning and
+    /// returns `Disabled`.
     pub(crate) fn start(watcher: Watcher, callback: ReadingCallback) -> Arc<Self> {
         Arc::new(match watcher {
             Watcher::Disabled => Self::Disabled,
@@ -119,8 +120,10 @@ impl TaskReads {
         Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers }
     }
 
-    /// Starts watching `file`, which is not visible yet. If it is a template, a read also counts for each of the
-    /// `inputs` that it has inserted. Simulated files have no `handle`.
+    /// Starts watching a newly written file for reads, before the task can see it.
+    ///
+    /// For an expanded template, `inputs` are the secrets that it contains, and reading the template counts as reading
+    /// each of them. `handle` is `None` for simulated files.
     pub(crate) fn watch_new_file(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>) {
         self.watch(file, inputs, handle, Reading::Watched);
     }
@@ -135,7 +138,8 @@ impl TaskReads {
         self.watch(file, inputs, handle, Reading::Unknown);
     }
 
-    /// Returns which processes have read which versions, by target, for the task's record.
+    /// Returns, for each file path, which processes have read which versions. This is saved so that the information
+    /// survives a restart of the worker.
     pub(crate) fn save(&self) -> BTreeMap<String, SavedReads> {
         self.event_thread().map(|thread| thread.save(&self.task)).unwrap_or_default()
     }
@@ -151,9 +155,10 @@ impl TaskReads {
         self.readers.new_reader.notified().await;
     }
 
-    /// Starts watching a file and its insertions, and reports the `initial` reading for each.
+    /// Starts watching a file, and reports the status `initial` for the file and, if it is a template, for each secret
+    /// in `inputs` that it contains.
     fn watch(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>, initial: Reading) {
-        // The programs of a swarm task run in a Docker Swarm, and never read these files.
+        // A swarm task only copies its secrets into a Docker Swarm. No program reads the local files.
         if self.readers.executor == ExecutorKind::Swarm {
             return;
         }
@@ -170,8 +175,10 @@ impl TaskReads {
         }
     }
 
-    /// Counts `file` as read by the task's program, although this process has opened it. A runner does that to set a
-    /// variable for the program. Otherwise, the worker's own reads do not count.
+    /// Records that the task's program has read `file`, although it was this process that opened it.
+    ///
+    /// The worker's own reads normally do not count. `wardroom run` calls this when it reads a secret to put it into
+    /// the program's environment.
     pub fn opened_for_program(&self, file: BorrowedFd<'_>) {
         if let Some(thread) = self.event_thread() {
             thread.opened_for_program(file);
@@ -197,7 +204,8 @@ impl TaskReads {
         }
     }
 
-    /// Notes that a health check or `exec` starts. It counts as ended when the returned session is dropped.
+    /// Notes that a health check or `exec` session has started, so that its reads are not attributed to the task's
+    /// program. Drop the returned guard when the session ends.
     pub(crate) fn begin_session(self: &Arc<Self>, name: &str) -> Session {
         self.readers.sessions.lock().insert(name.to_owned());
         Session { task_reads: Arc::clone(self), name: name.to_owned() }
@@ -220,7 +228,7 @@ impl TaskReads {
     }
 }
 
-/// A health check or an `exec` that is running.
+/// A guard that marks a health check or `exec` session as running until it is dropped.
 pub(crate) struct Session {
     task_reads: Arc<TaskReads>,
     name: String,

@@ -21,8 +21,10 @@ pub(super) struct Process {
 /// A time since the start of the machine, in hundredths of a second.
 pub(super) type Ticks = u64;
 
-/// The longest expected time between the opening of a file and the event about it. Programs often fork right after they
-/// have read a file, so a parent's read that is noticed within this time after a fork counts as before the fork.
+/// The longest delay that we expect between a process opening a file and our seeing the event.
+///
+/// Programs often read a secret and fork right away, so we may see the read only after the fork. If we see it within
+/// this time, we assume that the read came first and that the child has inherited the value.
 pub(super) const DELAY: Ticks = 5;
 
 /// The relevant fields of `/proc/PID/stat`.
@@ -30,7 +32,8 @@ pub(super) const DELAY: Ticks = 5;
 pub(super) struct ProcessStat {
     pub(super) parent: u32,
     pub(super) started: Ticks,
-    /// Whether the process still runs its parent's program, with a copy of the parent's memory.
+    /// Whether the process has forked without calling `exec` since. It then has a copy of its parent's memory,
+    /// including any secrets.
     pub(super) is_forked: bool,
 }
 
@@ -44,7 +47,7 @@ pub(super) trait ProcessTable {
     /// Whether the secrets directory of `task` is mounted for the process.
     fn sees_files_of(&self, pid: u32, task: &str) -> bool;
 
-    /// Whether the process is the first one of a container, which adopts the children of ended processes.
+    /// Whether the process is PID 1 of a container. Such a process becomes the parent of all orphans in the container.
     fn is_first_of_container(&self, pid: u32) -> bool;
 }
 
@@ -57,7 +60,7 @@ pub(super) struct ProcFs(Mutex<ProcessCache>);
 struct ProcessCache {
     valid_until: Ticks,
     processes: Arc<BTreeMap<u32, ProcessStat>>,
-    /// The tasks whose secrets directories each process sees. It is filled on demand.
+    /// For each process id, the ids of the tasks whose secrets directory is mounted for that process. Filled on demand.
     visible_tasks: HashMap<u32, Vec<String>>,
 }
 
@@ -81,9 +84,9 @@ impl ProcFs {
 impl ProcessTable for ProcFs {
     fn now(&self) -> Ticks {
         let uptime = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
-        // The seconds have two decimals, so without the point they are ticks.
+        // `/proc/uptime` gives seconds with two decimals, such as `12.34`. Removing the point yields ticks, 1234.
         let seconds = uptime.split_whitespace().next().unwrap_or_default();
-        // If the time cannot be read, every process counts as started earlier.
+        // If that fails, use the maximum, so that every process counts as having started before now.
         seconds.replace('.', "").parse().unwrap_or(Ticks::MAX)
     }
 
@@ -138,7 +141,8 @@ fn read_stat(pid: u32) -> Option<ProcessStat> {
 fn parse_stat(stat: &str) -> Option<ProcessStat> {
     /// The kernel's flag for a process that has not called `exec` since it was forked; `ps` shows it as well.
     const FORKED: u32 = 0x40;
-    // The name of the program, in parentheses, may contain any character, so the fields are counted from its end.
+    // The program's name comes in parentheses and may itself contain spaces or `)`. So count the fields from the last
+    // `)`.
     let (_, after_name) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = after_name.split_whitespace().collect();
     let [state, parent, _, _, _, _, flags, ..] = fields[..] else { return None };
@@ -156,12 +160,13 @@ fn parse_stat(stat: &str) -> Option<ProcessStat> {
     })
 }
 
-/// A handle for each watched process, which becomes readable when that process exits.
+/// Watches processes for their exit. It holds a pidfd for each, which becomes readable when the process exits.
 #[derive(Default)]
 pub(super) struct ExitWatcher(BTreeMap<Process, OwnedFd>);
 
 impl ExitWatcher {
-    /// Watches exactly these processes from now on. Returns the new ones among them that have exited already.
+    /// Replaces the set of watched processes. Returns the processes that could not be added because they have already
+    /// exited.
     pub(super) fn watch(&mut self, processes: &BTreeSet<Process>) -> Vec<Process> {
         self.0.retain(|process, _| processes.contains(process));
         let mut exited = Vec::new();
@@ -235,7 +240,8 @@ fn walk_ancestors(mut pid: u32, first_process: u32, status_of: impl Fn(u32) -> O
             return Opener::Program;
         }
         let Some(status) = status else {
-            // This process has just exited. If it was a parent, its child has a new one, so read the child again.
+            // The process has just exited. If we came here from its child, the child now has a new parent, so go back
+            // and read the child's status again.
             let Some(orphan) = child.take() else { return Opener::Unsure };
             pid = orphan;
             continue;
@@ -245,8 +251,9 @@ fn walk_ancestors(mut pid: u32, first_process: u32, status_of: impl Fn(u32) -> O
             return Opener::Program;
         }
         if status.container_pid.is_none() {
-            // The ancestors of an `exec` lead out of the container, to the engine. If the container shares the host's
-            // process ids, so do those of a daemon of the program, and the two cannot be told apart.
+            // We have left the container's pid namespace without meeting its first process. If the container has a
+            // namespace of its own, the reader was started from outside, as by `docker exec`. If it shares the host's,
+            // the reader could also be a daemon that the program forked, so we cannot tell.
             let has_own_pids =
                 first_process > 0 && status_of(first_process).is_some_and(|first| first.container_pid.is_some());
             if has_own_pids {

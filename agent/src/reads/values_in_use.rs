@@ -1,4 +1,4 @@
-//! Decides whether any process of a task still has another version of a file in memory than the current one.
+//! Decides whether any process of a task still has an outdated version of a secret in its memory.
 //!
 //! A process has the version that it has read last. A forked process has the version that its parent had at the time of
 //! the fork, until it reads the file itself or runs another program. If that parent has ended, the version that any
@@ -16,24 +16,25 @@ pub(super) type Version = (String, u32);
 /// The versions that were read, each with the time of the read, the oldest first.
 type ReadHistory = Vec<(Version, Ticks)>;
 
-/// The number of recorded processes above which those that have exited are removed.
+/// How many processes `TargetReads::by_process` may hold before we start to remove those that have exited.
 const PROCESSES_MAX: usize = 256;
 
-/// What the processes of one task have read at one target.
+/// Tracks which versions of one secret file (one *target* path) the processes of a task have read.
 #[derive(Debug, Default)]
 pub(super) struct TargetReads {
-    /// The version that is at the target now.
+    /// The secret version that the file contains now.
     current: Version,
     /// Whether the current version counts as read: a process has read it, and no process has another version.
     is_read: bool,
-    /// A process that still has another version, although the current one has been read.
+    /// A process that still has an outdated version, although some other process has read the current one. The current
+    /// version does not count as read until this process reads it too, or exits.
     waits_for: Option<Process>,
     by_process: BTreeMap<Process, ReadHistory>,
     /// The reads of all processes together. Consecutive reads of the same version are listed once.
     by_any: ReadHistory,
     /// The size of `by_process` above which exited processes are removed the next time.
     prune_above: usize,
-    /// Whether a process may have read a version unnoticed.
+    /// Whether file events were lost, so that a process may have read a version without our noticing.
     pub(super) is_incomplete: bool,
 }
 
@@ -58,15 +59,20 @@ impl TargetReads {
         }
     }
 
-    /// Restores the saved reads. The current version does not count as read yet, so that it is reported again, because
-    /// the report of the earlier run may not have arrived.
+    /// Restores the state that an earlier run of the worker has saved.
+    ///
+    /// `is_read` starts out false. The earlier run's report may never have reached the managers, so the next read must
+    /// be reported again.
     pub(super) fn restore(saved: SavedReads) -> Self {
         let SavedReads { present: current, waits_for, by_process, by_any, is_incomplete } = saved;
         let by_process = by_process.into_iter().collect();
         Self { current, waits_for, by_process, by_any, is_incomplete, is_read: false, prune_above: 0 }
     }
 
-    /// Sets the version at the target. Returns the previous version if only some of the processes have read it.
+    /// Records that the file now contains `version`.
+    ///
+    /// Returns the previous version if some processes had read it while others still had an older one. Such a version
+    /// is in use, but was never reported as read.
     pub(super) fn set_current(&mut self, version: Version) -> Option<Version> {
         if version == self.current {
             return None;
@@ -119,7 +125,8 @@ impl TargetReads {
         true
     }
 
-    /// Checks whether the read of `version` by `reader` makes the current version count as read for the first time.
+    /// Updates the state after `reader` has read `version`. Returns `true` if the current version has thereby just come
+    /// to count as read, meaning that no process of the task has an older one.
     pub(super) fn becomes_read(
         &mut self,
         version: &Version,
@@ -137,13 +144,14 @@ impl TargetReads {
         self.update_is_read(task, processes)
     }
 
-    /// Whether an older version was read, so that all processes must be searched before the current one counts as read.
+    /// Whether we have to search the process list before the current version can count as read. That is necessary if an
+    /// older version was read, because some process may still have it.
     pub(super) fn needs_search(&self) -> bool {
         !self.is_read && self.by_any.iter().any(|(version, _)| *version != self.current)
     }
 
-    /// Looks for a process that still has another version. If there is none, the current version counts as read, and
-    /// the result is `true`. Otherwise that process is the one to wait for.
+    /// Searches for a process that still has an outdated version, and stores it in `waits_for`. If there is none, marks
+    /// the current version as read and returns `true`.
     pub(super) fn update_is_read(&mut self, task: &str, processes: &impl ProcessTable) -> bool {
         self.waits_for = None;
         if self.needs_search() {
@@ -174,7 +182,8 @@ impl TargetReads {
         None
     }
 
-    /// Shortens the histories to the current version, once no process has an earlier one that a child could inherit.
+    /// Drops the reads of older versions from the histories. Call this once no process has an older version, because
+    /// from then on no forked child can inherit one.
     fn forget_earlier_reads(&mut self) {
         for history in self.by_process.values_mut() {
             history.drain(..history.len().saturating_sub(1));
@@ -221,12 +230,14 @@ impl TargetReads {
             forked_at = forked_at.min(stat.started.saturating_add(DELAY));
 
             if self.history_of(stat.parent, stats).is_none() {
-                // This excludes most processes of the machine: they are older than any read, or not part of the task.
+                // Stop early for unrelated processes, which are most of those on the machine: they were forked before
+                // the file was first read, or cannot see this task's files.
                 let (_, first_read_at) = self.by_any.first()?;
                 if *first_read_at > forked_at || !processes.sees_files_of(pid, task) {
                     return None;
                 }
-                // The real parent of an orphan has exited, so assume that it had the latest version of its time.
+                // An orphan's real parent has exited, so we cannot look up what it had read. Assume that the orphan
+                // inherited the last version that any process had read before the fork.
                 let is_orphan =
                     !processes.sees_files_of(stat.parent, task) || processes.is_first_of_container(stat.parent);
                 if is_orphan {

@@ -1,4 +1,5 @@
-//! Lists the watched files, and decides what each opening of a file means. Its only I/O is to inspect processes.
+//! Keeps the table of watched secret files, and decides which reports follow when a process opens one. The only I/O
+//! here is inspecting processes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,9 +15,9 @@ use crate::ids::ReceiptKey;
 /// The kernel's id of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum FileId {
-    /// The id with fanotify.
+    /// Fanotify events identify a file by its device and inode.
     Inode { device: u64, inode: u64 },
-    /// The id with inotify.
+    /// Inotify events identify a file by its watch descriptor.
     Watch(i32),
 }
 
@@ -31,7 +32,8 @@ pub(super) struct WatchedFiles {
 }
 
 struct WatchedFile {
-    /// The key of the file itself. A template also has a key for each value that it has inserted.
+    /// The keys under which a read of this file is reported. There is one for the file itself and, for an expanded
+    /// template, one for each secret that it contains.
     keys: Vec<ReceiptKey>,
     readers: Arc<Readers>,
 }
@@ -51,15 +53,17 @@ impl From<&ReceiptKey> for TargetKey {
 /// The effect of a process opening a file.
 #[derive(Debug, PartialEq)]
 pub(super) enum Opening {
-    /// The opening only repeats an earlier one.
+    /// The event told us nothing new, for example because the same process has read this version before.
     Repeated,
     /// The opening is new. It may or may not lead to reports for the managers.
     New(Vec<Report>),
 }
 
 impl WatchedFiles {
-    /// Adds a file that replaces the one at its target. If only some processes have read the replaced version, that
-    /// version is now reported as read, so that the managers know that it is in use even after a rollback.
+    /// Starts tracking a file, which replaces any earlier version at the same path. Returns reports for the managers.
+    ///
+    /// If only some of the task's processes had read the replaced version, it was not yet reported as read. It is
+    /// reported now, so that the managers know it to be in use even if the rotation is being rolled back.
     pub(super) fn add(&mut self, id: FileId, keys: &[ReceiptKey], readers: Arc<Readers>, now: Instant) -> Vec<Report> {
         for key in keys {
             self.forget(key);
@@ -199,15 +203,18 @@ impl WatchedFiles {
     }
 }
 
-/// The report for a version that counts as read. After lost events, a process may have an older version unnoticed, so
-/// the reading is unknown.
+/// What to report for a version that now counts as read. Normally that is `Read`. But if events were lost, a process
+/// could still have an older version without our knowing, so the result is `Unknown`.
 fn reading_to_report(reads: &TargetReads, now: Instant) -> Reading {
     if reads.is_incomplete { Reading::Unknown } else { Reading::Read(now) }
 }
 
 impl Readers {
-    /// Decides for whom an opening counts. An unidentified process counts as the program, unless a health check or an
-    /// `exec` is running. In that case it counts as that session if sessions are known to read the files.
+    /// Resolves an `Unsure` opener where possible.
+    ///
+    /// If no health check or `exec` session is running, an unidentified process must be the task's program. If one is
+    /// running, and such sessions have been seen reading the files before, we blame the session. Otherwise it stays
+    /// `Unsure`.
     fn attribute(&self, opener: Opener) -> Opener {
         let has_session = !self.sessions.lock().is_empty();
         match opener {

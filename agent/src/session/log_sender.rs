@@ -24,7 +24,7 @@ use crate::ids::TaskId;
 use crate::manager_client::connect;
 use crate::output::{Ending, Log, LogState, Logs, Stream as OutputStream};
 
-/// The size limits of one batch, and of the lines from one task in it.
+/// The most bytes of output in one batch of log lines, and the most that a single task contributes to a batch.
 const BATCH_BYTES: usize = 256 * 1024;
 const TASK_BYTES: usize = 64 * 1024;
 /// The pause before the stream of log requests is opened again, while the session itself works.
@@ -130,9 +130,10 @@ impl LogCursor {
     fn read_into(&mut self, lines: &mut Vec<LogLine>) -> usize {
         let (chunk, ending) = self.log.read(self.next_line, TASK_BYTES);
         self.next_line = chunk.next_line;
-        // Readers number lines from 1.
+        // The log numbers its lines from 0, but the API numbers them from 1.
         let first_number = chunk.next_line - chunk.lines.len() as u64 + 1;
-        // If lines are left out, the ending is left out too, because it would suggest that the output is complete.
+        // The task has written more lines than this request gets. Then do not send the "task ended" line either,
+        // because it would suggest that the output is complete.
         if chunk.lines.len() > self.remaining_lines {
             self.must_send_ending = false;
         }

@@ -1,5 +1,8 @@
-//! Chooses the manager to try next, and how long to wait between rounds. The waits grow as they do in Docker Swarm. A
-//! host that is down does not answer at all, so the next manager is tried in parallel after a short delay.
+//! Chooses which manager to connect to next, and how long to back off after a *round*, in which each manager is tried
+//! once.
+//!
+//! The backoff grows as in Docker Swarm. A host that is down does not answer at all, so after a short delay the next
+//! manager is tried in parallel.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,11 +12,11 @@ use wardroom_keys::Random;
 
 /// How long a manager may take before the next one is tried in parallel. A healthy manager answers many times faster.
 pub(crate) const PARALLEL_TRY_DELAY: Duration = Duration::from_millis(300);
-/// The limits for the wait between rounds, which are the same as in Docker Swarm.
+/// The shortest and longest backoff after all managers have been tried without success. Docker Swarm uses the same.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(8);
-/// How many leader hints in a row are followed without a wait. The limit prevents a busy loop between two managers that
-/// each name the other as the leader.
+/// How many times in a row we follow a manager's redirect to the leader without backing off. The limit prevents a busy
+/// loop between two managers that each name the other as the leader.
 const HINTS_MAX: u32 = 3;
 
 /// The managers that this worker can try. It starts with the configured addresses, and later uses the leader's list.
@@ -68,8 +71,7 @@ impl Managers {
         self.in_flight.clear();
     }
 
-    /// Notes that a manager has accepted a report, which proves that it is a working leader. The waits start again from
-    /// the shortest one.
+    /// Notes that a manager has accepted a report, which proves that it is a working leader. This resets the backoff.
     pub(crate) fn note_report_accepted(&mut self, address: &str) {
         self.tried.clear();
         self.failed.remove(address);

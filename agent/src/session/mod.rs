@@ -48,13 +48,15 @@ use crate::worker::Worker;
 
 /// The metadata key in which a manager that is not the leader sends the leader's address.
 const LEADER_KEY: &str = "wardroom-leader";
-/// The size limit of an assignment. It is higher than for other messages, because one contains all values of a node.
+/// The size limit for a message with assignments. It is higher than for other messages, because the first such message
+/// contains all secret values that this node needs.
 const ASSIGNMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The pause between two reports, so that several changes go into one proposal.
+/// The pause between two reports. It lets changes pile up, so that the leader can commit several in one Raft entry.
 const REPORT_PAUSE: Duration = Duration::from_millis(10);
-/// How long to wait for the container engine's facts.
+/// How long opening a session waits for Docker to describe itself (its labels, id and swarm role).
 const ENGINE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The shortest interval between heartbeats, however short a lease is.
+/// The shortest interval between heartbeats. Short leases on secrets make heartbeats more frequent, but only down to
+/// this limit.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(50);
 
 pub(crate) type Client = DispatcherClient<Channel>;
@@ -130,7 +132,8 @@ impl From<Status> for SessionEnd {
     }
 }
 
-/// The latest instructions for this node. They stay valid while no manager can be reached.
+/// What the leader last told this node about its role, its certificates and the managers' addresses. This stays in
+/// effect while no manager can be reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Instructions {
     /// The role this node should have, if it differs from the role in its certificate. The node must then request a new
@@ -290,7 +293,8 @@ impl SessionKeeper {
         let Err(end) = tokio::select! {
             biased;
             end = self.receive_instructions(messages) => end,
-            // Reports come before assignments, so that the inventory is sent before new tasks can make it too large.
+            // `biased` polls this branch before the assignments. That way the initial list of all files (the inventory)
+            // goes out before newly assigned tasks can make it too large for one report.
             end = self.send_reports(client.clone(), session_id, address) => end,
             end = self.receive_assignments(assignments, reader) => end,
             end = self.send_heartbeats(client.clone(), session_id, heartbeat_period) => end,
@@ -338,7 +342,8 @@ impl SessionKeeper {
             let message = tokio::select! {
                 biased;
                 message = assignments.message() => message?,
-                // The manager assumes that this worker has everything, so only a new session brings the missing value.
+                // We have erased a value whose lease expired, but the manager believes that we still have it and will
+                // not send it again. End the session, because a new one starts with all values.
                 _ = leases.wait_for(|leases| leases.any_expired), if reader.is_complete() => {
                     return Err(SessionError::LeaseExpired.into());
                 }
@@ -349,7 +354,8 @@ impl SessionKeeper {
         }
     }
 
-    /// Sends the reports from the outbox, one at a time. Each answer also renews the leases.
+    /// Sends the queued reports to the leader, one at a time. Each answer shows that we are still in contact, and so
+    /// extends the leases (time limits) of the secret values.
     async fn send_reports(
         &self,
         mut client: Client,
@@ -367,7 +373,8 @@ impl SessionKeeper {
         }
     }
 
-    /// Sends a heartbeat every `period`, which the manager can change. Each answer also renews the leases.
+    /// Sends a heartbeat every `period`, which the manager can change. Each answer also extends the leases (time
+    /// limits) of the secret values.
     async fn send_heartbeats(
         &self,
         mut client: Client,
@@ -377,7 +384,8 @@ impl SessionKeeper {
         let mut leases = self.worker.lock().leases.subscribe();
         let mut last_sent_at = Instant::now();
         loop {
-            // Three heartbeats must fit into the shortest lease, even if that is more than the manager asks for.
+            // Heartbeats renew the leases of secret values. Send at least three within the shortest lease, even if the
+            // manager asks for fewer, so that one late answer does not let a lease expire.
             let pause = match leases.borrow_and_update().shortest {
                 Some(lease) => period.min(lease / 3),
                 None => period,
@@ -389,8 +397,8 @@ impl SessionKeeper {
             }
 
             last_sent_at = Instant::now();
-            // One unanswered heartbeat ends the session, so that this worker can find another manager before it has
-            // missed the three heartbeats after which it is marked as down.
+            // End the session after a single unanswered heartbeat. A worker is marked as down after three missed ones,
+            // and this leaves time to find another manager.
             let deadline = period.max(Duration::from_secs(1));
             let heartbeat = request(HeartbeatRequest { session_id: session_id.to_owned() }, deadline);
             let response = with_timeout(deadline, client.heartbeat(heartbeat)).await?.into_inner();

@@ -84,7 +84,7 @@ fn add_change(update: &mut Update, change: Wire, decryptor: &mut TransitDecrypto
     Ok(())
 }
 
-/// The id under which a task's registry credentials are stored with the values, for as long as the task is assigned.
+/// Makes up a version id for a task's registry credentials, so that they can be stored like any other secret value.
 fn credentials_id(task: &str) -> VersionId {
     VersionId::new(format!("login-{task}"))
 }

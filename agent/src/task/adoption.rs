@@ -1,4 +1,4 @@
-//! Writes and removes the record with which the next run of the worker adopts a running task.
+//! Writes and removes a task's *record*, the file from which a restarted worker can adopt (take over) the running task.
 //!
 //! A task has a record only while it has no pending work: its files are the assigned ones, and its program has been
 //! notified of them. An adopted task therefore needs no values, and continues as it would after a network partition. A
@@ -17,7 +17,7 @@ use crate::executor::Executor;
 /// The saved state with which the supervision of an adopted task continues.
 pub(super) struct Resumed {
     pub(super) report: TaskReport,
-    /// The targets whose files have changed while their grants had no signal.
+    /// The paths of files that changed while no signal was configured for them, so that the program was not told.
     pub(super) unsignalled: BTreeSet<String>,
 }
 
@@ -41,7 +41,8 @@ impl RecordKeeper {
         self.exists = true;
     }
 
-    /// Writes the record of a task that has no pending work, or removes it if the task can no longer be adopted.
+    /// Saves the record from which a restarted worker can adopt this task, or removes the record if the task is no
+    /// longer adoptable. Call this only when the task's files are up to date and its program has been notified.
     pub(super) fn save(
         &mut self,
         files: &FileKeeper,
@@ -53,7 +54,8 @@ impl RecordKeeper {
         if !shared.files.keeps_records() || !executor.can_adopt() {
             return;
         }
-        // A worker that is shutting down has dropped its values, so it can no longer tell whether they have leases.
+        // During a shutdown the secret values are already gone, so we could not check below whether any has a lease.
+        // Leave the existing record as it is.
         if shared.restart.is_cancelled() {
             return;
         }

@@ -12,10 +12,10 @@ use crate::files::FilesError;
 use crate::template::{ExpandError, Expanded, TemplateContext};
 use crate::values::{Driver, Value, Values};
 
-/// A file or an insertion, with the digest for its receipt.
+/// A file, or a secret inserted into a template, together with the digest that is reported to the managers for it.
 pub(super) type FileDigest = (AssignedFile, [u8; 32]);
 
-/// Why a set was not published.
+/// Why a task's new files could not be written and made visible.
 #[derive(Debug, Error)]
 pub(super) enum PublishError {
     #[error("a secret value is missing; the manager sends it again with the next session")]
@@ -36,7 +36,8 @@ pub(super) struct Content {
     inputs: Vec<(AssignedFile, Arc<Value>)>,
 }
 
-/// A template that is not written, because the task has lost `input`, a target whose value the template inserts.
+/// A template that is left out of the task's files, because it needs the secret at the path `input`, and the task no
+/// longer has that secret.
 #[derive(Clone, Debug, Error, serde::Serialize, serde::Deserialize)]
 #[error("the template of {} needs {input}, which the task no longer has", file.target)]
 pub(super) struct Withheld {
@@ -44,7 +45,7 @@ pub(super) struct Withheld {
     input: String,
 }
 
-/// The contents of a set of files.
+/// What all of a task's files must contain, and which templates had to be left out.
 #[derive(Default)]
 pub(super) struct Contents {
     pub(super) files: Vec<Content>,
@@ -54,8 +55,9 @@ pub(super) struct Contents {
 impl Contents {
     /// Looks up the value of each assigned file, and expands the templates among them.
     ///
-    /// A template that asks for a target that the task does not have fails the whole set. If that target is one of the
-    /// `former_inputs`, however, its value was revoked or has expired, and only that template is withheld.
+    /// If a template refers to a file that the task does not have, the whole call fails. The exception is a file in
+    /// `former_inputs`: the task used to have it, so its secret was revoked or has expired. Then only that template is
+    /// left out, and listed in `withheld`.
     pub(super) fn build(
         assigned: &[AssignedFile],
         former_inputs: &BTreeSet<String>,
@@ -117,8 +119,9 @@ impl Content {
 
     /// Returns the digests for the receipts of the file and of each value inserted into it.
     ///
-    /// The managers do not know the expanded text of a template. So if the file was written correctly, each receipt has
-    /// the digest of the original value. Otherwise each has `read_back_digest`, which the managers will not accept.
+    /// The managers verify a receipt against the digest of the stored value, because they do not know a template's
+    /// expanded text. So we check the file here, by `read_back_digest`, and if it is correct we report the digests of
+    /// the stored values. If it is not, we report `read_back_digest`, which the managers will not accept.
     pub(super) fn receipt_digests(&self, read_back_digest: [u8; 32]) -> Vec<FileDigest> {
         let mut digests = vec![(self.file.clone(), value_digest(&self.value))];
         for (input, value) in &self.inputs {
@@ -134,8 +137,10 @@ impl Content {
         digests
     }
 
-    /// Returns the expanded text of a template, if the task's log must mask it. A config is masked only if it has
-    /// transformed a secret, for example by encoding it, because the log masks the unchanged secret anyway.
+    /// Returns the expanded text of a template if that text must be masked in the task's log.
+    ///
+    /// A secret's template is always masked. A config's is masked only if it contains a secret in altered form, such as
+    /// base64. A secret that appears literally is masked anyway.
     pub(super) fn text_to_mask(&self) -> Option<Arc<Value>> {
         let expanded = self.expanded.as_ref()?;
         if self.file.is_config && !self.has_transformed_secret(expanded) {

@@ -10,7 +10,8 @@ use crate::output::Log;
 use crate::reads::TaskReads;
 
 pub(super) struct TaskContext {
-    /// The task's first assignment. Later orders change its files and its desired state, but never its run spec.
+    /// The task as it was first assigned. Later assignments may change its files and desired state, but not its run
+    /// spec.
     pub(super) task: AssignedTask,
     pub(super) shared: Shared,
     pub(super) reads: Arc<TaskReads>,

@@ -1,4 +1,5 @@
-//! Receives the orders of a task, changes its files to match them, and sends a receipt for each change.
+//! Keeps a task's files in line with its assignment, and reports each change to the managers in a *receipt*. The worker
+//! passes each new assignment to the task as an *order*.
 //!
 //! The other parts of a task wait through [`FileKeeper::wait_for_order`] and [`FileKeeper::run_to_completion`], so that
 //! files are erased on time whatever the task is waiting for.
@@ -34,7 +35,8 @@ pub(super) enum PublishOutcome {
     Done {
         changed: Vec<AssignedFile>,
     },
-    /// A value is missing because a newer order has removed it. The caller continues with that order.
+    /// A secret value is missing, and a newer assignment is waiting that may no longer need it. The caller should
+    /// continue with that assignment.
     Superseded,
     Failed(PublishError),
 }
@@ -83,7 +85,8 @@ impl FileKeeper {
         self.sets.accept_selinux_labels();
     }
 
-    /// Takes the latest order and returns its assignment, or `None` if the task must end.
+    /// Returns the task's latest assignment, or `None` if the task must end. This marks the assignment as seen, and
+    /// notes which files it lists as expired or withdrawn.
     pub(super) fn current_assignment(&mut self) -> Option<AssignedTask> {
         let is_worker_gone = self.orders.has_changed().is_err();
         let order = self.orders.borrow_and_update().clone();
@@ -106,7 +109,8 @@ impl FileKeeper {
         Some(assignment)
     }
 
-    /// Waits for the next order. Meanwhile, replaced files are erased when their grace period ends.
+    /// Waits until the worker sends this task a new assignment. Meanwhile, it erases old files as their grace period
+    /// ends.
     pub(super) async fn wait_for_order(&mut self) {
         loop {
             reach(FAILPOINT);
@@ -124,14 +128,15 @@ impl FileKeeper {
         }
     }
 
-    /// Returns a second receiver of the orders, with which the caller can wait for an order without taking it.
+    /// Returns a separate receiver for the task's assignments. Waiting on it does not mark an assignment as seen here.
     pub(super) fn watch_orders(&self) -> watch::Receiver<Order> {
         self.orders.clone()
     }
 
-    /// Waits for a future that must not be cancelled. If an order arrives meanwhile, the files that it removes are
-    /// erased at once. The rest of that order is left to the caller, whose next [`Self::wait_for_order`] returns
-    /// immediately.
+    /// Awaits a future that must not be cancelled, without letting it delay revocations.
+    ///
+    /// If a new assignment arrives meanwhile, the files that it removes are erased at once. Its other changes are left
+    /// to the caller, whose next [`Self::wait_for_order`] returns immediately.
     pub(super) async fn run_to_completion<T>(&mut self, future: impl Future<Output = T>) -> T {
         let mut future = std::pin::pin!(future);
         let mut has_new_order = false;
@@ -154,7 +159,7 @@ impl FileKeeper {
         }
     }
 
-    /// Carries out only the erasures of the latest order, without publishing any new file.
+    /// Erases the files that the latest assignment no longer lists, but does not write any new ones.
     fn erase_files_removed_by_order(&mut self) {
         let order = self.orders.borrow().clone();
         let Some(assignment) = order else { return };
@@ -166,8 +171,8 @@ impl FileKeeper {
         self.receipts.end_file_change();
     }
 
-    /// Publishes `files` and sends their receipts, or reports the failure. In both cases, files that are no longer
-    /// assigned are erased.
+    /// Writes `files`, makes them visible to the task, and reports the result to the managers. Files that are no longer
+    /// assigned are erased even if the writing fails.
     pub(super) fn publish(
         &mut self,
         executor: &dyn Executor,
@@ -197,7 +202,7 @@ impl FileKeeper {
                 self.report_failure(&changed, &error.to_string(), attempt);
                 self.erase_unassigned(files, attempt);
                 if self.sets.is_published(files) {
-                    // The order only removed files, so erasing them was enough.
+                    // The new assignment only removed files, so erasing them has brought the task up to date after all.
                     PublishOutcome::Done { changed: Vec::new() }
                 } else {
                     PublishOutcome::Failed(error)
@@ -206,13 +211,15 @@ impl FileKeeper {
         };
 
         self.erase_due();
-        // A withheld template is reported after its erasure, so that the managers keep the receipt with the reason.
+        // Report the templates that lack a secret only now, after their old files were erased. Only a file's last
+        // receipt is kept, and it should be the failure that explains why the file is missing.
         self.report_withheld_templates(files);
         self.receipts.end_file_change();
         outcome
     }
 
-    /// Sends the receipts that are still due for the latest order, and allows an inventory again.
+    /// Finishes handling an assignment: sends any receipts that are still owed, and tells the outbox that the task's
+    /// files have stopped changing.
     pub(super) fn finish_order(&mut self) {
         self.send_withdrawn_receipts();
         self.receipts.end_file_change();
@@ -234,7 +241,8 @@ impl FileKeeper {
         }
     }
 
-    /// Sends the receipts of withdrawn files, and repeats the receipts of those that are assigned again.
+    /// Reports files that were removed from the assignment as erased, once they are gone. If such a file was assigned
+    /// again before it was erased, reports it as present again.
     fn send_withdrawn_receipts(&mut self) {
         self.receipts.send_for_withdrawn_files(&self.sets.existing_files());
         if let Some(assignment) = &*self.orders.borrow()
@@ -244,8 +252,8 @@ impl FileKeeper {
         }
     }
 
-    /// Erases the files that are no longer assigned from the visible set itself, so that a revocation succeeds even if
-    /// no new set can be written.
+    /// Erases the files that are no longer assigned in place, in the directory that the task sees. This makes a
+    /// revocation succeed even if new files cannot be written, for example because the tmpfs is full.
     fn erase_unassigned(&mut self, assigned: &[AssignedFile], attempt: Attempt) {
         let Erasure { erased_files, error } = self.sets.erase_unassigned(assigned);
         self.report_erased(&erased_files);
@@ -264,7 +272,8 @@ impl FileKeeper {
         }
     }
 
-    /// Sends the receipts of erased files, after the log has dropped its own copy of their values.
+    /// Reports files as erased to the managers. First makes the task's log drop the copies of their values that it
+    /// keeps for masking.
     fn report_erased(&mut self, erased_files: &[AssignedFile]) {
         reach(FAILPOINT);
         self.update_log_mask();
@@ -274,12 +283,14 @@ impl FileKeeper {
         self.receipts.send_erased(erased_files);
     }
 
-    /// Gives the log the values of the existing files to mask. The log keeps only fingerprints of all other values.
+    /// Tells the task's log which secret values to mask: those of the files that exist now. For older values the log
+    /// keeps only hashes.
     fn update_log_mask(&self) {
         let masked_values = self.context.log.masked_values();
         let mut values = BTreeMap::new();
         for file in self.sets.existing_files().into_iter().filter(|file| !file.is_config) {
-            // The value of a replaced file may be left only in the log, because the worker drops unassigned values.
+            // Look in the log's own values first. For a replaced file, the worker has already dropped its copy of the
+            // value.
             let value = match masked_values.get(&file.version_id) {
                 Some(value) => Some(Arc::clone(value)),
                 None => self.context.shared.values.find(&file.version_id),
@@ -308,7 +319,8 @@ impl FileKeeper {
         if files_remain {
             shared.outbox.change(|ledger| ledger.repeat_present_receipts(&task.id));
             if end.state == TaskState::Rejected {
-                // The managers assume that a rejected task never had any files.
+                // Report a failure instead. The managers assume that a rejected task never had any files, and would not
+                // wait for these to be erased.
                 report.set_state(TaskState::Failed);
             }
         }
@@ -326,8 +338,8 @@ impl FileKeeper {
         self.sets.erase_all().map(drop)
     }
 
-    /// Keeps answering the orders of an ended task with receipts, and retries its erasure if that has failed. Returns
-    /// when the task is no longer assigned and has no files, or when the worker is gone.
+    /// After the task has ended, keeps sending the receipts that the managers wait for, and retries a failed erasure.
+    /// Returns when the task is no longer assigned and has no files, or when the worker is gone.
     pub(super) async fn send_receipts_until_unassigned(&mut self) {
         loop {
             let has_files = !self.sets.existing_files().is_empty();

@@ -1,4 +1,6 @@
-//! Publishes the sets of files of one task, reads them back, and erases the files that are no longer assigned.
+//! Publishes a task's files, verifies them by reading them back, and erases those that are no longer assigned.
+//!
+//! The files are published as a *set*: a new directory that replaces the previous one in a single step.
 //!
 //! A replaced set stays for a short grace period, because programs may be about to open its files. A file that a
 //! program has open or mapped into memory stays until the program has closed it or the managers withdraw the file,
@@ -29,29 +31,29 @@ use crate::reads::TaskReads;
 use crate::template::TemplateContext;
 use crate::values::Value;
 
-/// A file whose bytes exist in one of the task's sets.
+/// A file that currently exists on tmpfs for this task, whether or not the task can still see it.
 #[derive(Clone)]
 struct StoredFile {
     file: AssignedFile,
     target: Target,
-    /// The set whose directory contains the bytes. Later sets only link to them.
+    /// The set (directory) to which the file was written. Later sets in which it is unchanged only link to it.
     home_set: SetName,
-    /// The state of the file when it was read back. As long as the state is the same, so are the bytes.
+    /// The file's inode and change time right after it was written. If they are still the same, nobody has modified it.
     state: FileState,
     /// The digest of the bytes that were read back, computed with the digest key of the file's version.
     digest: [u8; 32],
     /// If the file is a template, the files whose values it has inserted.
     inputs: Vec<AssignedFile>,
-    /// If the file is a template, its expanded text, unless the log may show that text.
+    /// The expanded text of a template, if it must be masked in the task's log.
     text_to_mask: Option<Arc<Value>>,
     stage: Stage,
 }
 
 #[derive(Clone, Copy)]
 enum Stage {
-    /// The file belongs to the visible set.
+    /// This is the version that the task currently sees at the file's path.
     Visible,
-    /// A newer file has taken the target. This one is erased from `erase_at` on, once no program has it open.
+    /// A newer file has replaced this one. It is erased at `erase_at`, or later if a program still has it open.
     Replaced { replaced_at: Instant, erase_at: Instant },
     /// The file must be erased, even if a program has it open. The next attempt is due at `retry_at`.
     Erasing { retry_at: Instant },
@@ -62,7 +64,8 @@ impl StoredFile {
         matches!(self.stage, Stage::Visible)
     }
 
-    /// The files whose values this file contains: itself, and the inputs of its template.
+    /// The secrets and configs whose values are in this file: the file's own and, for a template, those it has
+    /// inserted.
     fn sources(&self) -> impl Iterator<Item = &AssignedFile> {
         std::iter::once(&self.file).chain(&self.inputs)
     }
@@ -90,11 +93,12 @@ impl StoredFile {
     }
 }
 
-/// A file of the set that is being published.
+/// A file that is about to be written, or reused, as part of the task's new set of files.
 struct PlannedFile {
     target: Target,
     content: Content,
-    /// The file with these bytes: either an unchanged file of the visible set, or the new file once it is written.
+    /// The existing file with the right content. It is set from the start if the current file can be reused, and
+    /// otherwise once the new file is written.
     stored: Option<StoredFile>,
 }
 
@@ -135,7 +139,7 @@ struct ReadBack {
 
 /// The result of erasing several files, some of which may have failed.
 pub(super) struct Erasure {
-    /// The files and insertions of which no copy is left.
+    /// The files that are now completely gone. This includes the secrets that erased templates had inserted.
     pub(super) erased_files: Vec<AssignedFile>,
     pub(super) error: Option<FilesError>,
 }
@@ -144,25 +148,28 @@ pub(super) struct FileSets {
     task: TaskId,
     files: Arc<dyn Files>,
     timings: TaskTimings,
-    /// Every file whose bytes exist. The visible ones are in the order in which the assignment lists them.
+    /// All files that exist on tmpfs, including old ones. The visible files are in the order of the assignment.
     stored: Vec<StoredFile>,
     visible_set: Option<SetName>,
-    /// The replaced sets, each with the earliest time to remove its directory. A set stays while it contains a file.
+    /// The directories of earlier sets of files, each with the earliest time at which to remove it. A directory stays
+    /// beyond that time while it still contains a file.
     replaced_sets: Vec<(SetName, Instant)>,
     /// The replaced files that the managers want erased even if a program has them open.
     withdrawn: Vec<FileKey>,
-    /// The assigned files of the last set that was read back completely. The visible set is trusted only if it has
-    /// exactly these files.
+    /// The assignment's files as of the last `publish` that succeeded, including its final check. The task counts as up
+    /// to date only if this equals the current assignment.
     verified: Vec<AssignedFile>,
-    /// The templates among the `verified` files that were not written, because they lack a value.
+    /// The templates in `verified` that were left out, because the task no longer has a secret that they need.
     withheld: Vec<Withheld>,
-    /// The targets that templates have inserted so far, and those whose lease has expired. If such a target is missing,
-    /// the task has lost it, and the template that asks for it is not at fault.
+    /// The paths of the secrets that templates have used so far, and of those whose lease has expired.
+    ///
+    /// If a template asks for one of these and it is missing, then the secret was taken away and the template is not
+    /// faulty. Only that template is left out, instead of failing all files.
     former_inputs: BTreeSet<String>,
     template_context: TemplateContext,
     /// Detects whether the task's program reads its files.
     reads: Arc<TaskReads>,
-    /// The first user id and group id of the task's user namespace on this host.
+    /// What to add to each file's user id and group id, if the task's container runs in a user namespace.
     pub(super) id_offsets: IdOffsets,
 }
 
@@ -185,7 +192,8 @@ impl FileSets {
         }
     }
 
-    /// Returns the sets for the task's record, or `None` while a file is waiting to be erased.
+    /// Returns the state to save for a restarted worker. Returns `None` while an erasure is overdue, because such a
+    /// task must not be adopted.
     pub(super) fn save(&self) -> Option<SavedSets> {
         if !self.unerased_files().is_empty() {
             return None;
@@ -222,8 +230,10 @@ impl FileSets {
         self.former_inputs = saved.known_inputs;
     }
 
-    /// Accepts the current change times of the visible files. With `SELinux`, the engine labels the files when it
-    /// starts their container, which would otherwise look as if they had been modified.
+    /// Takes the current change times of the visible files as the expected ones.
+    ///
+    /// With `SELinux`, Docker relabels the files when it starts the container. That updates their change times, and we
+    /// would otherwise conclude that somebody had modified them.
     pub(super) fn accept_selinux_labels(&mut self) {
         for stored in self.stored.iter_mut().filter(|stored| stored.is_visible()) {
             if let Ok(state) = self.files.file_state(&self.task, &stored.target)
@@ -234,7 +244,8 @@ impl FileSets {
         }
     }
 
-    /// Whether exactly the `assigned` files are visible and were read back, except for withheld templates.
+    /// Whether the task sees exactly the `assigned` files, and they have been verified. Templates that were left out
+    /// for lack of a secret do not count as missing.
     pub(super) fn is_published(&self, assigned: &[AssignedFile]) -> bool {
         if self.visible_set.is_none() || self.verified != assigned {
             return false;
@@ -256,7 +267,7 @@ impl FileSets {
         &self.template_context
     }
 
-    /// The values that the visible templates have inserted.
+    /// Lists the secrets and configs that are contained in the task's current expanded templates.
     pub(super) fn insertions(&self) -> Vec<AssignedFile> {
         self.visible().flat_map(StoredFile::insertions).collect()
     }
@@ -269,13 +280,13 @@ impl FileSets {
         })
     }
 
-    /// Notes that the leases of these files have expired, so that a template that needs one is withheld instead of
-    /// failing the whole set.
+    /// Notes that the leases of these files have expired. A template that needs one of them is then left out, instead
+    /// of making all files fail.
     pub(super) fn note_expired(&mut self, files: &[AssignedFile]) {
         self.former_inputs.extend(files.iter().map(|file| file.target.clone()));
     }
 
-    /// Returns the `assigned` files whose version differs from the last one that was read back at the same target.
+    /// Returns the `assigned` files that are new, or have a different version than when the files were last published.
     pub(super) fn changed_files(&self, assigned: &[AssignedFile]) -> Vec<AssignedFile> {
         assigned.iter().filter(|file| !file.has_same_version_in(&self.verified)).cloned().collect()
     }
@@ -347,7 +358,8 @@ impl FileSets {
     /// file that was written.
     fn write_set(&mut self, reach: FileAccess, planned_files: &mut [PlannedFile]) -> Result<SetName, FilesError> {
         let new_files: Vec<_> = planned_files.iter().map(|planned| planned.to_new_file(self.id_offsets)).collect();
-        // The files are read back before they are visible, so that every later read is by another program.
+        // Read each file back before the task can see it. We then never need to open it again for reading, so any later
+        // read must come from another program.
         let mut read_backs = Vec::new();
         let result = self.files.publish_with(&self.task, reach, &new_files, &mut |written| {
             let content = &planned_files[written.index].content;
@@ -367,7 +379,8 @@ impl FileSets {
         Ok(set)
     }
 
-    /// Schedules the erasure of a half-written set. Until then, each of its new files counts as existing.
+    /// Schedules the erasure of a half-written set of files that could not be cleaned up right away. We do not know
+    /// which of its new files were written, so all of them count as existing until then.
     fn track_abandoned_set(&mut self, set: &SetName, planned_files: &[PlannedFile]) {
         let now = Instant::now();
         for planned in planned_files.iter().filter(|planned| planned.stored.is_none()) {
@@ -377,8 +390,10 @@ impl FileSets {
         self.replaced_sets.push((set.clone(), now));
     }
 
-    /// Records that `set` is now visible with `new_files`, and schedules the erasure of all other files. A file whose
-    /// target or input was removed is due at once. A file that was only replaced gets the grace period.
+    /// Records that the task now sees `set` with `new_files`, and schedules the erasure of all other files.
+    ///
+    /// A file that was merely replaced by a new version gets a grace period. A file is due at once if the task has lost
+    /// it, or has lost a secret that it contains.
     fn replace_visible_set(&mut self, set: SetName, new_files: Vec<StoredFile>) {
         let now = Instant::now();
         let erase_at = now + self.timings.swap_grace;
@@ -426,7 +441,8 @@ impl FileSets {
             if is_withdrawn || !self.files.is_open(&self.task, &stored.home_set, &stored.target) {
                 stored.stage = Stage::Erasing { retry_at: now };
             } else {
-                // Each check opens the file, which wakes a program that watches it. So the pauses grow with its age.
+                // The file is still open, so check again later. A check opens the file, which wakes any program that
+                // watches it. So check less often the longer the file has been waiting.
                 let age = now - *replaced_at;
                 *erase_at = now + age.clamp(self.timings.erase_retry, 10 * self.timings.erase_retry);
             }
@@ -434,8 +450,8 @@ impl FileSets {
         self.erase_marked_files()
     }
 
-    /// Sets the replaced files that are erased after their grace period even if a program has them open. If the list
-    /// has changed, all postponed erasures are due again.
+    /// Sets which old files must be erased even if a program has them open. If the list has changed, erasures that were
+    /// postponed because of an open file are tried again.
     pub(super) fn set_withdrawn(&mut self, files: &[FileKey]) {
         if self.withdrawn == files {
             return;
@@ -464,7 +480,8 @@ impl FileSets {
             }
         }
 
-        // The bytes of an unchanged file are in an earlier set, and the visible set has a link that must go as well.
+        // If a file was unchanged, its bytes are in an earlier set's directory, and the visible set only has a symlink
+        // to it. Remove the path from the visible set too.
         let mut unlink_error = None;
         if let Some(visible_set) = &self.visible_set
             && !removed_targets.is_empty()
@@ -542,7 +559,8 @@ impl FileSets {
         self.visible().filter_map(|stored| stored.target.absolute().map(ToOwned::to_owned)).collect()
     }
 
-    /// The files whose values exist in any set, visible or not, and the insertions of the templates among them.
+    /// Lists every file that exists on tmpfs for this task, current or old, plus the secrets that expanded templates
+    /// contain.
     pub(super) fn existing_files(&self) -> Vec<AssignedFile> {
         self.existing_files_by_key().into_values().collect()
     }

@@ -1,8 +1,8 @@
 //! Runs one task through its states: completes its files, runs its workload, erases the files and reports the end.
 //!
 //! The files are always erased and reported, however the workload ended. After a panic, the workload is removed, and
-//! erasing and reporting are retried until they succeed. If the runner is dropped because the runtime shuts down, it
-//! erases the files as well, unless the next run of the worker can adopt the task.
+//! erasing and reporting are retried until they succeed. If the `TaskRunner` is dropped because the runtime shuts down,
+//! it erases the files as well, unless the next run of the worker can adopt the task.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -29,7 +29,8 @@ use crate::panics;
 pub(super) enum Origin {
     /// The task is new, and starts after these tasks have stopped.
     New(Vec<Predecessor>),
-    /// The task has ended together with an earlier run of the worker. It only reports this reason.
+    /// The task ended when an earlier run of the worker did. It is not started again, and only reports the given
+    /// reason.
     AlreadyEnded(String),
     /// The workload was started by an earlier run of the worker, and may still be running.
     Adopted(Box<Resumed>),
@@ -42,7 +43,8 @@ pub(super) struct TaskRunner {
     /// What is needed to remove the workload after a panic. It is set from just before the workload starts until the
     /// workload is known to be gone.
     workload: Option<(Arc<dyn Executor>, Job)>,
-    /// Dropping this guard lets the task's successor start. It is dropped once the workload can no longer run.
+    /// A guard that keeps the task that replaces this one from starting. It is dropped once this task's workload is
+    /// gone.
     workload_ended: Option<DropGuard>,
     is_cleaned_up: bool,
 }
@@ -66,8 +68,10 @@ impl TaskRunner {
         }
     }
 
-    /// Takes over the files of an adopted task, and queues their receipts. This must happen before the worker's first
-    /// inventory, because the managers count every file that the inventory omits as erased.
+    /// Takes over the files of a task from an earlier run of the worker, and queues reports that they are present.
+    ///
+    /// This must happen before the worker sends its first full list of files (the inventory). The managers count any
+    /// file that is missing from that list as erased.
     pub(super) fn adopt_files(&mut self, Adoptable { record, sets }: Adoptable) -> Resumed {
         let Record { report, sets: saved_sets, proofs: digests, unsignalled, mask, reads, .. } = record;
         self.record.adopt();
@@ -111,7 +115,8 @@ impl TaskRunner {
     async fn run_workload(&mut self, origin: Origin) -> Result<Option<TaskEnd>, TaskEnd> {
         reach(FAILPOINT);
         match origin {
-            // A workload is adopted even if the task was told to end, because it has to be stopped.
+            // Adopt the workload even if the task has been told to end. It is still running, and we need a handle to
+            // stop it.
             Origin::Adopted(resumed) => self.adopt_workload(*resumed).await,
             _ if self.files.current_assignment().is_none() => Err(TaskEnd::shutdown(0)),
             Origin::AlreadyEnded(error) => Err(TaskEnd { error, ..TaskEnd::shutdown(0) }),
@@ -150,8 +155,8 @@ impl TaskRunner {
     async fn adopt_workload(&mut self, resumed: Resumed) -> Result<Option<TaskEnd>, TaskEnd> {
         let (executor, job) = self.executor_and_job().map_err(|end| adoption_failure(end.error))?;
         self.workload = Some((Arc::clone(&executor), job.clone()));
-        // `run_to_completion` is not used here, because it would erase a revoked file while a systemd unit may still
-        // have a copy of it.
+        // Do not use `run_to_completion` here. It would erase a revoked file and report that, while a systemd unit may
+        // still have a copy. We can stop that unit only after the adoption.
         let adoption = executor.adopt(&job, &self.files.sets().absolute_paths()).await;
         let running = adoption.map_err(|error| adoption_failure(error.to_string()))?;
 
@@ -203,8 +208,8 @@ impl TaskRunner {
         }
     }
 
-    /// Publishes the task's files, and waits until the managers want the task to run, no file is missing because of its
-    /// lease, and all `predecessors` have stopped.
+    /// Writes the task's files, and then waits until the workload may start. That is when the managers want the task to
+    /// run, no file is missing because its lease has expired, and all `predecessors` have stopped.
     async fn wait_until_startable(
         &mut self,
         executor: &dyn Executor,
@@ -254,7 +259,7 @@ impl TaskRunner {
         self.workload_ended = None;
 
         let TaskContext { task, shared, log, .. } = &*self.context;
-        // End the log before the files are erased, because it can no longer mask their values afterwards.
+        // End the log first. Erasing the files takes away the values that the log uses for masking.
         shared.logs.end(log, &task.service.id, &end.summary());
         self.files.erase_all_and_report_end(end);
         self.files.send_receipts_until_unassigned().await;

@@ -1,4 +1,7 @@
-//! Runs one task on this worker, from its acceptance to its last receipt.
+//! Runs one task on this worker, from accepting it to reporting that its files are erased.
+//!
+//! The worker passes each new assignment to the task as an *order*. The task answers with *receipts*, which tell the
+//! managers that a file was written or erased.
 //!
 //! ```text
 //! ACCEPTED > PREPARING > READY > STARTING > RUNNING > COMPLETE | FAILED | SHUTDOWN
@@ -92,7 +95,7 @@ const FAILPOINT: &str = "agent.task";
 pub struct TaskTimings {
     /// The time between asking a process to stop and killing it.
     pub stop_grace: Duration,
-    /// How long a replaced set of files stays for programs that are about to open one of them.
+    /// How long old files are kept after new ones have replaced them, for programs that are just about to open one.
     pub swap_grace: Duration,
     /// The pause before a failed erasure is retried.
     pub erase_retry: Duration,
@@ -120,7 +123,8 @@ pub(crate) struct Shared {
     pub node: Arc<Node>,
     pub templates: Arc<TemplateReserve>,
     pub timings: TaskTimings,
-    /// Cancelled when the worker shuts down in order to restart. Tasks that have a record are then left running.
+    /// Cancelled when the worker shuts down in order to restart. Tasks that the restarted worker can adopt are then
+    /// left running.
     pub restart: CancellationToken,
 }
 
@@ -128,14 +132,16 @@ pub(crate) struct Shared {
 /// assigned or the worker is shutting down.
 pub(crate) type Order = Option<AssignedTask>;
 
-/// The files that orders have removed from the task, and that have not been handled yet. The managers wait for a
-/// receipt for each of them, even if the task skipped the order that assigned the file.
+/// Files that were removed from the task's assignment, and that the task has yet to report as erased.
+///
+/// A busy task may skip an assignment, and so never write a file. The managers still wait for a report on that file,
+/// which is why this list is kept separately.
 pub(crate) type Withdrawn = Arc<Mutex<Vec<AssignedFile>>>;
 
 /// The worker's handle to a task, which runs in the background.
 pub(crate) struct Task {
-    /// The name of the task's slot, such as `web.1`. Slots are compared by name, because a service that is removed and
-    /// created again gets a new id, but keeps its names.
+    /// The task's name, such as `web.1`, which it shares with the tasks that it replaces. Those are matched by name and
+    /// not by service id, because a service that is removed and created again gets a new id.
     name: String,
     orders: watch::Sender<Order>,
     /// The time that the workload gets to stop, if its service sets one.
@@ -144,14 +150,16 @@ pub(crate) struct Task {
     workload_ended: CancellationToken,
 }
 
-/// A task of the same slot that was told to stop. Its successor waits for it, or else two programs could share one data
-/// directory. The managers also wait, but only while they can reach this worker and still know the old task.
+/// An older task with the same name that has been told to stop, and that a new task must wait for.
+///
+/// Otherwise both programs could use the same data directory at once. The managers wait too, but only while they can
+/// reach this worker and still know the old task.
 pub(crate) struct Predecessor {
     id: TaskId,
     workload_ended: CancellationToken,
 }
 
-/// The earlier tasks that a new task must wait for or report on.
+/// What a new task needs to know about the tasks that came before it on this worker.
 pub(crate) struct EarlierTasks {
     /// An earlier instance with the same task id, which may still be erasing its files.
     pub(crate) instance: Option<Task>,
@@ -216,8 +224,10 @@ impl Task {
         (task, receiver)
     }
 
-    /// Returns this task, whose id is `id`, if `successor` has to wait for it to stop. A task that is meant to keep
-    /// running, as in a `start-first` update, is not a predecessor.
+    /// Returns a `Predecessor` for this task, whose id is `id`, if `successor` must wait for it to stop.
+    ///
+    /// That is the case if both have the same name and this task was told to stop. In a `start-first` update the old
+    /// task keeps running, so nobody waits for it.
     pub(crate) fn as_predecessor(&self, id: &TaskId, successor: &AssignedTask) -> Option<Predecessor> {
         let is_predecessor = self.name == successor.name && self.was_told_to_stop();
         if !is_predecessor || is_planted("agent.starts-beside-predecessor") {
@@ -233,8 +243,9 @@ impl Task {
         }
     }
 
-    /// Replaces the previous order, even if the task has not seen it yet. Files that only the previous order had are
-    /// recorded as withdrawn, so that they still get a receipt.
+    /// Gives the task its new assignment, or tells it to end. This overwrites the previous order even if the task has
+    /// not seen it yet. Files that the new order drops are added to `withdrawn`, so that they are still reported as
+    /// erased.
     pub(crate) fn send_order(&mut self, order: Order) {
         let assigned_keys: Vec<FileKey> = match &order {
             Some(assignment) => assignment.files.iter().map(AssignedFile::key).collect(),

@@ -1,4 +1,5 @@
-//! Sends the receipts of a task's files, and remembers the last receipt of each.
+//! Sends a task's *receipts*, which tell the managers that a file is present, was erased or could not be written.
+//! Remembers the last receipt of each file.
 //!
 //! A file that was assigned and then withdrawn needs a receipt too, even if the task never saw the assignment.
 
@@ -19,8 +20,8 @@ pub(super) struct Receipts {
     /// Assigned files that are missing because their leases have expired.
     pub(super) expired_files: Vec<AssignedFile>,
     last_sent: BTreeMap<FileKey, Receipt>,
-    /// Files that were withdrawn after their last receipt, but still exist. The managers have dropped those receipts,
-    /// so each needs a new one if it is assigned again.
+    /// Files that were removed from the assignment, but have not been erased yet. The managers no longer list them as
+    /// delivered, so if one is assigned again, it must be reported as present again.
     withdrawn_but_present: BTreeSet<FileKey>,
 }
 
@@ -36,13 +37,16 @@ impl Receipts {
         }
     }
 
-    /// Notes that files are being written or erased. No inventory is sent until [`Receipts::end_file_change`].
+    /// Notes that files are being written or erased. This holds back the worker's inventory (its full list of files)
+    /// until [`Receipts::end_file_change`].
     pub(super) fn begin_file_change(&self) {
         self.outbox.change(|ledger| ledger.begin_file_change(&self.task));
     }
 
-    /// Allows an inventory again. While files are missing because their leases have expired, the inventory keeps
-    /// waiting until they are restored or withdrawn.
+    /// Notes that the files have stopped changing, so that the worker may send its inventory (its full list of files).
+    ///
+    /// If files are missing because their leases have expired, the inventory stays on hold until they are written again
+    /// or unassigned.
     pub(super) fn end_file_change(&self) {
         if self.expired_files.is_empty() {
             self.outbox.change(|ledger| ledger.end_file_change(&self.task));
@@ -80,20 +84,23 @@ impl Receipts {
         }
     }
 
-    /// Whether a lease has expired for the secret and target of `file`. Versions are not compared, because an older
-    /// version is erased together with the expired version that was meant to replace it.
+    /// Whether `file` is being erased because a lease has expired.
+    ///
+    /// This compares the secret and the path, but not the version. If a new version expires before it was written, the
+    /// older version at that path is erased as well.
     fn has_lease_expired(&self, file: &AssignedFile) -> bool {
         self.expired_files.iter().any(|expired| expired.secret == file.secret && expired.target == file.target)
     }
 
-    /// Reports the assigned files of an ended task as erased, even if they were never written. Managers that stopped
-    /// the task before they learned of its failure are waiting for these receipts.
+    /// After the task has ended, reports all of its assigned files as erased, even those that were never written. The
+    /// managers cannot know that a file was never written, and wait for its erasure.
     pub(super) fn send_for_unwritten_files(&mut self, assignment: &AssignedTask) {
         let mut unreported_files = Vec::new();
         for file in &assignment.files {
             let needs_receipt = match self.last_state(file) {
                 Some(FileRecordState::Erased) => false,
-                // A failed receipt explains the failure, so it stays until the managers stop the task.
+                // Keep the "failed" receipt until the managers stop the task, because its message tells users what went
+                // wrong.
                 Some(FileRecordState::Failed) => assignment.desired == Desired::Stopped,
                 _ => true,
             };
@@ -115,8 +122,8 @@ impl Receipts {
         }
     }
 
-    /// Reports each withdrawn file as erased, unless it is among the `existing_files`. Those get their receipt when
-    /// they are erased or assigned again.
+    /// Reports the files that were removed from the assignment as erased. A file in `existing_files` is skipped: it is
+    /// reported later, when it is erased or assigned again.
     pub(super) fn send_for_withdrawn_files(&mut self, existing_files: &[AssignedFile]) {
         let withdrawn = self.withdrawn.lock().clone();
         let handled_count = withdrawn.len();
@@ -128,13 +135,13 @@ impl Receipts {
         self.send_erased(&absent_files);
         self.withdrawn_but_present.extend(present_files.iter().map(AssignedFile::key));
 
-        // The files leave the list last, so that the next call handles them again after a panic. New orders may have
-        // appended more files in the meantime.
+        // Remove the files from the list only now, so that they are handled again if the code above panics. Remove only
+        // the ones we saw, because the worker may have appended more meanwhile.
         self.withdrawn.lock().drain(..handled_count);
     }
 
-    /// Repeats the receipts of visible files that were withdrawn and then assigned again, because the managers have
-    /// dropped the earlier receipts.
+    /// Reports files as present again if they were unassigned and then reassigned without being erased in between. The
+    /// managers discarded the first report when they unassigned the file.
     pub(super) fn repeat_present_receipts(&mut self, visible_files: &[AssignedFile]) {
         for key in visible_files.iter().map(AssignedFile::key) {
             if self.withdrawn_but_present.contains(&key)
@@ -168,8 +175,8 @@ impl Receipts {
         let key = FileKey { secret, version: receipt.version, target: receipt.target.clone() };
         self.withdrawn_but_present.remove(&key);
         if receipt.state() == FileRecordState::Present {
-            // Forget the erased versions at this target, or the map would grow with each rotation. At worst, an erasure
-            // is reported twice.
+            // Forget the erased older versions of this file, or `last_sent` would grow with each rotation. At worst, an
+            // erasure is then reported twice.
             self.last_sent
                 .retain(|old_key, old| old_key.target != key.target || old.state() != FileRecordState::Erased);
         }

@@ -1,6 +1,7 @@
-//! Defines the record with which the next run of the worker adopts a task, and checks it against the task's files.
+//! Defines a task's *record*, the file from which a restarted worker adopts the task, and checks a record against the
+//! task's files.
 //!
-//! A record contains no secret value. It is kept in memory next to the files, so a reboot removes both. Later releases
+//! A record contains no secret value. It is kept on tmpfs next to the files, so a reboot removes both. Later releases
 //! read it after an upgrade, so the names of its fields must stay. A new field needs a default, and any other change
 //! needs a new [`FORMAT`].
 
@@ -33,13 +34,14 @@ pub(super) struct Record {
     #[serde(with = "protobuf")]
     pub(super) report: TaskReport,
     pub(super) sets: SavedSets,
-    /// The digest in the receipt of each file and of each inserted value.
+    /// The digests that were reported to the managers, for each file and each secret inside a template. The restarted
+    /// worker reports them again.
     pub(super) proofs: Vec<FileDigest>,
-    /// The targets whose files have changed while their grants had no signal.
+    /// The paths of files that changed while no signal was configured for them, so that the program was not told.
     pub(super) unsignalled: BTreeSet<String>,
     /// The fingerprints of the values that the task's log masks.
     pub(super) mask: SavedFingerprints,
-    /// Which processes have read which versions, by target.
+    /// For each file path, which processes have read which versions.
     pub(super) reads: BTreeMap<String, SavedReads>,
 }
 
@@ -50,17 +52,17 @@ pub(super) struct SavedSets {
     pub(super) visible_set: Option<SetName>,
     pub(super) files: Vec<SavedFile>,
     pub(super) withheld: Vec<Withheld>,
-    /// The targets that templates have inserted so far, and those whose lease has expired.
+    /// The saved `FileSets::former_inputs`: the paths of secrets that templates have used, or whose lease has expired.
     pub(super) known_inputs: BTreeSet<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedFile {
     pub(super) file: AssignedFile,
-    /// The set whose directory contains the bytes.
+    /// The set (directory) to which the file was written.
     pub(super) home: SetName,
     pub(super) state: FileState,
-    /// The digest of the bytes, not the bytes themselves.
+    /// A digest of the file's content. The content itself is never saved.
     pub(super) content: [u8; 32],
     pub(super) inputs: Vec<AssignedFile>,
     pub(super) is_visible: bool,
@@ -80,11 +82,12 @@ pub(crate) enum RecordError {
 /// A record that matches the files of its task.
 pub(crate) struct Adoptable {
     pub(super) record: Record,
-    /// All sets of the task that exist, including empty ones.
+    /// The names of all of the task's set directories, including empty ones.
     pub(super) sets: Vec<SetName>,
 }
 
-/// The tasks for which an earlier run of the worker has left a record.
+/// The tasks that an earlier run of the worker has saved for adoption, split into those that can be adopted and those
+/// that cannot.
 #[derive(Default)]
 pub(crate) struct Leftovers {
     pub(crate) adoptable: Vec<Adoptable>,
@@ -127,15 +130,17 @@ impl Leftovers {
     }
 }
 
-/// Decodes the record of a task, and checks that it matches the task's files: every visible file must be unmodified,
-/// and every file that exists must be in the record, because the managers will count all others as erased.
+/// Decodes a task's record, and checks it against the files that are actually there.
+///
+/// The task's current files must be unmodified. There must also be no file that the record does not list, because we
+/// would not report it, and the managers would count it as erased.
 fn read_matching_record(leftover: &Leftover, files: &dyn Files) -> Result<Record, RecordError> {
     let mut record = Record::decode(&leftover.record)?;
     if record.task != leftover.task || record.sets.visible_set != leftover.visible_set {
         return Err(RecordError::Mismatch);
     }
 
-    // Each recorded file is crossed off, so that only the files that the record does not mention remain.
+    // Start with all files that exist, and remove each one that the record lists. Nothing may remain at the end.
     let mut unrecorded_paths = leftover.sets.clone();
     let mut existing_files = Vec::new();
     for saved in std::mem::take(&mut record.sets.files) {

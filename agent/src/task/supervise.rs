@@ -15,12 +15,14 @@ use super::{Order, TaskEnd, sleep_until_due, task_report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, ExecutorError, Job, Running, WorkloadEvent};
 
-/// The pauses before a failed change of the files is retried. The first pause is long enough for a replaced set to be
-/// erased, which frees memory. The longest pause keeps the retries cheap on a host whose memory stays full.
+/// The backoff for retrying a failed update of a task's files. The usual cause is a full tmpfs.
+///
+/// The first pause is long enough for the previous files to be erased, which frees space. The longest pause keeps the
+/// retries cheap if the tmpfs stays full.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
-/// The delay between a process's first read of a file and the update of the task's record, so that one update covers
-/// many readers.
+/// How long to wait before saving the task's state again after a new process has read one of its files. The delay lets
+/// one save cover many readers.
 const RECORD_UPDATE_DELAY: Duration = Duration::from_secs(1);
 
 /// The current problems of a running task. An empty string means that there is no problem of that kind.
@@ -45,9 +47,11 @@ impl TaskProblems {
 /// The changes of files that the workload has not been told about.
 #[derive(Default)]
 struct PendingChanges {
-    /// The changed files, if a notification is due. The list may be empty, because a reload hook needs no list.
+    /// `Some` if the workload has to be notified, with the files that have changed. The list can be empty if only the
+    /// reload hook has to run, because that does not depend on which files changed.
     unnotified: Option<Vec<AssignedFile>>,
-    /// The targets whose files have changed while their grants had no signal.
+    /// The paths of files that changed while no signal was configured for them. If one is configured later, it is sent
+    /// then.
     unsignalled: BTreeSet<String>,
 }
 
@@ -58,8 +62,8 @@ impl PendingChanges {
         let unnotified = self.unnotified.get_or_insert_default();
         unnotified.retain(|file| current_files.contains(file));
 
-        // A deployment can change a file first and add a signal to its grant afterwards. The program still needs that
-        // signal.
+        // A deployment may first change a file, and only then configure a signal for it. The program has not heard of
+        // that change, so send the signal now.
         for file in current_files.iter().filter(|file| file.signal.is_some()) {
             let has_missed_signal = self.unsignalled.remove(&file.target);
             if has_missed_signal && !changed.contains(file) {
@@ -77,7 +81,7 @@ impl PendingChanges {
 enum Notification {
     /// The workload was notified, unless `error` says why that failed.
     Finished { error: String },
-    /// A new order arrived first. The notification is still due.
+    /// A new assignment arrived before the workload was done reloading. The workload still has to be notified.
     Interrupted,
 }
 
@@ -106,7 +110,8 @@ impl<'a> Supervisor<'a> {
     ) -> Self {
         let mut pending = PendingChanges::default();
         if job.run.reload.is_some() {
-            // The reload hook also runs for the first files, because the host's programs may be running already.
+            // Run the reload hook at the task's start too. The host programs that read these files may be running
+            // already.
             pending.unnotified = Some(Vec::new());
         }
         Self {
@@ -165,20 +170,23 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Changes the files to those of `assignment`, notifies the workload, and reports the result. Returns whether the
-    /// task is up to date, in which case its record is saved.
+    /// Updates the task's files to match `assignment`, notifies the workload, and reports the result.
+    ///
+    /// Returns `true` if all of that succeeded. The task's state is then saved, so that a restarted worker can adopt
+    /// it.
     async fn apply_assignment(&mut self, assignment: &AssignedTask, attempt: Attempt) -> bool {
         let must_change_files = !self.files.sets().is_published(&assignment.files);
         if must_change_files {
-            // Without a record, a half-finished change cannot be adopted after a crash.
+            // Remove the saved state first. If the worker crashes halfway through the change, its next run must not
+            // adopt the task.
             self.record.remove();
         }
         let gives_feedback = self.running.gives_feedback();
         let has_reload_hook = self.job.run.reload.is_some() || gives_feedback;
         let had_pending_work = must_change_files || self.pending.unnotified.is_some();
         if must_change_files && has_reload_hook && attempt == Attempt::First {
-            // This report precedes the receipts of the new files, or the leader would assume that the hook has
-            // succeeded.
+            // Report "reloading" before reporting the new files as present. Otherwise the leader would see the files,
+            // and assume that the reload hook has already succeeded.
             self.report_if_changed(TaskReport { message: TaskActivity::Reloading.to_string(), ..self.report.clone() });
         }
 
@@ -192,7 +200,8 @@ impl<'a> Supervisor<'a> {
             let has_reloaded = is_up_to_date && self.running.gives_feedback();
             self.report.message = if has_reloaded { TaskActivity::Reloaded.to_string() } else { "started".to_owned() };
         }
-        // After an interrupted notification, a report without an error would look like a successful reload.
+        // If a new assignment interrupted the reload, send no report yet. A report without an error would look like a
+        // successful reload.
         let was_interrupted = self.pending.unnotified.is_some() && self.report.error.is_empty();
         if !was_interrupted {
             self.report_if_changed(self.report.clone());
@@ -210,7 +219,8 @@ impl<'a> Supervisor<'a> {
     async fn update_files(&mut self, assignment: &AssignedTask, attempt: Attempt) -> bool {
         if !self.files.sets().is_published(&assignment.files) {
             if self.running.keeps_copies() {
-                // Removing the copies stops the workload, so it must be started again even if no file changes.
+                // The copies belong to a systemd unit, and removing them means stopping that unit. So schedule a
+                // notification, which starts the unit again, even if no file ends up changing.
                 self.pending.unnotified.get_or_insert_default();
                 if let Err(error) = self.running.remove_copies().await {
                     self.problems.files = error.to_string();
@@ -253,7 +263,8 @@ impl<'a> Supervisor<'a> {
             }
             self.pending.unnotified = Some(changed);
         } else if is_retry_after_failure {
-            // Publish the same files again, so that new receipts replace the failed ones.
+            // The notification has worked this time, but the managers still have the files marked as failed. Publishing
+            // the same files again reports them as present.
             let outcome = self.files.publish(self.executor, &assignment.files, Attempt::Retry);
             if let PublishOutcome::Failed(error) = outcome {
                 self.problems.files = error.to_string();
@@ -261,7 +272,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Sends the signals of the grants of the `changed` files. If they all succeed, runs the service's reload hook.
+    /// Tells the workload that files have changed. Sends the signal that is configured for each of the `changed` files
+    /// and, if that succeeds, runs the service's reload hook.
     async fn notify(&mut self, changed: &[AssignedFile], assigned: &[AssignedFile]) -> Notification {
         let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
         let mut errors = Vec::new();
@@ -280,13 +292,15 @@ impl<'a> Supervisor<'a> {
         Notification::Finished { error: join_errors(&errors) }
     }
 
-    /// Has the workload load its changed files. Returns `None` if an order stops the task or changes its files first,
-    /// because a rollback or a revocation must not wait for a slow program.
+    /// Makes the workload reload its files, and returns the result.
+    ///
+    /// A slow reload must not hold up a rollback or a revocation. So a wait for a systemd unit or for `wardroom run` is
+    /// abandoned if a new assignment stops the task or changes its files. The result is then `None`.
     async fn reload(&mut self, assigned: &[AssignedFile]) -> Option<Result<(), ExecutorError>> {
         let absolute_paths = self.files.sets().absolute_paths();
         let orders = self.files.watch_orders();
         if self.running.keeps_copies() {
-            // No file is erased during this wait, because the workload may be copying it.
+            // Do not erase any file during this wait, because the systemd unit may be copying it right now.
             let sets = self.files.sets();
             tokio::select! {
                 biased;
@@ -357,7 +371,8 @@ impl<'a> Supervisor<'a> {
             None => self.context.shared.timings.stop_grace,
         };
         let exit = if self.running.keeps_copies() {
-            // No file may be erased and reported while the workload still has a copy of it.
+            // Do not erase files while we wait, as `run_to_completion` would. They would be reported as erased while
+            // the systemd unit still has its copies.
             self.running.stop(grace).await
         } else {
             self.files.run_to_completion(self.running.stop(grace)).await
@@ -379,7 +394,7 @@ fn first_report(job: &Job, running: &dyn Running) -> TaskReport {
     report
 }
 
-/// Waits for an order that ends the task, or that assigns files for which `are_same_files` returns `false`.
+/// Waits until the task is told to end, or gets a new assignment for whose files `are_same_files` returns `false`.
 async fn wait_for_stop_or_other_files(
     mut orders: watch::Receiver<Order>,
     are_same_files: impl Fn(&[AssignedFile]) -> bool,

@@ -41,7 +41,8 @@ impl<'a> SwarmTask<'a> {
     pub(super) async fn run(mut self, executor: &dyn Executor, job: &Job) -> Result<TaskEnd, TaskEnd> {
         let mut swarm = self.files.run_to_completion(executor.connect_swarm(job)).await.map_err(TaskEnd::rejected)?;
         self.files.run_to_completion(swarm.check()).await.map_err(TaskEnd::rejected)?;
-        // The task runs even if its files cannot be written, because it may have to remove a revoked value.
+        // Keep going even if the task's files cannot be written. The task may still have to remove a revoked secret
+        // from the Swarm.
         while let Some(assignment) = self.files.current_assignment() {
             if let Some(end) = self.sync(executor, &mut swarm, &assignment).await {
                 return Ok(end);
@@ -59,7 +60,8 @@ impl<'a> SwarmTask<'a> {
         assignment: &AssignedTask,
     ) -> Option<TaskEnd> {
         self.report_status(&SyncStatus::default(), &[], None);
-        // Unchanged files are published again too, because their last receipts may be failed ones.
+        // Publish the files even if they are unchanged. One may have been reported as failed earlier, and this reports
+        // it as present again.
         let publish_error = match self.files.publish(executor, &assignment.files, Attempt::First) {
             PublishOutcome::Done { .. } => None,
             PublishOutcome::Superseded => return None,
@@ -89,10 +91,12 @@ impl<'a> SwarmTask<'a> {
                 Ok(()) = statuses.changed() => {
                     let status = statuses.borrow_and_update().clone();
                     if refused_names.iter().any(|name| !status.failures.contains_key(name)) {
-                        // A file that the Swarm had refused no longer fails, so it needs a new receipt.
+                        // The Swarm had refused a file, and now no longer does. Start over, which reports the file as
+                        // present again.
                         return None;
                     }
-                    // Failures go first, or the leader would take the end of the syncing for a success.
+                    // Report refused files before the status. If the leader saw the syncing finish first, it would take
+                    // that for a success.
                     self.report_new_refusals(&contents, &status, &mut refused_names);
                     self.report_status(&status, &assignment.files, publish_error.as_deref());
                 }
@@ -102,8 +106,8 @@ impl<'a> SwarmTask<'a> {
         }
     }
 
-    /// Sends failed receipts for each file that the Swarm has refused, and for the values inserted into it.
-    /// `refused_names` collects the Docker names of those files, so that each is reported only once.
+    /// Reports each file that the Swarm has refused as failed, along with the secrets in it if it is a template.
+    /// `refused_names` holds the Docker names of the files reported so far, so that each is reported only once.
     fn report_new_refusals(&mut self, contents: &[Content], status: &SyncStatus, refused_names: &mut BTreeSet<String>) {
         for content in contents {
             let name = docker_name(&content.file);
@@ -164,8 +168,8 @@ fn syncing_message(status: &SyncStatus, files: &[AssignedFile]) -> String {
     TaskActivity::Syncing { waits_for: "" }.to_string()
 }
 
-/// Whether the `next` assignment has different files, or more values to remove from the Swarm. Other changes to its
-/// `swarm_values` only echo what this task has reported.
+/// Whether the sync must start over for the `next` assignment: its files differ, or it has more secrets to remove from
+/// the Swarm. Any other change in `swarm_values` is just the managers repeating what this task reported.
 fn has_new_work(current: &AssignedTask, next: &AssignedTask) -> bool {
     current.files != next.files || !values_to_remove(next).is_subset(&values_to_remove(current))
 }

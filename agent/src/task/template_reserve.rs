@@ -1,5 +1,7 @@
-//! Limits the work of all templates on one worker. One expansion is short, but a thousand replicas that each use their
-//! whole budget, again at every restart, would leave the daemon no time for anything else.
+//! Rate-limits template expansion across all tasks of one worker, with a token bucket (the *reserve*).
+//!
+//! Each expansion has a `Budget`, a limit on the work that it may do, so one expansion is short. But a thousand
+//! replicas that each use up their budget, again at every restart, would leave the daemon no time for anything else.
 
 use std::time::Duration;
 
@@ -7,22 +9,24 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use wardroom_template::Budget;
 
-/// The time in which the reserve regains one whole budget.
+/// How long the token bucket takes to refill by one full `Budget`, the work limit for expanding one task's templates.
 const REFILL: Duration = Duration::from_secs(2);
-/// The number of whole budgets in a full reserve. They can all be spent without a pause, so the number is small enough
-/// that a manager in the same process does not miss its Raft heartbeats.
+/// The capacity of the token bucket, in full `Budget`s. That much template work can run without a break, so it must be
+/// short enough that a manager in the same process does not miss its Raft heartbeats.
 const BUDGETS: u32 = 2;
 
-/// The budget for expanding templates that all tasks of a worker share. It refills with time.
+/// A token bucket that limits how much work all tasks of a worker together may spend on expanding templates.
 #[derive(Default)]
 pub(crate) struct TemplateReserve {
-    /// The time at which the reserve is full again. `None` if nothing was ever taken from it.
+    /// The time at which the bucket will be full again. `None` if nothing was ever taken from it.
     full_at: Mutex<Option<Instant>>,
 }
 
 impl TemplateReserve {
-    /// Calls `expand` with a whole budget, or with a small one while the reserve is empty. Ordinary templates fit into
-    /// the small budget and take nothing from the reserve, so expensive templates of other services cannot block them.
+    /// Calls `expand` with a work limit for templates, and charges the work to the bucket.
+    ///
+    /// The limit is a full `Budget` if the bucket holds that much, and a small one otherwise. Ordinary templates fit
+    /// into the small budget and are not charged, so other services' expensive templates cannot block them.
     pub(crate) fn spend<T>(&self, expand: impl FnOnce(&Budget) -> T) -> T {
         let now = Instant::now();
         let lacks_whole_budget = self.full_at.lock().is_some_and(|full_at| full_at > now + REFILL * (BUDGETS - 1));

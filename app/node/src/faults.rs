@@ -22,13 +22,14 @@ pub enum Link {
     Cut,
 }
 
-/// The faults of one node. Clones control the same node.
+/// The switches that inject simulated faults into one node of a demo. Clones control the same node.
 #[derive(Clone, Default)]
 pub struct Faults {
     link: watch::Sender<Link>,
     /// While this is set, the disk behaves as if it were full.
     pub is_disk_full: Arc<AtomicBool>,
-    /// While this is set, the node's manager starts in slow motion.
+    /// Whether the demo is in slow motion, in which deliveries and elections take seconds so that users can watch them.
+    /// The node's manager reads this when it starts.
     pub is_slowed: Arc<AtomicBool>,
 }
 

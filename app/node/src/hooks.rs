@@ -1,4 +1,7 @@
-//! Does a manager's external I/O: runs hook programs, calls sources, posts alerts and writes backups.
+//! Does a manager's external I/O: runs hooks, calls sources, posts alerts and writes backups.
+//!
+//! A *hook* is a program that an administrator has installed. A *source* is an external system, such as a secret store
+//! or a database.
 //!
 //! A hook that generates a value writes it to file descriptor 3, and its standard output is discarded. An alert hook
 //! gets the alert as JSON on its standard input, and a retire hook gets the old value there. A value is never passed as
@@ -36,7 +39,7 @@ use crate::files::backup_file;
 
 /// The name of the hooks directory inside the directory of a daemon or demo.
 pub const HOOKS_DIR: &str = "hooks";
-/// How long a hook or a call to a source may take.
+/// The time limit for running a hook program, or for one call to an external secret store or database.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of the buffer for a hook's value. It has one byte more than the largest valid value, so a full buffer means
 /// that the value is too long.
@@ -44,8 +47,10 @@ const VALUE_BUFFER_BYTES: usize = wardroom_manager::state::validate::SECRET_SIZE
 /// A word in a hook's standard error is masked if it contains a digit and has at least this many bytes, because it may
 /// be a password or a token.
 const MIN_MASKED_WORD_BYTES: usize = 10;
-/// A shell script that runs the hook `$0`. It passes the shell's standard output, which is the pipe for the value, to
-/// the hook as file descriptor 3, and discards the hook's own standard output.
+/// A shell script that runs the hook program `$0` with the right file descriptors.
+///
+/// The shell's stdout is the pipe from which we read the generated secret. The script hands it to the hook as
+/// descriptor 3, and sends the hook's own stdout to `/dev/null`.
 const EXEC_WITH_VALUE_FD: &str = "exec \"$0\" 3>&1 >/dev/null";
 const GROUP_AND_OTHERS_WRITE: u32 = 0o022;
 
@@ -89,7 +94,8 @@ impl DirectoryHooks {
         process.add_stderr_to_error(result).await
     }
 
-    /// Runs a hook that withdraws an old value at another system. The hook gets the value on its standard input.
+    /// Runs a retire hook, which revokes an old version of a secret at another system, for example by deleting an API
+    /// key. The hook gets the old value on its standard input.
     async fn run_retire_hook(&self, hook: &str, value: OldValue<'_>) -> io::Result<()> {
         let program = self.trusted_program(hook)?;
         let child = host_command(program)
@@ -105,7 +111,8 @@ impl DirectoryHooks {
         process.add_stderr_to_error(result).await
     }
 
-    /// Performs one operation at a source. If `full_path` ends with [`TRIM_SUFFIX`], a value that is read gets trimmed.
+    /// Performs one operation, such as a read, at an external secret store or database. If `full_path` ends with
+    /// [`TRIM_SUFFIX`], the suffix is not part of the path, and asks for the value that is read to be trimmed.
     async fn run_source_operation(
         &self,
         source: &Definition,
@@ -388,10 +395,10 @@ impl HookProcess {
             _ => SecretBytes::default(),
         };
 
-        // A hook can print its new value and fail before it writes that value to file descriptor 3. Such a value can
-        // only be recognized by what it looks like.
+        // A hook may print its new secret to stderr and then fail before it gives us the value. We do not know that
+        // value, so mask every word that looks like a secret.
         let suspect_words = stderr.expose().split(|byte| !is_word_byte(*byte)).filter(|word| looks_like_secret(word));
-        // The unused part of the value's buffer is filled with zeros.
+        // `self.value` is a fixed-size buffer padded with zeros, so split at the zeros to get the actual content.
         let value_parts = self.value.split(|byte| *byte == 0).filter(|part| !part.is_empty());
         let values_to_mask = suspect_words.chain(value_parts).map(|value| SecretBytes::new(value.to_vec()));
         excerpt(stderr.expose(), values_to_mask)

@@ -13,14 +13,15 @@ use crate::files::manifest::{Manifest, NodeRole};
 
 /// Interval of the workers' heartbeats, as in Docker.
 const HEARTBEAT_MS: u64 = 5_000;
-/// Number of finished tasks that are kept per slot, as in Docker.
+/// How many finished tasks are kept for each replica of a service, as in Docker.
 const TASK_HISTORY: u32 = 5;
-/// Number of applied entries between two snapshots, as in Docker.
+/// How many Raft entries are applied between two snapshots, as in Docker.
 const SNAPSHOT_EVERY: u64 = 10_000;
 /// Lifetime of a certificate, as in Docker: 90 days.
 const CERTIFICATE_LIFETIME_MS: u64 = 90 * 24 * 3600 * 1000;
 
-/// Returns the settings of a new cluster with this root, and the workers' join token.
+/// Builds the `Cluster` object for a new cluster, with default settings, the root CA and new join tokens. Also returns
+/// the join token for workers in plaintext.
 pub fn new_cluster(
     root: &Root,
     master_key: &MasterKey,
@@ -106,7 +107,7 @@ pub fn random_id(random: &dyn Random) -> String {
     id_from_entropy(entropy)
 }
 
-/// The actor that is recorded for changes that this process makes itself.
+/// The actor that the audit log shows for changes that this process makes on its own, without a user's request.
 pub fn system_actor() -> Actor {
     Actor { name: "system".to_owned(), from: "local".to_owned() }
 }

@@ -50,7 +50,8 @@ fn level_filter(default_level: Level) -> Targets {
     };
     Targets::new()
         .with_default(LevelFilter::WARN)
-        // openraft logs every late response, and elections cause many. The manager logs the important events itself.
+        // openraft warns about every late response, which floods the log during elections. The manager logs the
+        // important Raft events itself.
         .with_target("openraft", LevelFilter::OFF)
         .with_target("wardroom", level)
 }

@@ -4,10 +4,12 @@ use crate::files::manifest::NodeRole;
 use crate::node_status::{MembershipState, NodeStatus};
 use crate::refusal::Refusal;
 
-/// Unlike Docker's message, this one does not suggest leaving, because that may erase the only copy of a cluster.
+/// The error for an init or join on a node that is already in a cluster. Unlike Docker's message, it does not suggest
+/// leaving, because that may erase the only copy of the cluster's data.
 pub const ALREADY_IN_CLUSTER: &str = "This node is already part of a swarm. \"wardroom swarm info\" shows which one; \
     \"wardroom help cluster\" explains how to add and remove nodes.";
-/// This message suggests another machine, because leaving would delete what may be the only copy of the cluster.
+/// The error for restoring a backup on a node that is already in a cluster. It suggests another machine, because
+/// leaving would delete what may be the only copy of the current cluster.
 pub const RESTORE_ELSEWHERE: &str = "This node is already part of a swarm. Restore on a machine that is not in a \
                                      swarm; `wardroom help recovery` explains how to replace this node's data.";
 pub const NOT_IN_CLUSTER: &str = "This node is not part of a swarm";
@@ -66,7 +68,8 @@ pub fn no_manager_error(status: &NodeStatus) -> Refusal {
     }
 }
 
-/// How many managers this one can and cannot reach, itself included.
+/// How many of the cluster's managers are reachable and unreachable, as seen from this manager, which counts itself as
+/// reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ManagerCounts {
     pub reachable: usize,
@@ -79,7 +82,8 @@ pub fn manager_leave_warning(counts: Option<ManagerCounts>) -> String {
     let Some(ManagerCounts { reachable, unreachable }) = counts else {
         return format!("{LEAVE_INTRO}Doing so may lose the consensus of your cluster. {LEAVE_OUTRO}");
     };
-    // As in Docker, the quorum is safe if more than half of all managers are still reachable without this one.
+    // The quorum is safe if more than half of all managers are still reachable after this one leaves, that is, if
+    // `reachable - 1 > (reachable + unreachable) / 2`. That simplifies to the following. Docker uses the same rule.
     let keeps_quorum = reachable > unreachable + 2;
     if keeps_quorum {
         return format!("{LEAVE_INTRO}{LEAVE_OUTRO}");

@@ -25,7 +25,7 @@ pub enum MembershipState {
 pub struct NodeStatus {
     pub membership: MembershipState,
     pub role: Option<NodeRole>,
-    /// The number of tasks from before a restart that keep running while this manager is locked.
+    /// While this manager is locked, how many tasks from before the daemon's restart are still running.
     pub kept_tasks: usize,
     /// The response to `swarm info`, without the fields `state` and `error`, which [`Self::info`] fills in.
     pub details: v1::InfoResponse,

@@ -9,7 +9,8 @@ use wardroom_keys::Random;
 
 /// A certificate is renewed when the elapsed percentage of its lifetime reaches a random number in this range.
 const RENEWAL_PERCENT: Range<u64> = 50..81;
-/// The clock is checked at least this often, because it may be set, and timers stop while the machine is suspended.
+/// The longest sleep between two looks at the clock. One long sleep would be wrong if the clock is changed or the
+/// machine is suspended in the meantime.
 const LONGEST_SLEEP: Duration = Duration::from_secs(5);
 
 /// Picks the percentage of its lifetime after which a certificate is renewed.

@@ -5,7 +5,8 @@ use std::error::Error;
 use wardroom_agent::manager_client::error_chain;
 use wardroom_report::Report;
 
-/// Converts an error to a report that also lists its causes. No hint is added: the error says what to do next.
+/// Converts an error to a `Report` whose message includes the error's causes. It adds no hint, because the messages of
+/// our libraries already say what to do.
 pub fn explain(error: &dyn Error) -> Report {
     Report::failure(error_chain(error))
 }

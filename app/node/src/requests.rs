@@ -1,5 +1,5 @@
-//! Defines what the supervisor handles, one at a time: requests of this machine's administrator, and events of its
-//! node.
+//! Defines the messages that a node's supervisor handles: requests from this machine's administrator, and events from
+//! the node's background tasks.
 
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ pub enum DaemonRequest {
     /// Locks the manager, which removes its keys from memory. The actor is `None` if the caller has already recorded
     /// the lock in the audit log.
     Lock(Option<Actor>, Reply<()>),
-    /// Unlocks the manager with a key that was already checked. The string describes for the audit log how the key was
-    /// entered.
+    /// Unlocks the manager with a key that has already been verified. The string is the detail for the audit log, which
+    /// says how the key was entered.
     Unlock(Arc<UnlockKey>, Actor, String, Reply<()>),
 }
 
@@ -49,7 +49,7 @@ pub struct Restore {
 
 /// What the background tasks of a running node report to its supervisor.
 pub enum NodeEvent {
-    /// The managers have sent new instructions.
+    /// The leader has sent new `Instructions`, such as another role for this node or new root certificates.
     NewInstructions,
     /// The node's agent has opened a session with a manager.
     AgentConnected,
@@ -65,16 +65,16 @@ pub enum NodeEvent {
     JoinTimedOut,
     /// A request for a new certificate has finished. Contains the key for that certificate, and the result.
     RenewalFinished(KeyRequest, Result<v1::RenewResponse, CallFailure>),
-    /// A request for the cluster's keys has finished. If a worker is being promoted, the files are its new identity,
-    /// which it installs together with the keys.
+    /// A request for the cluster's keys has finished. If this worker is being promoted to manager, the `NodeFiles` are
+    /// its new certificate and TLS key, which are saved once the cluster's keys are here.
     KeysFetched(Option<Box<NodeFiles>>, Result<Keyring, FetchError>),
 }
 
 /// Sends the events of one running node to the supervisor.
 #[derive(Clone)]
 pub struct EventSender {
-    /// The supervisor counts how often it has started a node. Each event carries this count, so that the supervisor can
-    /// ignore late events from a node that it has stopped.
+    /// Identifies this run of the node. The supervisor increments the number each time it starts the node, and ignores
+    /// late events that carry an older one.
     pub generation: u64,
     pub channel: mpsc::UnboundedSender<(u64, NodeEvent)>,
 }

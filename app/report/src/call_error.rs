@@ -1,5 +1,5 @@
-//! Converts an API error into an exit code, a message and the next step. Control characters are removed from the
-//! message.
+//! Converts an API error into a `Report`: an exit code, a message and a hint about what to do next. Control characters
+//! in the message are replaced, so that it is safe to print.
 
 use wardroom_api::{CallError, CallKind, Cause};
 
@@ -10,7 +10,8 @@ impl From<CallError> for Report {
     fn from(error: CallError) -> Self {
         let report = Report::new(exit_code(&error), sanitize_lines(&error.to_string()));
         match error.kind() {
-            // Even commands that only read need a leader, unless `--stale` allows outdated answers.
+            // By default even read-only commands need a leader, so the hint mentions `--stale`, which lets them work
+            // without one.
             CallKind::NoQuorum => report.hint(
                 "an election may be in progress: try again. If the error persists, start managers until more than half \
                  of them are reachable. With --stale, `ls` and `inspect` show the state of the connected manager",

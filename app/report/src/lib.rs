@@ -11,7 +11,8 @@ use std::io;
 
 pub use sanitize::sanitize;
 
-/// The exit codes of the program. Scripts depend on them, so they never change. The manual lists them in `scripting`.
+/// The exit codes of the program. Scripts depend on them, so they must not change. The manual's `scripting` page lists
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {

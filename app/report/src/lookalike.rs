@@ -1,7 +1,8 @@
 //! Detects characters that word processors and web pages substitute for ASCII spaces and quotes. A parser's own error
 //! message does not help with them, because the line looks correct.
 
-/// If the character is a lookalike, returns a phrase for an error message that says what it is and how to fix it.
+/// Describes a character that only looks like an ASCII space or quote, or is invisible, and says how to fix it. For
+/// example, `a no-break space; replace it with a plain space`. Returns `None` for any other character.
 pub fn describe(character: char) -> Option<&'static str> {
     match character {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => Some("a no-break space; replace it with a plain space"),

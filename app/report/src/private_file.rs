@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::Report;
 
-/// At most this many bytes of a file are read. That is far more than any list of contexts needs.
+/// The most that is read from one file. That is far more than the file of saved cluster connections (contexts) needs.
 const BYTES_MAX: u64 = 1024 * 1024;
 
 /// The permission bits that give the group or other users any access.

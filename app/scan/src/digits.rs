@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use wardroom_api::scan::WINDOW;
 
-/// The number of base64 digits that encode [`WINDOW`] bytes. A shorter run of digits cannot contain a secret value.
+/// The shortest run of base64 digits that is worth decoding. It yields [`WINDOW`] bytes, which is the least by which
+/// the scan can recognize a secret.
 const BASE64_RUN_MIN: usize = 11;
 /// The entry in [`BASE64_VALUES`] for CR and LF, which may appear between the digits of a run.
 const LINE_BREAK: u8 = 64;
@@ -69,8 +70,8 @@ pub(crate) fn find_runs(
 ) -> impl Iterator<Item = Range<usize>> {
     let mut start = 0;
     std::iter::from_fn(move || {
-        // Test the next `min_length` bytes from the back. A run can only start after the last rejected byte, so most
-        // bytes outside of runs are skipped without being read.
+        // Check the next `min_length` bytes backwards. If one is rejected, no long enough run can start before it, so
+        // jump past it. This skips most bytes of ordinary text without reading them.
         while let Some(rejected_index) = text.get(start..start + min_length)?.iter().rposition(|byte| !accepts(*byte)) {
             start += rejected_index + 1;
         }

@@ -8,18 +8,22 @@ use wardroom_api::scan::WINDOW;
 use crate::digits::{self, find_runs};
 use crate::escapes::{ESCAPES, Escape};
 
-/// The number of bytes that are decoded before and after an escape sequence. The managers compare 64 bytes of a secret
-/// value, and those bytes take more space if they are encoded a second time.
+/// How many bytes on each side of an escape sequence are decoded with it.
+///
+/// The managers compare up to 64 bytes of a secret. Encoded, possibly twice, those take up much more room, and the
+/// margin has to cover them.
 const MARGIN: usize = 256;
 
-/// Calls `visit` with the text itself, and then with each part of it that can be decoded once or twice. The first
-/// argument of `visit` lists the encodings that were removed, innermost first.
+/// Calls `visit` with the text itself, and then with each part of it that can be decoded once or twice.
+///
+/// The first argument of `visit` names the encodings, innermost first. For example, it is `["hex", "base64"]` for data
+/// that was hex-encoded and then base64-encoded, and empty for the text itself.
 pub fn for_each_decoding(text: &[u8], visit: &mut dyn FnMut(&[&'static str], &[u8])) {
     visit(&[], text);
     decode_once(text, &mut |outer_encoding, decoded| {
         visit(&[outer_encoding], decoded);
-        // Most decoded bytes are noise. Only runs of ASCII text that are longer than a window can hold a value in a
-        // second encoding, because every encoding is written in ASCII and makes the value longer.
+        // Most of what we have decoded is binary noise, so do not decode all of it again. An encoded secret is ASCII
+        // text and longer than `WINDOW`, so only look around such runs. Zero bytes are allowed for UTF-16.
         let ascii_runs = find_runs(decoded, WINDOW + 1, |byte| byte.is_ascii() && (byte >= b' ' || byte == 0));
         for part in parts_around(decoded, ascii_runs) {
             decode_once(part, &mut |inner_encoding, decoded| visit(&[inner_encoding, outer_encoding], decoded));

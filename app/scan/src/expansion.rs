@@ -5,10 +5,13 @@ use std::io::{self, Read};
 
 /// Every input may expand to this many bytes, however small it is.
 const INITIAL_BUDGET_BYTES: u64 = 64 * 1024 * 1024;
-/// Each byte of an input allows this many more unpacked bytes. One layer of gzip expands at most 1,032 times, and the
-/// contents of a compressed tar file are counted twice, so only nested archives and sparse files exceed the budget.
+/// How many unpacked bytes are allowed for each byte of input.
+///
+/// gzip expands data by a factor of at most 1,032. The contents of a `.tar.gz` are counted twice, once for gzip and
+/// once for tar. So an ordinary archive stays below this, and only nested archives and sparse files exceed it.
 const BUDGET_PER_INPUT_BYTE: u64 = 2_100;
-/// The size limit of a tar header. The tar library reads long names and extended headers into memory as a whole.
+/// The size limit of a tar header. It is needed because the tar library loads long names and extended headers into
+/// memory in one piece, however large they are.
 const HEADER_BYTES_MAX: usize = 1024 * 1024;
 
 /// Tracks how many more bytes may be unpacked from one input.

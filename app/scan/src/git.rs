@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// At most this many bytes are read from a git file that contains a path. That is more than the longest possible path.
+/// The most that is read from a `.git` or `commondir` file. Each holds one path, and no path is this long.
 const PATH_FILE_BYTES_MAX: u64 = 8 * 1024;
 /// The number of hex digits in a SHA-1 object id. SHA-256 ids are longer.
 const OBJECT_ID_LENGTH_MIN: usize = 40;
@@ -68,8 +68,10 @@ fn is_partial_clone(repository: &Path) -> bool {
     pack_files.flatten().any(|file| file.path().extension().is_some_and(|extension| extension == "promisor"))
 }
 
-/// Converts the location of a git blob, `REPOSITORY blob ID`, into one that a person can look up, such as
-/// `REPOSITORY commit 1a2b3c4, app.env`. Returns `None` for any other location, or if git cannot be run.
+/// Rewrites the location of a match in a git blob so that a person can find it: `REPOSITORY blob ID` becomes, for
+/// example, `REPOSITORY commit 1a2b3c4, app.env`.
+///
+/// Returns `None` if `location` is not a git blob, or if git cannot be run.
 pub fn describe_blob_location(location: &str) -> Option<String> {
     let (repository, after_type) = location.split_once(" blob ")?;
     // If the blob is an archive, its id is followed by the name of an entry in it.
@@ -130,9 +132,10 @@ fn git_exit_code(arguments: &[&str], file: &Path) -> Option<i32> {
     // Without `./`, git would read a name that starts with a colon as a pattern.
     let file_name = Path::new(".").join(file.file_name()?);
     let mut git = Command::new("git");
-    // The file's directory must select the repository, so the variables that would override that are removed.
+    // Git should use the repository that contains the file. Remove the variables that would point it at another one,
+    // which are set in a git hook, for example.
     git.current_dir(file.parent()?).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-    // An untrusted repository could use this setting to make git start any program.
+    // Turn off `core.fsmonitor`. An untrusted repository could set it to make git run any program.
     git.args(["-c", "core.fsmonitor="]);
     let output = git.args(arguments).arg(&file_name).output().ok()?;
     output.status.code()

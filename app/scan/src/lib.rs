@@ -23,7 +23,7 @@ pub use walk::Search;
 
 /// The result of [`find_in_image`].
 pub struct ImageSearch {
-    /// The index of the first value that was found in the image. The search stops at that point.
+    /// The index in `values` of the first secret that was found in the image, if any. The search stops there.
     pub leaked_index: Option<usize>,
     pub bytes_searched: u64,
     /// One line for each location that could not be searched completely, with the reason.

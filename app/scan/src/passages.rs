@@ -1,7 +1,8 @@
 //! Finds the passages of a text that may contain a secret value, without knowing the values.
 //!
-//! The managers provide marks. A mark is a few bits of the hash of a window, which is eight consecutive bytes of a
-//! value. Where a window of the text has such a mark, the surrounding passage is sent to the managers, which check it.
+//! The managers provide *marks*. A mark is a few bits of the hash of a *window*, which is eight consecutive bytes of a
+//! secret. We hash every window of the text in the same way. Where the result equals a mark, we send the surrounding
+//! bytes, a *passage*, to the managers, which check whether it really contains the secret.
 
 use std::collections::HashMap;
 use std::collections::hash_map::{DefaultHasher, Entry};
@@ -17,23 +18,25 @@ use crate::encodings::for_each_decoding;
 use crate::staged::StagedFile;
 use crate::walk::Search;
 
-/// The maximum number of locations that are stored for one passage.
+/// If the same suspicious piece of text occurs in many files, at most this many of them are remembered.
 const LOCATIONS_MAX: usize = 20;
 
-/// The set of the marks of all secret values.
+/// A filter that tells whether eight bytes of text might be part of a secret. It holds *marks*, which are short hashes
+/// that the managers have computed from the secrets.
 pub struct Marks {
     hash_key: u64,
     bits_per_mark: u32,
-    /// Has one bit for each possible mark, which is set if a value has that mark.
+    /// One bit for each possible hash value. The bit is set if some secret has that hash.
     bitset: Vec<u64>,
-    /// If all values are ASCII, this mask has the high bit of each byte of a window. Otherwise it is 0.
+    /// If all secrets are ASCII, the high bit of each of the eight bytes, which lets `matches` reject non-ASCII text at
+    /// once. Otherwise 0.
     non_ascii_mask: u64,
 }
 
 impl Marks {
     pub fn new(response: &ScanResponse) -> Self {
         let bits_per_mark = response.bits.clamp(6, 28);
-        // Each element of the bitset holds 2^6 marks.
+        // Each `u64` of the bitset covers 64, or 2^6, hash values.
         let mut bitset = vec![0; 1 << (bits_per_mark - 6)];
         for mark in &response.marks {
             if let Some(element) = bitset.get_mut(*mark as usize / 64) {
@@ -44,10 +47,10 @@ impl Marks {
         Self { hash_key: response.key, bits_per_mark, bitset, non_ascii_mask }
     }
 
-    /// Whether the window has the mark of a secret value. Unrelated text can have such a mark by chance.
+    /// Whether these eight bytes hash to the same value as part of some secret. Unrelated text can match by chance.
     fn matches(&self, window: [u8; WINDOW]) -> bool {
-        // The managers delay their answer for each passage. Without this check, a scan of binary data or decoded base64
-        // would spend most of its time waiting for answers about chance matches.
+        // If all secrets are ASCII, reject anything else right away. Each match must be checked by the managers, which
+        // delay their answers. Binary data would otherwise cause so many chance matches that the scan mostly waits.
         if u64::from_le_bytes(window) & self.non_ascii_mask != 0 {
             return false;
         }
@@ -56,18 +59,21 @@ impl Marks {
     }
 }
 
-/// Where a passage was found.
+/// Where a passage, a piece of text that may contain a secret, was found.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Location {
     pub name: String,
-    /// The encodings of the passage, innermost first.
+    /// The encodings that had to be removed to get the passage, such as `base64`, innermost first. Empty for plain
+    /// text.
     pub encodings: Vec<&'static str>,
 }
 
-/// Sends a batch of passages to the managers. An error ends the search.
+/// Sends a batch of passages (pieces of text that may contain a secret) to the managers for checking. An error ends the
+/// search.
 type SendPassages<'a> = dyn FnMut(Vec<Vec<u8>>) -> io::Result<()> + 'a;
 
-/// Collects the passages that match a mark. Each passage is sent only once, even if it appears in several locations.
+/// Collects the pieces of text (*passages*) that may contain a secret, and sends them to the managers. A passage that
+/// occurs in several places is sent only once.
 struct PassageCollector<'a> {
     marks: Marks,
     /// Maps the hash of each collected passage to its index in `locations`.
@@ -79,7 +85,8 @@ struct PassageCollector<'a> {
 }
 
 impl PassageCollector<'_> {
-    /// Collects the matching passages of a chunk and of its decodings. Sends them once there are enough for a batch.
+    /// Searches a chunk, in plain and decoded form, for text that may be a secret, and queues the passages around it.
+    /// Sends the queue to the managers once it holds a full batch.
     fn scan_chunk(&mut self, location: &str, chunk: &[u8]) -> io::Result<()> {
         for_each_decoding(chunk, &mut |encodings, text| {
             for (index, window) in text.windows(WINDOW).enumerate() {
@@ -96,7 +103,8 @@ impl PassageCollector<'_> {
         Ok(())
     }
 
-    /// Records where a passage was found. If it appears in the same location again, the fewest encodings are kept.
+    /// Records that `passage` was found at `location`, and queues it for the managers if it is new. If it is found at
+    /// the same location again, the match with the fewest encodings is kept.
     fn record_passage(&mut self, location: &str, encodings: &[&'static str], passage: &[u8]) {
         let index = self.find_or_queue(passage);
         let locations = &mut self.locations[index];
@@ -148,12 +156,15 @@ pub struct PassageSearch {
     pub has_missing_target: bool,
     /// One note for each symbolic link that was not followed, and for each git history that is not fully fetched.
     pub omissions: Vec<String>,
-    /// What was searched, such as `image app`. The type is included because a directory may have an image's name.
+    /// A label for each thing that was searched, such as `image app` or `folder app`. The label says which kind it is,
+    /// because the same name could mean either.
     pub target_labels: Vec<String>,
 }
 
-/// Searches the staged files and the `targets`, and sends the passages that match a mark in batches. A target is a
-/// path, the name of an image, or `-` for `stdin`. `progress` counts the bytes that have been searched.
+/// Searches the `staged` files and the `targets` for text that may be a secret according to `marks`, and passes the
+/// candidates to `send` in batches.
+///
+/// A target is a path, the name of a Docker image, or `-` for `stdin`. `progress` counts the bytes searched so far.
 pub fn find_passages<'a>(
     marks: Marks,
     targets: &[String],
@@ -200,8 +211,8 @@ pub fn find_passages<'a>(
     })
 }
 
-/// Searches standard input (`-`), a path or an image. Returns a prefix for the target's label that tells which type it
-/// has, and the result of the search.
+/// Searches one target: standard input (`-`), a path or a Docker image. Returns the word to put before the target's
+/// name in the summary, such as `folder `, and the result of the search.
 fn search_target(search: &mut Search<'_>, target: &str, stdin: &mut dyn io::Read) -> (&'static str, io::Result<()>) {
     if target == "-" {
         return ("", search.search_input("standard input", stdin));
@@ -218,7 +229,10 @@ fn search_target(search: &mut Search<'_>, target: &str, stdin: &mut dyn io::Read
     ("image ", search_docker_image(search, target))
 }
 
-/// Searches an image of the local Docker engine. If Docker fails before it exports any data, the error is `NotFound`.
+/// Searches an image in the local Docker Engine.
+///
+/// If Docker fails before it exports any data, the error has the kind `NotFound`. The name was not a path either, so it
+/// was probably mistyped.
 fn search_docker_image(search: &mut Search<'_>, image: &str) -> io::Result<()> {
     let bytes_before = search.bytes_searched;
     let Err(error) = search.search_image(&["docker".to_owned()], image) else { return Ok(()) };

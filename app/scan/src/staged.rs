@@ -1,5 +1,7 @@
-//! Lists the files that the next commit adds or changes. Git inherits our environment, so in a pre-commit hook it reads
-//! the temporary index that `git commit --all` passes in `GIT_INDEX_FILE`.
+//! Lists the files that are staged for the next commit.
+//!
+//! Git inherits our environment. In a pre-commit hook, it therefore uses the temporary index that `git commit --all`
+//! names in `GIT_INDEX_FILE`.
 
 use std::io;
 use std::process::{Command, Stdio};

@@ -16,13 +16,14 @@ use crate::program::{spawn_piped, wait_for_success};
 use crate::staged::StagedFile;
 
 const CHUNK_BYTES: usize = 1024 * 1024;
-/// The number of bytes that consecutive chunks share. It must exceed the length of the longest encoded passage.
+/// How many bytes consecutive chunks overlap. A match and its surrounding text must fit into this even when encoded, or
+/// a secret at a chunk boundary could be missed.
 const OVERLAP_BYTES: usize = 1024;
 /// The maximum nesting depth of archives.
 const DEPTH_MAX: usize = 8;
-/// The name of an archive entry is cut to this length when it becomes part of a location.
+/// The name of a file inside an archive is cut to this many bytes when the scan reports where it found something.
 const NAME_BYTES_MAX: usize = 512;
-/// The maximum number of failed locations that are listed.
+/// How many files that could not be searched are listed individually.
 const FAILURES_MAX: usize = 10_000;
 
 /// A tar file is recognized by this text at [`TAR_MAGIC_OFFSET`].
@@ -46,7 +47,8 @@ const UNSUPPORTED_FORMATS: &[(&[u8], &str)] = &[
 /// The file system types that `statfs` reports for procfs and sysfs.
 const KERNEL_FILE_SYSTEMS: [u64; 2] = [0x9fa0, 0x6265_6572];
 
-/// Receives the name of a location and a chunk of its contents. An error of the kind `Interrupted` ends the search.
+/// A callback that gets a chunk of data, and the name of the place that it comes from, such as a file's path. Returning
+/// an error of the kind `Interrupted` ends the whole search.
 pub(crate) type VisitChunk<'a> = dyn FnMut(&str, &[u8]) -> io::Result<()> + 'a;
 
 /// Reads inputs, unpacks the archives in them, and passes all contents to a visitor that looks for values.
@@ -55,7 +57,8 @@ pub struct Search<'a> {
     pub(crate) bytes_searched: u64,
     /// One line for each location that could not be searched completely, with the reason.
     pub failures: Vec<String>,
-    /// Used to search each repository only once, although several submodules and worktrees may point to it.
+    /// The git repositories that were searched so far. Several submodules and worktrees may point to the same one,
+    /// which should be searched only once.
     searched_repositories: BTreeSet<PathBuf>,
     /// The symbolic links in the searched directories. They are not followed, because a link to the secret file of a
     /// running program is not a leak.
@@ -274,7 +277,8 @@ impl<'a> Search<'a> {
         let recorder = HeaderRecorder::default();
         let mut archive = Archive::new(recorder.wrap(tar));
         let mut entries = archive.entries()?;
-        // The location of a header omits the entry's name, because that name may be the secret value itself.
+        // Report a match in a header without the entry's name. The name may be the secret itself, and would then be
+        // printed.
         let header_location = format!("{location}: the name or header of an entry");
         loop {
             let (entry, header) = recorder.record(|| entries.next());

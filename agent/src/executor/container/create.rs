@@ -1,4 +1,4 @@
-//! Builds the engine's request that creates a task's container, with its options, mounts and labels. The request
+//! Builds the Docker Engine request that creates a task's container, with its options, mounts and labels. The request
 //! contains no secret value.
 
 use std::path::Path;
@@ -45,7 +45,8 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
         body["Entrypoint"] = json!([""]);
     }
     body["Labels"] = json!(labels.for_container(job));
-    // The grace period is stored with the container, for a later run of the worker and for the engine's own shutdown.
+    // Store the grace period in the container's settings. The engine uses it when it shuts down, and so does a
+    // restarted worker that has to stop this container.
     body["StopTimeout"] = json!(run.stop_grace_ms.map(|ms| ms.div_ceil(1_000)));
     set_port_bindings(&mut body, run.ports.iter().cloned().map(PortBinding::from));
     body["AttachStdout"] = true.into();
@@ -56,7 +57,8 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
     host["Mounts"] = mounts.into();
     host["Binds"] = binds.into();
     host["NetworkMode"] = json!(first_network);
-    // By default the engine keeps no output, because its log drivers write to a disk.
+    // Turn Docker's logging off unless the service chose a log driver. A driver would write the container's output,
+    // which may contain secrets, to disk.
     let log_driver = &mut host["LogConfig"]["Type"];
     if log_driver.is_null() {
         *log_driver = "none".into();
@@ -65,11 +67,12 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
     without_empty(body)
 }
 
-/// The request for a container that belongs to no task, and whose output the caller reads.
+/// Builds the create request for a container that belongs to no task, such as a one-off container or the self-test's.
 pub(crate) fn standalone_request(job: &Job, needs_selinux_labels: bool) -> Value {
     let mut body = body(job, &Labels::new("", ""), needs_selinux_labels);
     body["Labels"].take();
-    // Only for a bind does the engine create a missing source directory, as `docker run -v` does.
+    // Send every mount that has a source as a `Binds` entry. Only then does the engine create a missing source
+    // directory, as `docker run -v` does.
     let (mounts, binds) = mounts_and_binds(job, needs_selinux_labels, |mount| !mount.source.is_empty());
     body["HostConfig"]["Mounts"] = mounts.into();
     body["HostConfig"]["Binds"] = binds.into();
@@ -89,7 +92,8 @@ fn mounts_and_binds(job: &Job, needs_selinux_labels: bool, is_bind: fn(&Mount) -
         }
     }
 
-    // A service without secrets may mount something else at that path, for example to share another service's files.
+    // Skip our secrets mount if the service already mounts something at or below `/run/secrets`. A service without
+    // secrets may do that, for example to share another service's files.
     let is_path_taken = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(CONTAINER_SECRETS_DIR));
     if !is_path_taken {
         let dir = job.secrets_dir.display().to_string();

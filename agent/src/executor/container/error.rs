@@ -8,7 +8,7 @@ use wardroom_engine::{EngineError, LocalEngine, LocalEngineError};
 use super::routes::Overlap;
 use crate::sandbox::MOUNT_ON_HOST;
 
-/// The part of the engine's error message which says that it cannot find a directory to mount.
+/// The text by which we recognize Docker's error for a bind mount whose source directory does not exist.
 pub(super) const MISSING_BIND_SOURCE: &str = "bind source path does not exist";
 
 #[derive(Debug, thiserror::Error)]

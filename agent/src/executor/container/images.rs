@@ -12,7 +12,8 @@ use super::error::{ContainerError, PullError};
 use super::objects::{InspectedImage, Progress, PullMessage};
 use crate::executor::Job;
 
-/// The time between two progress reports for an image. It is long, because each goes into the cluster's log.
+/// The minimum time between two progress reports during an image pull. It is long because each report adds an entry to
+/// the cluster's Raft log.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<InspectedImage, EngineError> {

@@ -1,4 +1,5 @@
-//! Labels the containers, networks and images of a worker, so that a later run can find those that it has left behind.
+//! Puts Docker labels on the containers, networks and images that a worker creates, so that they can be found and
+//! cleaned up after the worker has crashed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,11 +12,13 @@ pub(super) const TASK_LABEL: &str = "wardroom.task";
 pub(super) const SERVICE_LABEL: &str = "wardroom.service";
 pub(crate) const NODE_LABEL: &str = "wardroom.node";
 pub(super) const CLUSTER_LABEL: &str = "wardroom.cluster";
-/// An id that is different for each start of an agent.
+/// The label that tells one run of a worker from the next. Its value changes each time the worker starts.
 pub(super) const INSTANCE_LABEL: &str = "wardroom.life";
-/// The path of the agent's directory for secrets. Its lock shows whether the agent is still running.
+/// The label with the path of the worker's secrets directory. A running worker keeps that directory locked, so other
+/// workers can test the lock to see whether a container's creator is still alive.
 pub(super) const ROOT_LABEL: &str = "wardroom.root";
-/// The label of the images that contain links, and of the containers that they are created from.
+/// The label that marks a helper image, and the temporary container that it is built from. Such an image is a copy of a
+/// service's image with symlinks to the secret files added.
 pub(super) const LINKS_LABEL: &str = "wardroom.links";
 
 /// The labels that identify the agent which has created a container, a network or an image.
@@ -26,7 +29,7 @@ pub(crate) struct Labels {
     pub(super) cluster: String,
     pub(super) node: String,
     pub(super) instance: String,
-    /// The tasks of an earlier run whose containers must not be removed.
+    /// The tasks that this run of the worker takes over from an earlier run. The cleanup must spare their containers.
     pub(super) adopted: BTreeSet<TaskId>,
 }
 
@@ -64,7 +67,8 @@ impl Labels {
         ];
 
         let mut labels = job.run.container_labels.clone();
-        // With this label, the service's own image would be removed together with the container.
+        // Do not let a service set this label. It marks helper images that are deleted with their container, so we
+        // would end up deleting the service's real image.
         labels.remove(LINKS_LABEL);
         for (name, value) in task_labels.into_iter().chain(self.owner(job)) {
             labels.insert(name.to_owned(), value);

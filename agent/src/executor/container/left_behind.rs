@@ -17,14 +17,15 @@ use crate::executor::DEFAULT_STOP_GRACE;
 use crate::files::is_abandoned;
 use crate::ids::TaskId;
 
-/// How long an engine may take to list its containers. The start of a worker waits for that.
+/// How long to wait for Docker to list its containers. The limit keeps a hung engine from blocking the worker's start.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Asks the containers of an earlier run of this node to stop, and waits until each has ended or has had its grace
 /// period. Errors are ignored, because [`remove_all`] kills the containers afterwards.
 pub(super) async fn stop_containers(docker: &Docker, agent: &Labels) {
     let Ok(Ok(containers)) = timeout(LIST_TIMEOUT, list_containers(docker, agent)).await else { return };
-    // The containers of other nodes get no grace period, so that they do not delay the start of this worker.
+    // Stop only this node's containers gracefully. Those of other dead workers on this machine are simply killed later,
+    // so that they do not delay the start of this worker.
     let node_containers = containers.iter().filter(|container| container.labels.get(NODE_LABEL) == Some(&agent.node));
     join_all(node_containers.map(|container| stop_container(docker, &container.id))).await;
 }
@@ -76,22 +77,25 @@ pub(super) async fn remove_all(docker: &Docker, agent: &Labels) -> Result<(), En
         docker.read(&format!("/images/json?{}", filters_query(&[("label", &[LINKS_LABEL])]))).await?;
     for Summary { id, labels, .. } in images {
         if has_no_running_worker(&labels, agent) {
-            // The engine refuses to remove an image that is in use.
+            // This fails if a container still uses the image, in which case the image should stay anyway.
             let _ = docker.delete(&format!("/images/{id}")).await;
         }
     }
     Ok(())
 }
 
-/// Whether a network or an image with these labels may be removed. One whose worker is running must stay even if it is
-/// unused, because that worker may be about to create a container with it.
+/// Whether the worker that created a network or image with these labels is gone, so that the object may be removed.
+///
+/// Being unused is not enough: a running worker may be just about to create a container with that network or image.
 fn has_no_running_worker(labels: &BTreeMap<String, String>, agent: &Labels) -> bool {
     let is_from_earlier_release = !labels.contains_key(NODE_LABEL);
     is_from_earlier_release || is_left_behind(labels, agent, is_abandoned)
 }
 
-/// Whether an object with these labels belongs to an earlier run of this `agent` and is not adopted, or to another
-/// worker that has abandoned its directory for secrets.
+/// Whether the Docker object with these labels is a leftover that should be removed.
+///
+/// An object of this node is a leftover if an earlier run created it and its task was not adopted. An object of another
+/// node is a leftover if `is_abandoned` says that nobody uses that node's secrets directory any more.
 fn is_left_behind(labels: &BTreeMap<String, String>, agent: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
     if label(labels, NODE_LABEL) == agent.node {
         let is_from_earlier_run = label(labels, INSTANCE_LABEL) != agent.instance;

@@ -1,5 +1,6 @@
-//! Creates links inside a container for secrets that are granted at absolute paths. The files themselves are in the
-//! task's directory, and are replaced with the set.
+//! Creates symlinks inside a container for secrets that should appear at an absolute path, such as `/etc/app/key`.
+//!
+//! Each link points into `/run/secrets`, where the real file is replaced together with the task's other files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -58,11 +59,12 @@ async fn plan_links(
         let (directory, name) = path.rsplit_once('/').unwrap_or_default();
         let location = format!("{}/{name}", file_system.real_path(directory).await?);
         if is_below(&location, CONTAINER_SECRETS_DIR) && name_in_var_run(path).is_some() {
-            // The set of files already has a link with this name.
+            // The path is below `/var/run/secrets`, which this image resolves to `/run/secrets`. The worker has already
+            // put a link with this name into that directory.
             continue;
         }
         if let Some((_, mount)) = mount_points.iter().find(|(mount_point, _)| is_below(&location, mount_point)) {
-            // A link that an earlier release has created inside the mount is accepted.
+            // Earlier wardroom releases did create links inside mounts. If such a link is there, keep using it.
             if file_system.is_link_to_secrets(&location).await? {
                 continue;
             }

@@ -49,10 +49,10 @@ use crate::ids::TaskId;
 /// How long the start of a worker waits for the removal of old containers.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The state of the containers that ended workers have left behind.
+/// Whether the containers that dead workers have left behind still need a graceful stop before they are removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OldContainers {
-    /// They have had their grace period, and only need to be removed.
+    /// The containers were already asked to stop and given their grace period. They only need to be removed.
     Stopped,
     MayRun,
 }
@@ -82,7 +82,7 @@ impl Containers {
     /// Call this only while no other agent of this node runs. If the engine does not answer, this is repeated before
     /// the first container starts.
     pub async fn sweep(&self) {
-        // Stopping is not subject to the time limit, because a grace period may be longer.
+        // Stop the containers outside of `SWEEP_TIMEOUT`, because their grace period may be longer than that.
         if let Some(docker) = self.engine.client() {
             left_behind::stop_containers(&docker, &self.labels).await;
         }
@@ -97,7 +97,7 @@ impl Containers {
         self.connect_and_sweep(OldContainers::MayRun).await
     }
 
-    /// Connects to the engine. Until that has succeeded once, it also removes old containers and reads `info`.
+    /// Connects to the Docker Engine. The first successful call also removes leftover containers and fills `self.info`.
     async fn connect_and_sweep(&self, old_containers: OldContainers) -> Result<Docker, LocalEngineError> {
         let docker = self.engine.connect().await?;
         let info = self.info.get_or_try_init(|| self.sweep_and_read_info(&docker, old_containers)).await;
@@ -127,7 +127,8 @@ impl Containers {
     fn start_error(&self, error: SetUpError, job: &Job) -> ContainerError {
         let lacks_network = error.lacks_network();
         let source = Box::new(error.explain(&self.engine));
-        // If the engine misses a secrets directory that exists here, it runs in another mount namespace.
+        // If the secrets directory exists for us but Docker says that it does not, then Docker runs in a different
+        // mount namespace and cannot see our files.
         let message = source.to_string();
         let lacks_files = message.contains(&*job.secrets_dir.to_string_lossy())
             && message.contains(MISSING_BIND_SOURCE)
@@ -160,7 +161,7 @@ impl Executor for Containers {
     }
 
     async fn node_attributes(&self) -> BTreeMap<String, String> {
-        // Cached info is read again, because the engine may have joined or left a Docker Swarm since then.
+        // Prefer fresh info to the cached copy, because the engine may have joined or left a Docker Swarm since.
         let was_cached = self.info.initialized();
         if let Ok(docker) = self.connect().await
             && was_cached
@@ -198,7 +199,8 @@ impl Executor for Containers {
 
         if let Err(error) = result {
             let error = self.start_error(error, job);
-            // The container may exist, and even run. Its files must not be erased before it is removed.
+            // Despite the error, the container may exist and even run. Remove it now, because the caller goes on to
+            // erase the task's files.
             container.remove_with_retries().await;
             return Err(error.into());
         }
@@ -211,7 +213,7 @@ impl Executor for Containers {
 
     async fn adopt(&self, job: &Job, absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let docker = self.engine.client().ok_or(ExecutorError::NoContainers)?;
-        // An error is ignored, because the container keeps retrying an engine that does not answer.
+        // Adopt the container even if Docker is down right now. `Container` keeps retrying until Docker answers.
         let _ = self.connect().await;
         job.log.note("the worker was restarted; the task's earlier output is lost");
         let mut container = Container::new(docker, self.engine.clone(), job);

@@ -1,5 +1,6 @@
-//! Creates a service's own networks on this engine, and removes them after their last container. On all networks except
-//! the engine's default ones, a container can be reached by its service's name.
+//! Creates the Docker networks that a service defines, and removes each one when its last container is gone.
+//!
+//! On all networks except Docker's default ones, a container can be reached by its service's name.
 
 use std::collections::BTreeMap;
 
@@ -18,17 +19,20 @@ use crate::executor::Job;
 /// The label of networks that workers have created.
 const NETWORK_LABEL: &str = "wardroom.network";
 
-/// How many containers of this process's workers use each network, or are about to. The lock keeps a network from being
-/// removed while another container is about to use it.
+/// For each network name, how many containers started by this process use the network or are about to.
+///
+/// Networks are created and removed under this lock, so that one task cannot remove a network that another task is
+/// about to join.
 static USE_COUNTS: Mutex<BTreeMap<String, usize>> = Mutex::const_new(BTreeMap::new());
 
-/// Creates those of the service's own networks that are missing. Returns the names of all of them, which the caller
-/// must pass to [`release_networks`] later.
+/// Creates the networks that the service defines, unless they exist, and counts the job's container as a user of each.
+///
+/// Returns the names of all these networks. The caller must pass them to [`release_networks`] later.
 pub(super) async fn create_networks(docker: &Docker, job: &Job, labels: &Labels) -> Result<Vec<String>, SetUpError> {
     let networks = own_networks(job);
     let mut use_counts = USE_COUNTS.lock().await;
     for (name, network) in &networks {
-        // If the network exists already, the overlapping route is its own.
+        // An overlap only matters for a new network. If the network exists already, it overlaps with its own route.
         if let Err(overlap) = routes::check(network)
             && find_ids(docker, name).await?.is_empty()
         {
@@ -105,14 +109,16 @@ fn own_networks(job: &Job) -> Vec<(&str, &Network)> {
     network_uses(job).iter().filter_map(|network| Some((network.name.as_str(), network.own.as_ref()?))).collect()
 }
 
-/// Creates a network if it is missing, and removes duplicates. If two processes create a network at the same time, the
-/// engine accepts both, and then refuses the ambiguous name.
+/// Makes sure that exactly one network is called `name`, by creating it or by removing duplicates.
+///
+/// If two processes create the same network at once, Docker creates both. It then rejects the name as ambiguous.
 async fn ensure_exists_once(docker: &Docker, name: &str, request: &Value) -> Result<(), EngineError> {
     if find_ids(docker, name).await?.is_empty() {
         create(docker, request).await?;
     }
 
-    // Every process keeps the lowest id, unless a duplicate cannot be removed because it has containers.
+    // Keep the network with the lowest id, so that all processes make the same choice. But if another duplicate already
+    // has containers and cannot be removed, remove the one with the lowest id instead.
     let ids = find_ids(docker, name).await?;
     let Some((first_id, duplicate_ids)) = ids.split_first() else { return Ok(()) };
     let mut is_duplicate_in_use = false;

@@ -18,15 +18,15 @@ use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, filters_query}
 
 use super::remove_container;
 
-/// The hidden command that makes this program the helper process.
+/// The hidden subcommand with which the wardroom binary is started as the helper process that removes the container.
 const COMMAND: &str = "internal-remove-container";
-/// The label whose value identifies one run of the command.
+/// The Docker label by which the helper process finds the container. Its value is unique to one run of the command.
 const RUN: &str = "wardroom.run";
-/// The search for the container is retried, because the engine may still be creating it.
+/// How many times the helper looks for the container. Docker may still be creating it when the command is killed.
 const TRIES: u32 = 60;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The helper process that removes the container of one run.
+/// A handle to the helper process that removes a one-off container if this process is killed.
 pub(crate) struct Remover {
     helper: Child,
     run: String,
@@ -65,9 +65,10 @@ pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> O
     let docker = LocalEngine::at(&args.next()?).client()?;
     let run = args.next()?;
 
-    // A CI system that cancels a job sends a signal to all its processes. This one must survive that.
+    // Block all signals. A CI system that cancels a job signals all of the job's processes, and this helper must
+    // survive that to clean up.
     let _ = SigSet::all().thread_block();
-    // The input ends when the process of `wardroom run` does.
+    // Wait for the end of `wardroom run`. Our stdin is a pipe from that process, so it closes when the process ends.
     let _ = io::stdin().read_to_end(&mut Vec::new());
 
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
@@ -79,6 +80,8 @@ pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> O
     }
 }
 
+/// Removes the container whose `RUN` label has the value `run`. If none appears within `TRIES` attempts, then none was
+/// created, which counts as success.
 async fn remove_container_of_run(docker: &Docker, run: &str) -> Result<(), EngineError> {
     let path = format!("/containers/json?all=1&{}", filters_query(&[("label", &[&format!("{RUN}={run}")])]));
     for _ in 0..TRIES {

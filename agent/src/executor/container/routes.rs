@@ -39,7 +39,7 @@ fn check_with(network: &Network, ipv4_table: &str, ipv6_table: &str) -> Result<(
     for (route, interface) in ipv4_routes.chain(ipv6_routes) {
         // The default route overlaps every subnet, and so does the pair of /1 routes with which a VPN replaces it.
         let is_default_route = route.prefix_len() <= 1;
-        // The engine checks its own bridges itself.
+        // Skip Docker's own bridges too, because Docker checks for overlaps with those itself.
         if is_default_route || is_bridge_of_engine(interface) {
             continue;
         }

@@ -1,7 +1,7 @@
 //! Manages one container of a task: creates and starts it, follows its health and its end, and removes it.
 //!
-//! Requests are repeated while the engine does not answer. Each answer is stored before the next request is sent,
-//! because the wait for an event can be cancelled.
+//! Requests are retried while the Docker Engine does not answer. The caller may cancel `next_event` at any await point,
+//! so each response is stored in the `Container` before the next request is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub(super) struct Container {
     name: String,
     log: Arc<Log>,
     run: Arc<RunSpec>,
-    /// The absolute paths at which the container has links to its files.
+    /// The absolute paths in the container at which symlinks to the secret files have been created so far.
     links: BTreeSet<String>,
     output: OutputReaders,
     pid: u32,
@@ -52,9 +52,10 @@ pub(super) struct Container {
     pending_health: String,
     subscription: Option<Subscription>,
     reads: Arc<TaskReads>,
-    /// Running health checks and `exec` sessions, by their ids.
+    /// The health checks and `docker exec` sessions that are running in the container, by exec id. They are tracked so
+    /// that their file reads are not mistaken for reads by the task's program.
     sessions: BTreeMap<String, Session>,
-    /// The time of the next request, while the engine does not answer.
+    /// When to try again after a failed request to Docker. `None` while Docker is reachable.
     retry_at: Option<Instant>,
     backoff: Backoff,
     exit: Option<Exit>,
@@ -160,8 +161,9 @@ impl Container {
         let _ = self.attach().await;
     }
 
-    /// Creates an image that contains the links, because links cannot be added to a read-only container. Returns the
-    /// id of the image.
+    /// Creates a copy of the service's image with symlinks to the secret files at `absolute_paths`, and returns its id.
+    ///
+    /// This is for containers with a read-only file system, to which the links cannot be added afterwards.
     async fn create_image_with_links(
         &mut self,
         owner: OwnerLabels,
@@ -173,7 +175,7 @@ impl Container {
         Ok(image)
     }
 
-    /// Creates the links at those `absolute_paths` that have none yet.
+    /// Creates a symlink to the secret file at each of the `absolute_paths`, skipping paths that are already linked.
     async fn add_links(&mut self, absolute_paths: &[String]) -> Result<(), SetUpError> {
         let new_paths: Vec<String> =
             absolute_paths.iter().filter(|path| !self.links.contains(*path)).cloned().collect();
@@ -207,8 +209,10 @@ impl Container {
         }
     }
 
-    /// Inspects the container, and subscribes to its events if it is still running. Returns an event only if the engine
-    /// has just stopped answering, or answers again.
+    /// Inspects the container, and subscribes to its events if it is still running.
+    ///
+    /// Returns a `WorkloadEvent::Unknown` if Docker has just become unreachable or reachable again, and `None`
+    /// otherwise.
     async fn resubscribe(&mut self) -> Option<WorkloadEvent> {
         if let Some(retry_at) = self.retry_at {
             sleep_until(retry_at).await;
@@ -281,7 +285,8 @@ impl Container {
             return;
         }
         if action == "unpause" && self.output.have_finished() {
-            // The engine refuses to attach to a paused container, so `resubscribe` has to try again now.
+            // We have no output stream, probably because Docker refuses to attach to a paused container. Drop the
+            // subscription, so that `resubscribe` runs and attaches again.
             self.subscription = None;
         }
         let health = action.strip_prefix("health_status: ").unwrap_or_default();
@@ -326,7 +331,8 @@ impl Container {
             self.stop_signal.clone_from(&config.stop_signal);
         }
         self.has_health_check = config.healthcheck.test.first().is_some_and(|kind| kind != "NONE");
-        // A container inherits the labels of its image, so this label means that the image was created for it.
+        // Only the helper images that we build for a single container have this label, and a container inherits its
+        // image's labels. Remember the image, so that it is removed with the container.
         if config.labels.contains_key(LINKS_LABEL) {
             self.own_image = Some(inspected.image.clone());
         }
@@ -359,7 +365,7 @@ impl Container {
         Ok(())
     }
 
-    /// Describes the last health check by its masked output and its exit code.
+    /// Describes the last health check for an error message: its output, with secrets masked, and its exit code.
     async fn describe_last_check(&mut self) -> String {
         let inspected = inspect(&self.docker, &self.name).await.unwrap_or_default();
         let Some(check) = inspected.state.health.log.last() else {
@@ -400,7 +406,7 @@ impl Container {
     /// Sends a signal to the container, unless it has ended.
     async fn kill(&mut self, signal: &str) -> Result<(), EngineError> {
         match kill(&self.docker, &self.name, signal).await {
-            // The container is not running or no longer exists. `next` reports how it has ended.
+            // The container has already stopped or is gone. That is no error here: `next_event` reports the exit.
             Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
             result => result,
         }
@@ -458,7 +464,10 @@ async fn copy_output(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc
     stderr.end(write_stderr);
 }
 
-/// Returns a function that writes lines to the log. If the first line `may_be_partial`, it is masked more strictly.
+/// Returns a function that writes one line at a time to the task's log.
+///
+/// Set `may_be_partial` if the start of the first line may have been missed. That line could then begin in the middle
+/// of a secret, so it is masked more strictly.
 fn line_writer(log: &Log, stream: Stream, mut may_be_partial: bool) -> impl FnMut(&[u8]) -> usize {
     move |line| {
         if may_be_partial {

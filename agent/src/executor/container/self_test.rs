@@ -1,4 +1,5 @@
-//! Has the engine read a file through the mount of a container, to test that containers would find their secrets.
+//! Tests that containers on this machine would find their secrets, by asking Docker to copy a file out of a container's
+//! secrets mount.
 //!
 //! The machine may have no image at all. The test therefore imports an empty image, and never starts its container. The
 //! engine still mounts the container's directories when it is asked to copy a file from them.
@@ -54,7 +55,8 @@ async fn create_and_read(docker: &Docker, job: &Job, name: &str, target: &str) -
     let needs_selinux_labels = false;
     docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, needs_selinux_labels)).await?;
 
-    // The target itself is a link, which the engine would copy without following it.
+    // Go through `..data`, because `/run/secrets/TARGET` is a symlink. Docker would copy the link without reading the
+    // file.
     let file = percent_encode(&format!("{CONTAINER_SECRETS_DIR}/..data/{target}"));
     docker
         .request_with_headers(Method::GET, &format!("/containers/{name}/archive?path={file}"), Vec::new(), Vec::new())

@@ -31,7 +31,8 @@ use crate::files::FileAccess;
 use crate::output::read_tail;
 use crate::sandbox::HiddenDirectoryHint;
 
-/// The time limit for starting a process, which includes the work of the shim.
+/// How long it may take until a task's command runs. This includes the shim, the helper that first mounts the secrets
+/// and switches the user.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The variables that a task inherits from this worker's environment.
 const INHERITED: &[&str] = &["PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "TZ", "TMPDIR"];
@@ -126,7 +127,7 @@ impl Processes {
         let child = response.await.map_err(|_closed| SpawnError::ShuttingDown)??;
         let process = Process::new(child)?;
 
-        // The pipe closes without a message when the command replaces the shim.
+        // The shim writes to the pipe only if it fails. If it succeeds, its `exec` closes the pipe and we read nothing.
         let mut message = String::new();
         let mut reader = pipe::Receiver::from_owned_fd(reader)?;
         reader.read_to_string(&mut message).await?;
@@ -213,7 +214,8 @@ fn health_checks(processes: &Processes, mut launch: Launch, job: &Job) -> Option
     Some(Checks::new(health, Box::new(move || -> RunningCheck { Box::pin(Arc::clone(&check).run_within(limit)) })))
 }
 
-/// Everything that is needed to start a command through the shim.
+/// Everything needed to start a command through the shim, the helper that sets up mounts and the user before it
+/// executes the command.
 struct Launch {
     request: Request,
     command: Vec<OsString>,
@@ -253,7 +255,7 @@ fn environment(run: &RunSpec, user: Option<&ProcessUser>) -> Variables {
         }
     }
     if let Some(user) = user {
-        // A user without an account has neither a name nor a home directory.
+        // A numeric user id may have no entry in the user database. `HOME` is then `/`, and no user name is set.
         env.push(("HOME".into(), user.home.clone().unwrap_or_else(|| "/".into())));
         if let Some(name) = &user.name {
             env.push(("USER".into(), name.clone()));

@@ -1,5 +1,7 @@
-//! Follows a process to its end, and stops it. Signals are sent only before the process is reaped, so that none can
-//! reach another process that reuses its id. Each result is stored at once, because any wait can be cancelled.
+//! Waits for a task's process to exit, and stops it on request.
+//!
+//! No signal is sent after the process has been reaped, because its id may then belong to an unrelated process. Any
+//! wait can be cancelled, so the exit status is stored as soon as it is known.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -131,7 +133,7 @@ impl Running for Process {
             return Ok(());
         }
         match kill_process(self.group.pid, signal) {
-            // `SRCH` means that the process has just ended, which `next` reports.
+            // `SRCH` means that the process has just ended, which `next_event` reports.
             Ok(()) | Err(Errno::SRCH) => Ok(()),
             Err(errno) => Err(SignalError::Send(errno.into()).into()),
         }

@@ -12,9 +12,10 @@ use nix::sys::socket::SockaddrStorage;
 use wardroom_api::{PORT, SPARE_PORTS};
 
 const ALL_INTERFACES: &str = "0.0.0.0";
-/// The advice in every error that asks the administrator to choose.
+/// The advice that ends the error messages for when no address to advertise can be chosen automatically.
 const SPECIFY: &str = "specify one with --advertise-addr";
-/// Contains a directory for each network interface. That of a hardware interface has a link named `device`.
+/// The sysfs directory with one subdirectory per network interface. For a hardware interface, the subdirectory contains
+/// a link named `device`.
 const SYSFS_INTERFACES: &str = "/sys/class/net";
 
 /// A network interface with its addresses, in the kernel's order.
@@ -101,8 +102,10 @@ pub fn resolve_listen(arg: &str, default_port: u16, interfaces: &[Interface]) ->
     Ok(SocketAddr::new(ip, port.unwrap_or(default_port)))
 }
 
-/// Resolves the listen address of a new node, which must be free. If it is taken, tries the port that the administrator
-/// has specified in either argument. A spare port is only chosen if neither argument has a port.
+/// Chooses the listen address for a new node, making sure that no other program uses the port.
+///
+/// The first choice is what `listen_arg` says, with the default port if it has none. If that is taken and either
+/// argument names a port, only that port will do. If neither does, a free one of the `SPARE_PORTS` is used.
 pub fn resolve_free_listen(
     listen_arg: &str,
     advertise_arg: &str,

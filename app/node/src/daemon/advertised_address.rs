@@ -22,8 +22,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How long the node's own manager may take to accept a connection at the advertised address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A network that redirects connections to this node's advertised address to a local address of its manager. A machine
-/// cannot always reach its own advertised address, for example behind a router.
+/// A `Net` wrapper that lets a node's agent reach the manager on the same machine.
+///
+/// Connections to the node's advertised address go to the manager's local address instead. Behind NAT, for example, a
+/// machine may not be able to reach its own advertised address.
 pub struct LoopbackNet {
     net: Arc<dyn Net>,
     advertised: String,
@@ -61,8 +63,8 @@ fn local_address(listen: &str) -> String {
     }
 }
 
-/// Whether the advertised IP address belongs to no interface. That is normal behind a router, so it does not prove that
-/// the address is lost.
+/// Whether none of this machine's interfaces has the advertised IP address. That is normal behind NAT, so on its own it
+/// does not mean that the address has stopped working.
 fn is_foreign(advertised: &str, interfaces: &[Interface]) -> bool {
     let Ok(address) = advertised.parse::<SocketAddr>() else { return false };
     let ip = address.ip();
@@ -70,8 +72,8 @@ fn is_foreign(advertised: &str, interfaces: &[Interface]) -> bool {
     !ip.is_loopback() && !interfaces.iter().any(|interface| interface.addresses.contains(&ip))
 }
 
-/// Checks the advertised address regularly as long as the manager runs. While the address is lost, `problems` contains
-/// a message for the manager's status.
+/// Checks periodically that other nodes can still reach this manager at its advertised address, until the manager
+/// stops. While they cannot, `problems` holds a message for the manager's status.
 pub async fn monitor(
     problems: Sender<Vec<String>>,
     net: Arc<dyn Net>,
@@ -89,7 +91,8 @@ pub async fn monitor(
     }
 }
 
-/// Whether the advertised address neither belongs to this machine nor leads to its manager.
+/// Whether the advertised address has stopped working: no local interface has it, and connecting to it does not reach
+/// this node's manager either.
 pub async fn is_lost(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
     let Ok(interfaces) = address::list_interfaces() else { return false };
     is_foreign(&manifest.advertise, &interfaces) && !leads_to_own_node(net, tls, manifest).await

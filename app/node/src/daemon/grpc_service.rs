@@ -1,5 +1,5 @@
-//! Serves the Daemon API on the local socket, and hands requests to the supervisor. The state of this node is returned
-//! at once. All other requests are queued.
+//! Serves the Daemon API on the local socket. `Info` and the self-test are answered here. Requests that change the node
+//! are queued for the supervisor.
 
 use std::path::PathBuf;
 
@@ -87,7 +87,8 @@ impl Daemon for DaemonService {
         tokio::spawn(async move {
             let (response, _test) = self_test::run_on_request(connections, service_paths).await;
             if sender.send(Ok(response)).await.is_ok() {
-                // Dropping the test deletes its file, which must exist until the caller closes the stream.
+                // Keep `_test` alive until the caller closes the stream. Dropping it deletes the test file, which the
+                // caller wants to read.
                 sender.closed().await;
             }
         });

@@ -26,11 +26,11 @@ use crate::renewal_time::{random_renewal_percent, renewal_time_ms, sleep_during}
 use crate::requests::{EventSender, NodeEvent};
 use crate::server::{group_users, renamed_users};
 
-/// A manager that has not become a voter within this time requests a new certificate. The response shows whether the
-/// cluster still wants the node to be a manager.
+/// How long a new manager may take to become a Raft voter. After that it renews its certificate, because the role in
+/// the new certificate shows whether the cluster still wants this node to be a manager.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The shortest and the longest pause between two attempts.
+/// The shortest and the longest backoff before a failed step, such as starting the manager, is retried.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -38,7 +38,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 pub struct Retry {
     backoff: Backoff,
     not_before: Option<Instant>,
-    /// Why the last attempt has failed, and what to do.
+    /// The error of the last attempt, with advice for the user. It is shown in the node's status.
     pub last_error: Option<String>,
 }
 
@@ -90,7 +90,7 @@ pub struct PendingJoin {
 pub struct Member {
     pub manifest: Manifest,
     pub tls: NodeTls,
-    /// The trusted roots as saved on disk, newest first.
+    /// The root CA certificates that this node trusts, as saved on disk, newest first.
     pub roots_pem: String,
     /// `None` for a worker, and for a manager that has not received the cluster's keys yet.
     pub keys: Option<OpenManagerKeys>,
@@ -162,7 +162,8 @@ impl Member {
         if is_active { MembershipState::Active } else { MembershipState::Pending }
     }
 
-    /// Whether the replicated state has another address for this node's manager than the one that it advertises.
+    /// Whether this node's manager now advertises a different address than the one that the cluster has on record for
+    /// it.
     pub fn has_new_address(&self) -> bool {
         let Some(manager) = &self.manager else { return false };
         let id = NodeId::new(&self.manifest.node_id);
@@ -200,8 +201,10 @@ impl Member {
         });
     }
 
-    /// Stores the manager's keys. Requests a renewal whenever the node's TLS key turns out to have been on disk in
-    /// plaintext before it was encrypted, because a renewal replaces that key.
+    /// Stores the manager's keys, and watches for the node's TLS key being exposed.
+    ///
+    /// The key counts as exposed if it was on disk in plaintext before autolock encrypted it. In that case the
+    /// certificate is renewed, which also replaces the key.
     pub fn attach_keys(&mut self, keys: OpenManagerKeys) {
         let mut exposure = keys.watch_key_exposure();
         let events = self.events.clone();
@@ -251,8 +254,8 @@ impl Member {
             old_timer.abort();
         }
         let due_ms = renewal_time_ms(&self.tls.certificate_info(), random_renewal_percent(&*environment.random));
-        // If the clock is set back to before the certificate is valid, a manager renews at once, because it can issue
-        // its own certificate. A worker cannot, and the managers would refuse its request.
+        // The timer also fires if the clock is set back to before `earliest_ms`. For a manager, that is when its
+        // certificate becomes valid, because it can issue itself a new one. A worker could do nothing about it.
         let earliest_ms =
             if self.role() == Role::Manager { self.tls.certificate_info().not_before_ms } else { i64::MIN };
 
@@ -287,7 +290,8 @@ impl Member {
     }
 }
 
-/// Sends an event when the manager becomes a voter. If that takes too long, also requests a new certificate.
+/// Sends `BecameVoter` once the manager is a Raft voter. If that takes longer than `VOTER_TIMEOUT`, first sends
+/// `RenewalDue`, to find out whether the node should still be a manager.
 async fn report_becoming_voter(mut status: watch::Receiver<v1::ManagerStatus>, events: EventSender) {
     if tokio::time::timeout(VOTER_TIMEOUT, status.wait_for(is_voter)).await.is_err() {
         events.send(NodeEvent::RenewalDue);

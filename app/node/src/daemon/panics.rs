@@ -8,7 +8,8 @@ use wardroom_report::Report;
 
 use super::supervisor::RunningNode;
 
-/// How long the node may take to stop after a panic. Without a limit, it could hang on the task that panicked.
+/// How long the node may take to stop after a panic. Without a limit, the shutdown could wait forever for the async
+/// task that panicked.
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Installs a panic hook. The returned future completes with the source location of the first panic from which the

@@ -29,8 +29,8 @@ pub enum NeededAction {
     Renew,
     /// Stop, because the cluster has removed this node. Contains the manager's message.
     AcceptRemoval(String),
-    /// Keep running, although a manager reports that this node was removed. That manager belongs to a cluster that was
-    /// split off with `--force-new-cluster`.
+    /// Keep running, although some manager says that this node was removed. The node's own manager is still a working
+    /// Raft member, so the message must come from a separate cluster that was split off with `--force-new-cluster`.
     IgnoreRemoval,
 }
 
@@ -46,11 +46,12 @@ pub struct CertificateState {
     pub is_voter_with_leader: bool,
 }
 
-/// Decides what a node has to do. Instructions that its certificate already fulfils are outdated, and are ignored.
+/// Decides what a node has to do about the leader's `instructions`. The instructions can lag behind, so one that the
+/// current certificate already satisfies is ignored.
 pub fn needed_action(current: CertificateState, instructions: &Instructions) -> NeededAction {
     if let Some(message) = &instructions.removed {
-        // A manager is demoted before it can be removed. Therefore a manager that is still a voter with a leader was
-        // not removed by its own cluster, and must not delete its data.
+        // A cluster demotes a manager before it removes the node. So if our manager is still a voter and has a leader,
+        // the removal did not come from our own cluster, and we must not delete our data.
         if current.is_voter_with_leader {
             return NeededAction::IgnoreRemoval;
         }
@@ -78,8 +79,8 @@ impl Supervisor {
         let Node::Member(member) = &mut self.node else { return };
         let instructions = member.instructions();
 
-        // The order of the addresses is ignored. It only shows which manager leads, which changes too often to be
-        // saved.
+        // Compare the addresses regardless of order. The leader comes first in the list, and we do not want to rewrite
+        // the manifest after every election.
         let saved_managers = &member.manifest.managers;
         let has_same_managers = instructions.managers.len() == saved_managers.len()
             && instructions.managers.iter().all(|address| saved_managers.contains(address));
@@ -151,8 +152,9 @@ impl Supervisor {
         }
     }
 
-    /// Adds a manager that has just started to the router and to the node. If it was just unlocked, has it record that
-    /// in the audit log.
+    /// Makes a newly started manager part of this node: adds it to the API router and starts its background tasks.
+    ///
+    /// Also writes the audit record of a preceding unlock, and replaces the node's certificate if it is not valid.
     pub fn register_manager(&mut self, manager: Manager) {
         let Node::Member(member) = &mut self.node else { return };
         self.router.add_manager(&manager);
@@ -182,7 +184,8 @@ impl Supervisor {
         match result {
             Ok(()) => {
                 tracing::warn!("this manager's certificate was not valid; the manager has issued a new one for itself");
-                // The cluster only records a certificate that results from a regular renewal.
+                // The cluster has no record of a self-issued certificate. Follow up with a regular renewal, which is
+                // recorded.
                 member.mark_renewal_due();
             }
             Err(report) => tracing::error!(%report, "the invalid certificate of this manager could not be replaced"),
@@ -209,7 +212,7 @@ impl Supervisor {
 
         match keys {
             Ok(keys) => {
-                // Loading the node's files also encrypts its key on disk if autolock is on.
+                // We call this for its side effect: with autolock, it encrypts the node's TLS key on disk.
                 if let Err(error) = keys.load_node_files() {
                     retry_manager_later(member, explain(&error));
                 }
@@ -251,8 +254,8 @@ impl Supervisor {
     }
 }
 
-/// Whether the node should run a manager but has none. In any phase but [`Phase::Member`], the change that is in
-/// progress starts the manager itself.
+/// Whether `reconcile` should start this node's manager. It leaves that alone in any phase but [`Phase::Member`],
+/// because the operation that is in progress then, such as an init, starts the manager itself.
 fn should_start_manager(member: &Member) -> bool {
     let is_manager = member.role() == Role::Manager && member.manifest.raft_id != 0;
     is_manager && member.manifest.phase == Phase::Member && member.manager.is_none()
@@ -273,7 +276,7 @@ fn is_voter_with_leader(manager: &Manager) -> bool {
 
 /// Trusts new root certificates, and saves them.
 fn install_roots(member: &mut Member, identity_dir: &std::path::Path, roots_pem: String) -> Result<(), Report> {
-    // Trusting the roots also checks them. It comes first, so that the roots of another cluster are never saved.
+    // Trust the roots before saving them, because `set_trusted_roots` rejects the roots of another cluster.
     member.tls.set_trusted_roots(&roots_pem).map_err(|error| explain(&error))?;
     NodeFiles::save_roots(identity_dir, &roots_pem).map_err(|error| explain(&error))?;
     member.roots_pem = roots_pem;
@@ -287,7 +290,8 @@ fn install_own_certificate(
     state_dir: &StateDir,
     files: &NodeFiles,
 ) -> Result<(), Report> {
-    // If the clock is years behind, the new certificate may not be valid under its root, and must not be saved.
+    // Build a TLS configuration just to validate the files. If the clock is years behind, the new certificate may
+    // predate its root CA, and then it must not be saved.
     environment.tls(files)?;
     install_certificate(member, state_dir, files, NodeRole::Manager)
 }
@@ -300,7 +304,7 @@ pub fn install_certificate(
     files: &NodeFiles,
     role: NodeRole,
 ) -> Result<(), Report> {
-    // A worker has no keyring with which it could decrypt its key at the next start.
+    // Encrypt the key only for a manager. A worker has no keyring, and could not decrypt the key at its next start.
     let keys = if role == NodeRole::Manager { member.keys.as_ref() } else { None };
     state_dir.save_files(files, keys)?;
 
@@ -341,7 +345,8 @@ fn request_certificate(member: &mut Member, environment: &DaemonEnvironment) {
     let key_request = KeyRequest::generate(&*environment.random);
     let request = wardroom_api::v1::RenewRequest {
         csr_pem: key_request.csr_pem.clone(),
-        // The replicated state does not keep the address of a worker, but needs it when the worker is promoted.
+        // The cluster does not store the addresses of workers. Send ours along, in case this renewal promotes the node
+        // to manager.
         address: member.manifest.advertise.clone(),
     };
     let environment = environment.clone();
@@ -370,8 +375,10 @@ pub fn request_keys(
     });
 }
 
-/// Returns the managers' addresses in the order in which to try them. Those from the agent's session come first,
-/// because they begin with the leader. The node's own manager comes last, and only if it runs.
+/// Returns the managers' addresses in the order in which to try them.
+///
+/// The list that the agent last received comes first, because it starts with the leader. The saved addresses follow.
+/// This node's own manager comes last, if it is running.
 pub fn manager_addresses(member: &Member) -> Vec<String> {
     let own_address = &member.manifest.advertise;
     let mut addresses = merge_addresses(&member.instructions().managers, &member.manifest.managers);

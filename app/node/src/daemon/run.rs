@@ -23,8 +23,8 @@ use crate::server::socket::{self, Socket};
 use crate::unlocking::Locks;
 use crate::{logging, unlocking};
 
-/// The exit code after a signal that asks for a restart. The systemd unit counts it as a success, and starts the daemon
-/// again even if systemd did not send the signal.
+/// The daemon's exit code when a signal has asked it to restart. The systemd unit treats this code as a clean exit and
+/// starts the daemon again, even if somebody other than systemd sent the signal.
 const EXIT_RESTART: u8 = 75;
 
 #[derive(Debug)]
@@ -76,7 +76,8 @@ pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
     host.end_tasks().map_err(|error| explain(&error))
 }
 
-/// Returns the directory next to the socket in which each service of the files executor gets a stable path.
+/// Returns the `files` directory next to the daemon's socket. Each service of the files executor gets a symlink there
+/// that points to its current secret files.
 fn service_paths_dir(socket: &Path) -> PathBuf {
     local_server::sibling_path(socket, "files")
 }
@@ -172,9 +173,10 @@ async fn stop_on_signal(node: RunningNode, signal: SignalKind) -> Result<u8, Rep
     }
 }
 
-/// Whether a signal means that systemd is restarting the daemon. The unit's `RestartKillSignal=` is SIGHUP, because
-/// daemons of earlier releases also exit cleanly on it. Without systemd, SIGHUP means that the terminal has closed, and
-/// nobody will start the daemon again.
+/// Whether `signal` asks the daemon to restart, which leaves its tasks running, as opposed to stopping for good.
+///
+/// Under systemd, a restart is SIGHUP. The unit uses it as `RestartKillSignal=` because older daemons also exit cleanly
+/// on it. Without systemd, SIGHUP means that the terminal has closed, and nobody will restart us.
 fn is_restart(signal: SignalKind) -> bool {
     signal == SignalKind::hangup() && std::env::var_os("NOTIFY_SOCKET").is_some()
 }

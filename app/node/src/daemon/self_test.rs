@@ -30,8 +30,10 @@ pub struct Connections {
     pub managers: Vec<String>,
 }
 
-/// Runs the self-test, and logs what this daemon cannot do. Returns the same results as key-value pairs for the
-/// managers. Containers are not tested, because the engine may still be starting.
+/// Runs the self-test at the daemon's start, and logs each check that fails.
+///
+/// Returns the failures as key-value pairs, which the agent reports to the managers. Containers are not tested, because
+/// Docker may still be starting.
 pub async fn run_at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
     let test = SelfTest::run(OWN_EXECUTABLE.into(), Some(service_paths), None).await;
     for trial in test.trials.iter().filter(|trial| !trial.problem.is_empty()) {

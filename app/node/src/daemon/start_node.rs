@@ -28,7 +28,7 @@ use crate::unlocking::Locks;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Path of the running program. It stays valid when the program's file is replaced.
 pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
-/// See [`ManagerConfig::retained_log_entries`].
+/// How many Raft log entries a manager keeps after a snapshot. See [`ManagerConfig::retained_log_entries`].
 const KEPT_ENTRIES: u64 = 1000;
 
 /// The settings of a node, and the clock, randomness and network that its manager and agent use.
@@ -40,16 +40,17 @@ pub struct DaemonEnvironment {
     pub hostname: String,
     /// The directory of hook programs. `None` stands for `hooks` in the state directory.
     pub hooks_dir: Option<PathBuf>,
-    /// The directory in which each service of the files executor gets a stable path. `None` for embedded nodes, which
-    /// share a machine.
+    /// The directory in which each service of the files executor gets a stable symlink to its secret files. `None` for
+    /// the nodes of an embedded cluster, which all share one machine.
     pub service_paths: Option<PathBuf>,
-    /// The state directory of a daemon, whose next run adopts its tasks. `None` for embedded nodes.
+    /// The daemon's state directory. Setting it lets tasks keep running while the daemon restarts. `None` for the nodes
+    /// of an embedded cluster.
     pub state_dir: Option<PathBuf>,
     /// What the daemon has found out about this machine. The agent reports it to the managers.
     pub machine_info: BTreeMap<String, String>,
     pub timing: Timing,
     pub faults: Faults,
-    /// Whether the node shares its process with the others of a demo or a local cluster.
+    /// Whether the node is part of an embedded cluster, such as the demo, whose nodes all run in one process.
     pub is_embedded: bool,
     pub locks: Locks,
 }
@@ -132,7 +133,8 @@ impl DaemonEnvironment {
         tls.map_err(|error| explain_with("cannot use the certificate and key of this node", &error))
     }
 
-    /// Starts the manager with its data on disk. If there is none, the manager waits until the leader contacts it.
+    /// Starts the manager from the data in the state directory. A new manager has no data yet, and waits for the leader
+    /// to send it.
     pub async fn start_manager(
         &self,
         state_dir: &StateDir,
@@ -160,8 +162,10 @@ impl DaemonEnvironment {
         }
     }
 
-    /// For a node whose agent cannot run yet: stops those tasks of an earlier process that the agent could not adopt.
-    /// Returns how many tasks keep running.
+    /// Cleans up after the previous daemon process while the agent cannot run, for example because the node is locked.
+    ///
+    /// Tasks that the agent can adopt later keep running, and all others are ended. Returns how many keep running, or 0
+    /// after an error.
     pub fn keep_adoptable_tasks(&self, manifest: &Manifest) -> usize {
         self.host(manifest).keep_adoptable_tasks().unwrap_or_else(|error| {
             tracing::error!(%error, "secrets that an earlier process left in memory could not be erased");

@@ -127,7 +127,8 @@ impl StateDir {
         Ok(key_request)
     }
 
-    /// Deletes all files of the manager durably. The keyring goes first, because the others are unreadable without it.
+    /// Deletes all of the manager's files, durably. The keyring goes first, so that after an interruption the remaining
+    /// files can no longer be decrypted.
     pub fn wipe_manager_files(&self) -> io::Result<()> {
         shred(&self.keyring_path())?;
         shred(&self.manager_dir())?;
@@ -149,8 +150,9 @@ impl StateDir {
         Manifest::remove(&self.dir)
     }
 
-    /// Fails if the directory contains the data of a node, which a new node would overwrite. Callers have found no
-    /// manifest, so such data was copied here or has lost its manifest.
+    /// Fails if the directory contains a certificate or manager data that a new node would overwrite.
+    ///
+    /// This is called when there is no manifest. Such data was therefore copied here, or its manifest was lost.
     pub fn check_empty(&self) -> Result<(), Report> {
         let has_certificate = NodeFiles::exist(&self.identity_dir());
         let has_manager_files = self.has_manager_files().map_err(|error| cannot_use(&self.dir, &error))?;
@@ -184,7 +186,9 @@ fn ensure_private_dir(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Refuses the directory of an embedded cluster, and a directory that has no manifest but files that no node creates.
+/// Checks that `dir` can serve as a daemon's state directory.
+///
+/// It must not belong to an embedded cluster. And unless it has a node's manifest, it must not contain unrelated files.
 fn check_contents(dir: &Path) -> Result<(), Report> {
     if dir.join(CLUSTER_MANIFEST).exists() {
         return Err(Report::new(

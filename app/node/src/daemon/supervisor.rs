@@ -1,5 +1,7 @@
-//! Owns a node, and makes one change to it at a time. Changes are requested by an administrator, by the managers or by
-//! a timer. Separate watcher tasks wait for other nodes, so that the supervisor is not blocked.
+//! The supervisor owns a node and applies changes to it one at a time, such as a join, a promotion or a lock.
+//!
+//! Changes come from an administrator, from the managers or from a timer. Background tasks do most of the waiting for
+//! other nodes, and send the supervisor an event when they are done.
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -30,7 +32,7 @@ const REQUEST_QUEUE_LENGTH: usize = 16;
 /// The state that a node reports until its state directory has been read.
 const STARTING: MembershipState = MembershipState::Changing("starting");
 
-/// The node that a supervisor owns.
+/// The state of this machine's cluster membership, with the data that belongs to each state.
 pub enum Node {
     /// This machine is not part of a cluster.
     None,
@@ -39,7 +41,7 @@ pub enum Node {
     Locked {
         manifest: Manifest,
         certificate_not_after_ms: i64,
-        /// The number of tasks from before a restart that keep running until an agent can adopt them.
+        /// How many tasks from before the daemon's restart are still running. The agent adopts them after the unlock.
         kept_tasks: usize,
         _registration: LockRegistration,
     },
@@ -61,7 +63,8 @@ pub struct Supervisor {
     pub new_advertise: Option<String>,
     /// The audit record of an unlock. It is kept here until the manager runs and can write it.
     pub pending_unlock_event: Option<LockEvent>,
-    /// Cancelled when the node has to stop. That also interrupts a change that is waiting for something.
+    /// Cancelled when the node has to stop. This also interrupts an operation in progress, such as a join that is
+    /// waiting for a manager.
     pub stop: CancellationToken,
     /// Cancelled before `stop` if the daemon is going to start again.
     restart: CancellationToken,
@@ -73,7 +76,8 @@ pub struct Supervisor {
     request_receiver: mpsc::Receiver<DaemonRequest>,
     event_receiver: mpsc::UnboundedReceiver<(u64, NodeEvent)>,
     event_sender: mpsc::UnboundedSender<(u64, NodeEvent)>,
-    /// How many times a node was started. See [`EventSender::generation`].
+    /// Counts the `Member`s created so far. Events carry this number, so that those from an earlier `Member` can be
+    /// ignored. See [`EventSender::generation`].
     generation: u64,
 }
 
@@ -107,7 +111,8 @@ impl Supervisor {
         self.request_sender.clone()
     }
 
-    /// Returns the routes of the local socket: the daemon's own services, and for all other calls its manager.
+    /// Returns the gRPC routes for the local socket. The daemon serves the Daemon and Lock APIs itself, and forwards
+    /// all other calls to this node's manager.
     pub fn routes(&self) -> Routes {
         let daemon_service = super::grpc_service::service(
             self.request_sender(),
@@ -141,7 +146,8 @@ impl Supervisor {
         let outcome = Box::pin(self.event_loop()).await;
 
         self.router.remove_manager();
-        // The daemon is also restarted after a fatal error, and then adopts the tasks that are still running.
+        // After a fatal error, the service manager restarts the daemon. So leave the tasks running then too, for the
+        // next run to adopt.
         let will_restart = outcome.is_err() || self.restart.is_cancelled();
         if will_restart {
             self.stop_agent_for_restart().await;
@@ -267,7 +273,8 @@ impl Supervisor {
             NodeEvent::AgentConnected => member.has_connected = true,
             NodeEvent::BecameVoter => {
                 member.is_voter = true;
-                // The cluster learns a node's new address from its request for a certificate.
+                // If our address has changed, renew the certificate. The renewal request is how a node tells the
+                // cluster its address.
                 if member.has_new_address() {
                     member.mark_renewal_due();
                 }
@@ -295,8 +302,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Makes the node's current state visible to clients and to systemd, and answers a `join` request that waits for
-    /// it.
+    /// Publishes the node's current status to clients and to systemd. If a `join` request is waiting for the node to
+    /// become active, this may also answer it.
     pub fn publish_status(&mut self) {
         let status = self.current_status();
         let membership = status.membership.clone();
@@ -343,7 +350,7 @@ impl Supervisor {
         let Node::Member(mut member) = std::mem::replace(&mut self.node, Node::None) else {
             return None;
         };
-        // The agent stops first, because it sends its last receipts through the manager.
+        // Stop the agent first. Its final reports of erased files may have to go through this node's manager.
         stop_agent(&mut member).await;
         if let Some(manager) = member.manager.take() {
             manager.shutdown().await;

@@ -19,14 +19,17 @@ use crate::initial_state::system_actor;
 use crate::refusal::{Refusal, send_request};
 use crate::server::control_router::ControlRouter;
 
-/// How long the managers may take to accept a write after a fault. This is shorter than the default deadline of a call.
-/// Tests allow more time, because an election can be slow on a machine that runs many tests.
+/// How long to wait for a new leader to accept a write after a fault has taken out the old one.
+///
+/// This is shorter than the default deadline of an API call, so that the client still gets our answer. Tests allow more
+/// time, because an election can be slow on a busy machine.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 50 } else { 8 });
-/// The pause between two writes during a fault.
+/// The pause between the dummy writes that keep the cluster busy while a fault hits the leader.
 const WRITE_INTERVAL: Duration = Duration::from_millis(2);
-/// How long a manager may take to publish its status.
+/// How long to wait for a leader that was cut off to publish a status that shows an uncommitted entry.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
-/// The time that a published status is given to reach the clients.
+/// How long to pause after a manager has published a status, so that it reaches the clients before they are
+/// disconnected.
 const STATUS_DELIVERY_TIME: Duration = Duration::from_millis(50);
 
 /// Returns the Demo API, which sends its requests to the cluster through `requests`.
@@ -150,8 +153,8 @@ impl Cluster {
     }
 }
 
-/// Says what a fault does to a node, in words that follow the node's name. `None` if the fault does not concern one
-/// node.
+/// Describes a fault's effect as the rest of a sentence that starts with the node's name, such as "has stopped".
+/// Returns `None` for a fault that does not target a single node.
 fn describe_effect(fault: Fault) -> Option<&'static str> {
     match fault {
         Fault::Stop => Some("has stopped"),
@@ -166,8 +169,10 @@ fn describe_effect(fault: Fault) -> Option<&'static str> {
     }
 }
 
-/// Waits briefly until a leader that was just cut off has shown its clients an entry that it has accepted but cannot
-/// commit. The clients are then moved to another manager, where they would never see that entry.
+/// Waits briefly until a leader that was just cut off has shown its clients an entry that it cannot commit.
+///
+/// The demo wants users to see that entry. Right after this, the clients are moved to another manager, which does not
+/// have it.
 async fn report_uncommitted_entry(node: &ClusterNode) {
     let Some(manager) = node.router.manager() else { return };
     let mut status = manager.status();
@@ -234,7 +239,8 @@ async fn while_writing<T>(router: &ControlRouter, future: impl Future<Output = T
     }
 }
 
-/// Waits for a limited time until the old leader is replaced. Returns a response that continues `text` with the result.
+/// Waits, up to `RECOVERY_TIMEOUT`, for a new leader. Returns a response whose message is `text`, followed by who took
+/// over and how long that took.
 async fn report_election(router: &ControlRouter, text: &str) -> FaultResponse {
     let Ok((successor, gap_ms)) = timeout(RECOVERY_TIMEOUT, wait_for_new_leader(router)).await else {
         let text = format!("{text}; it was the leader, and no write was accepted for {} s", RECOVERY_TIMEOUT.as_secs());

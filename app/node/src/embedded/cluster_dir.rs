@@ -1,5 +1,7 @@
-//! Opens the directory of an embedded cluster, or creates a cluster in an empty one. If another process has the lock,
-//! returns its process id. A directory with other files is refused.
+//! Opens the directory of an embedded cluster (several nodes in one process), or creates a cluster in an empty one.
+//!
+//! If another process is already running the cluster, the caller gets its process id instead. A directory that contains
+//! unrelated files is refused.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -35,7 +37,8 @@ pub struct ClusterDir {
     pub manifest: Manifest,
     /// The command that bootstraps a cluster that was just created. `None` once the managers have committed it.
     pub first_change: Option<Command>,
-    /// The clock of the cluster's nodes. It only starts in the past if the cluster was just created.
+    /// The clock for the cluster's nodes. For a newly created demo it starts in the past, so that the sample data can
+    /// have a history. Otherwise it shows the real time.
     pub(super) clock: EarlierClock,
     _lock: Lock,
 }
@@ -64,8 +67,8 @@ impl ClusterDir {
         durable_file::replace(&hooks_dir.join(name), script.as_bytes(), 0o700)
     }
 
-    /// Saves the manifest of a new cluster as finished, so that the next start keeps the cluster. Its first change must
-    /// be committed.
+    /// Marks a new cluster as completely created in its manifest, so that the next start keeps it. Call this only after
+    /// the managers have committed `first_change`.
     pub fn mark_finished(&self) -> Result<(), Report> {
         let manifest = self.manifest.clone().into_finished();
         manifest.write(&self.dir).map_err(|error| cannot_write(&self.dir, &error))
@@ -128,8 +131,9 @@ pub fn open_with_lock(
     }
 }
 
-/// Reads the manifest of the cluster in `dir`, or creates a cluster if there is no finished one. Returns the manifest,
-/// and for a new cluster also its first change.
+/// Reads the manifest of the cluster in `dir`. If there is no cluster, or only a half-created one, creates one.
+///
+/// For a new cluster, also returns the bootstrap command that the managers must commit first.
 fn read_or_create(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<(Manifest, Option<Command>), Report> {
     match Manifest::read(dir)? {
         // An earlier creation was interrupted, so it starts again.
@@ -148,14 +152,14 @@ fn upgrade_if_needed(dir: &Path, mut manifest: Manifest, random: &dyn Random) ->
     }
     manifest.upgrade(|manifest| create_cluster::free_address(random, manifest))?;
     upgrade_files(dir, &manifest).map_err(|error| cannot_write(dir, &error))?;
-    // A crash of the earlier release may have left this marker. If the manifest were ever lost, the marker would allow
-    // the next start to delete the cluster.
+    // Earlier releases marked a half-created cluster with this directory, and a crash may have left it. Remove it: if
+    // the manifest were ever lost, the marker would make the next start delete the cluster.
     let _ = fs::remove_dir(dir.join(LEGACY_CREATION_MARKER));
     Ok(manifest)
 }
 
-/// Moves the files of all nodes to their current locations, and writes the manifests. That of the cluster is written
-/// last, so that the next start can finish an interrupted upgrade.
+/// Converts a cluster directory to the current layout: moves each node's files, and writes all manifests. The cluster's
+/// manifest is written last, so that the next start repeats an interrupted upgrade.
 fn upgrade_files(dir: &Path, manifest: &Manifest) -> io::Result<()> {
     for entry in manifest.nodes() {
         move_files_to_subdirs(&dir.join(&entry.hostname))?;
@@ -191,7 +195,8 @@ fn move_files_to_subdirs(node_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Fails if a directory without a manifest contains files that do not come from an interrupted creation of a cluster.
+/// Checks that it is safe to create a cluster in `dir`, which has no manifest. The directory must be empty, apart from
+/// what an interrupted attempt may have left.
 fn check_unused(dir: &Path) -> Result<(), Report> {
     if dir.join(LEGACY_CREATION_MARKER).exists() {
         return Ok(());

@@ -1,5 +1,7 @@
-//! Creates an embedded cluster on disk: root, keys and node identities. The cluster is unfinished until its managers
-//! have committed the first change. If a start is interrupted before that, the next start deletes what it has written.
+//! Creates the files of an embedded cluster: the root CA, the keys and each node's certificate.
+//!
+//! The cluster counts as unfinished until its managers have committed the *first change*, the command that bootstraps
+//! the replicated state. If the process stops before that, the next start deletes these files.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -26,11 +28,11 @@ use crate::reports::explain;
 
 /// The name of a directory that marked an unfinished cluster in earlier releases, which wrote the manifest last.
 pub const LEGACY_CREATION_MARKER: &str = "founding";
-/// The ports that nodes listen on. They are below the range that the kernel uses for outgoing connections, so they stay
-/// free while a node is stopped.
+/// The range from which the nodes' ports are chosen. It is below the kernel's ephemeral ports, so that no outgoing
+/// connection takes a node's port while the node is stopped.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// The last byte of a node's address `127.0.0.X`. With this many addresses, it is unlikely that another cluster takes
-/// the address and port of a stopped node.
+/// The range of `X` in a node's loopback address `127.0.0.X`. A random choice among so many makes it unlikely that
+/// another cluster takes the address and port of a stopped node.
 const HOSTS: std::ops::Range<u8> = 2..255;
 
 /// Describes the cluster to create.
@@ -42,8 +44,10 @@ pub struct NewCluster {
     pub age: Duration,
 }
 
-/// Creates the files of a cluster in `dir`, after deleting those of an interrupted attempt. Returns the cluster's
-/// manifest and its first change. On failure everything that was created is deleted.
+/// Creates the files of a cluster in `dir`, after deleting what an interrupted attempt has left.
+///
+/// Returns the cluster's manifest, and the bootstrap command that the managers must commit first. On failure, the files
+/// are deleted again.
 pub fn create_cluster(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<(Manifest, Command), Report> {
     delete_unfinished_cluster(dir).map_err(|error| cannot_write(dir, &error))?;
     let manifest = Manifest::unfinished(random_id(random));

@@ -1,4 +1,5 @@
-//! Gives the nodes of a new demo a clock that begins in the past, so that its first commands have earlier dates.
+//! A clock that starts in the past. A new demo cluster uses it, so that its sample data appears to have been created
+//! over some time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

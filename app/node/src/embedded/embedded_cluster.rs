@@ -67,10 +67,10 @@ pub enum ClusterRequest {
 
 #[derive(Clone, Copy, Default)]
 pub struct DemoOptions {
-    /// The seed for all random numbers, which makes the first run of a cluster repeatable. Later runs ignore it,
-    /// because they would reuse the nonces of the first run.
+    /// A seed for the nodes' random numbers, which makes a new cluster's first run repeatable. It is ignored when an
+    /// existing cluster is started again, because the same seed would repeat encryption nonces.
     pub seed: Option<u64>,
-    /// Whether programs on this machine can cause faults in the nodes.
+    /// Whether to serve the Demo API, through which clients can inject faults such as stopping or disconnecting a node.
     pub has_faults: bool,
 }
 
@@ -88,8 +88,10 @@ pub(super) struct Cluster {
     server: Option<LocalServer>,
 }
 
-/// Starts the nodes of a cluster directory. The socket is only created, and `connections` are only served, once the
-/// cluster has a leader or waits for its unlock key. So a client that finds the socket can use it.
+/// Starts all nodes of the embedded cluster in `cluster_dir`.
+///
+/// Clients are served, through the socket and through `connections`, only once the cluster has a leader or is waiting
+/// for its unlock key. So a client that finds the socket can use it right away.
 pub fn start(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
@@ -139,7 +141,8 @@ impl Cluster {
         clock: &Arc<dyn Clock>,
     ) -> Self {
         let locks = Locks::new(Arc::clone(clock));
-        // Unless managers are locked, one of them may be ready in a moment, so calls wait for it.
+        // When no manager is available, API calls wait for one, because it is probably just starting. If managers are
+        // locked, calls fail at once instead.
         let router = ControlRouter::new(locks.subscribe(), |attempts| !attempts.is_locked(), no_manager_error);
 
         let (request_sender, requests) = mpsc::channel(REQUEST_QUEUE_LENGTH);
@@ -244,7 +247,8 @@ impl Cluster {
         }
 
         let leader = self.wait_for_leader().await?;
-        // The leader's own node enables calls too, but perhaps only after the cluster counts as ready.
+        // Enable API calls on the leader's node now. The node would do that by itself, but possibly only after we have
+        // announced that the cluster is ready.
         for node in &self.nodes {
             if node.router.manager().is_some_and(|manager| manager.leadership().borrow().leads_here) {
                 node.router.enable_calls();
@@ -252,7 +256,7 @@ impl Cluster {
         }
         self.start_server()?;
 
-        // The workers start last, so that an earlier error leaves no files to erase.
+        // Start the workers last. If an earlier step fails, no secret files have been written that would need erasing.
         self.start_workers(&leader).await?;
         self.is_ready.send_replace(true);
         Ok(())
@@ -283,8 +287,8 @@ impl Cluster {
         members
     }
 
-    /// Creates the cluster in Raft: commits its first change through the first manager, and marks it as finished on
-    /// disk.
+    /// Bootstraps Raft for a new cluster: the first manager commits `first_change`, the command that creates the
+    /// initial state. Then marks the cluster as completely created on disk.
     async fn create(&mut self, first_change: Command) -> Result<(), Report> {
         let Some((first_node, manager)) = self.first_node_with_its_manager() else {
             return Err(Report::failure("a cluster without a manager cannot run"));
@@ -354,7 +358,7 @@ impl Cluster {
         let nodes_with_manager = self.nodes.iter().filter(|node| node.router.manager().is_some());
         let hostnames: Vec<&str> = nodes_with_manager.map(ClusterNode::hostname).collect();
         unlocking::audit_lock(first_manager, actor, &hostnames).await;
-        // These handles would keep the managers' keys in memory.
+        // Drop our `Manager` handles, which would otherwise keep the managers' keys in memory after the lock.
         drop(managers);
 
         self.stop_workers().await;
@@ -443,8 +447,8 @@ impl EmbeddedCluster {
         }
     }
 
-    /// Returns a function that moves the nodes' clock forward. Its argument is how far that clock may still be behind
-    /// the system clock.
+    /// Returns a function that moves the demo's clock, which starts in the past, towards the present. After a call with
+    /// one hour, for example, the clock is at most one hour behind the real time.
     pub fn clock_setter(&self) -> impl Fn(Duration) + use<> {
         let clock = self.clock.clone();
         let router = self.router.clone();

@@ -11,8 +11,10 @@ use wardroom_manager::LocalConnection;
 
 use crate::server::local_server::{self, ConnectionQueue};
 
-/// Returns a client, and the queue in which its connections arrive, which the cluster has to serve. `address` is how
-/// other programs reach the same cluster.
+/// Creates an API client for a cluster that runs in this same process.
+///
+/// Also returns the queue in which the client's connections arrive. Pass it to the cluster, which serves them.
+/// `address` is the address at which other programs reach the cluster.
 pub fn open(address: String) -> (Client, ConnectionQueue) {
     let queue = local_server::connection_queue();
     let sender = queue.sender.clone();

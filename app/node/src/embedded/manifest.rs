@@ -10,7 +10,8 @@ use wardroom_report::Report;
 use crate::files::json_file::{ContentError, JsonFile, is_safe_name};
 use crate::files::manifest::{CLUSTER_MANIFEST, Manifest as NodeManifest, NodeRole, Phase};
 
-/// Since format 3, the directory of each node has the same layout as the state directory of a daemon.
+/// Describes the file `cluster.json`. Format 3 is the first in which each node's directory has the same layout as a
+/// daemon's state directory.
 const FILE: JsonFile = JsonFile {
     name: CLUSTER_MANIFEST,
     format: 3,
@@ -25,8 +26,8 @@ pub struct Manifest {
     pub cluster_id: String,
     pub managers: Vec<NodeEntry>,
     pub workers: Vec<NodeEntry>,
-    /// Marks an unfinished cluster, whose first change is not committed yet. Only its presence matters: it is `true` in
-    /// the current format, while earlier formats stored the change itself.
+    /// Present while the cluster is still being created, that is, until the bootstrap command is committed. The value
+    /// does not matter: it is `true` now, and was the command itself in earlier formats.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     founding: Option<serde_json::Value>,
 }

@@ -26,7 +26,8 @@ use crate::unlocking::Locks;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long the managers may take to elect a leader.
 pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
-/// The pause after a proposal to a former leader, in which that manager can notice that it no longer leads.
+/// How long to wait before retrying a proposal that failed because the manager is no longer the leader. This gives the
+/// managers time to agree on who is.
 const LEADER_CHANGE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Proposes a command through the leader. If the leader is replaced in the meantime, tries again with its successor.
@@ -46,8 +47,10 @@ pub async fn propose(router: &ControlRouter, command: Command) -> Result<(), Rep
     }
 }
 
-/// Unlocks each locked manager as soon as a running manager has its unlock key in the replicated state. This is needed
-/// because a crash can leave a manager under an earlier unlock key. Each key is tried once. Never returns.
+/// Unlocks managers that are still locked although the others run. Never returns.
+///
+/// After a crash during a change of the unlock key, a manager may need an older key than the one that the user entered.
+/// If a running manager has that key in the replicated state, it is used. Each key is tried once.
 pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> Infallible {
     let mut epochs = locks.needed_epochs();
     if epochs.is_empty() {
@@ -71,7 +74,8 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> I
     }
 }
 
-/// Returns the first of `epochs` for which `manager` stores the unlock key, together with that key.
+/// Looks for an unlock key that `manager` has in its replicated state. `epochs` are the sequence numbers of the wanted
+/// keys. Returns the first one found, with its key.
 fn find_stored_key(manager: &Manager, epochs: &[u32]) -> Option<(u32, UnlockKey)> {
     for &epoch in epochs {
         if let Some(key) = manager.stored_unlock_key(epoch) {
@@ -90,8 +94,8 @@ pub async fn replace_refused_certificate(
 ) -> Result<(), Report> {
     let identity_dir = worker.dir.join(IDENTITY_DIR);
     let (identity, old_certificate) = NodeFiles::identity(&identity_dir).map_err(|error| explain(&error))?;
-    // An earlier release saved the certificate of a promoted worker before it listed the node as a manager. Passing no
-    // certificate to the issuer forces a replacement.
+    // An earlier release could crash during a promotion and leave a worker with a manager's certificate. Pass `None` in
+    // that case, which makes the issuer replace the certificate.
     let old_certificate = if identity.role == CertificateRole::Worker { Some(&old_certificate) } else { None };
 
     let now_ms = worker.environment.clock.now_ms();
@@ -104,14 +108,16 @@ pub async fn replace_refused_certificate(
 
     let node = NodeId::new(&identity.node_id);
     if !leader.replica().read(|state| state.nodes().contains_key(&node)) {
-        // The worker was removed while it was stopped. It only needs the certificate to learn that from the managers.
+        // The worker was removed while it was stopped, so there is no entry to update. It still needs the new
+        // certificate, to connect and be told of its removal.
         return Ok(());
     }
     propose(router, Command::SetCertificate { node, certificate }).await
 }
 
-/// Allows each manager that gets demoted to run tasks. This is needed because the nodes that an embedded cluster
-/// creates as managers run none. Never returns.
+/// Watches for managers that are demoted to workers, and lets them run tasks. Never returns.
+///
+/// An embedded cluster creates its managers with `runs_tasks` off, so a demoted one would otherwise stay idle.
 pub async fn let_workers_run_tasks(router: &ControlRouter) -> Infallible {
     loop {
         let leader = router.leader().await;
@@ -129,7 +135,8 @@ pub async fn let_workers_run_tasks(router: &ControlRouter) -> Infallible {
     }
 }
 
-/// Looks for a worker that may not run tasks, and returns a command that admits it again as one that may.
+/// Finds a worker whose `runs_tasks` flag is off, and returns a command that turns it on by admitting the node again.
+/// Returns `None` if there is no such worker.
 fn command_to_enable_tasks(state: &State) -> Option<Command> {
     let token_digest = state.cluster()?.token(Role::Worker).digest;
     let node = state

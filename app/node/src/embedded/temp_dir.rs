@@ -16,8 +16,10 @@ use crate::files::dir_lock::{self, Lock, LockOutcome};
 /// The number of random characters in the directory's name. It is small, because the path of a socket must be short.
 const SUFFIX_LENGTH: usize = 8;
 const PREFIX: &str = "wardroom-";
-/// The name of a file that marks a directory as temporary. Any process that gets the lock of such a directory may
-/// remove it. Therefore the file is only created while the lock is held.
+/// The name of the marker file in a demo's temporary directory.
+///
+/// Other demos delete a marked directory if it is not locked. So the owner must lock the directory before it creates
+/// the marker.
 pub const EPHEMERAL: &str = "ephemeral";
 
 /// A temporary directory, removed when it is dropped.

@@ -5,11 +5,13 @@ use std::path::Path;
 
 use wardroom_ca::durable_file;
 
-/// Writes a backup file durably. A missing directory is not created, because it may be a network share that is not
-/// mounted.
+/// Writes a backup file durably.
+///
+/// A missing directory is an error. It may be a network share that is not mounted, and creating it would silently put
+/// the backups on the local disk.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    // `durable_file::create` needs hard links, which some network shares lack. Each backup has a new name, so `replace`
-    // overwrites nothing.
+    // Use `replace`, because `durable_file::create` needs hard links, which some network shares lack. Each backup has a
+    // new name, so nothing is actually overwritten.
     durable_file::replace(path, bytes, 0o600).map_err(with_advice)
 }
 

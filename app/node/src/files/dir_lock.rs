@@ -18,7 +18,8 @@ pub struct Lock {
 }
 
 impl Drop for Lock {
-    /// Closing the file is not enough to unlock it, because a child that was just forked may still have it open.
+    /// Unlocks explicitly. Closing the file would not release the lock while a freshly forked child still has a copy of
+    /// the descriptor.
     fn drop(&mut self) {
         if let Err(error) = flock(&self.file, FlockOperation::Unlock) {
             tracing::debug!(%error, "the directory stays locked until the file is closed");

@@ -1,5 +1,7 @@
-//! Records the container engine on which a daemon runs its tasks. `wardroom daemon --end-tasks` must stop them there,
-//! but runs in another unit or shell, without the daemon's `DOCKER_HOST`.
+//! Saves the address of the Docker Engine that runs a daemon's containers.
+//!
+//! `wardroom daemon --end-tasks` needs that address to stop the containers. It runs in another unit or shell, where
+//! `DOCKER_HOST` may be different.
 
 use std::path::Path;
 use std::{fs, io};
@@ -9,7 +11,8 @@ use wardroom_engine::LocalEngine;
 
 pub const ENGINE_FILE: &str = "engine";
 
-/// Reads the recorded engine. Returns `None` if no agent has run in this directory, or only one of an earlier release.
+/// Reads the saved Docker Engine address from the state directory `dir`. Returns `None` if none was saved, because no
+/// agent has run here yet, or only one from an older release.
 pub fn read(dir: &Path) -> io::Result<Option<LocalEngine>> {
     match fs::read_to_string(dir.join(ENGINE_FILE)) {
         Ok(address) => Ok(Some(LocalEngine::at(&address))),
@@ -18,7 +21,8 @@ pub fn read(dir: &Path) -> io::Result<Option<LocalEngine>> {
     }
 }
 
-/// Records the engine durably. An unchanged record is not written again, so that this also succeeds on a full disk.
+/// Saves the Docker Engine's address durably. The file is not rewritten if it is unchanged, so that a restart works
+/// even on a full disk.
 pub fn write(dir: &Path, engine: &LocalEngine) -> io::Result<()> {
     if matches!(read(dir), Ok(Some(recorded)) if recorded == *engine) {
         return Ok(());

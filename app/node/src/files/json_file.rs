@@ -20,7 +20,7 @@ pub struct JsonFile {
     pub if_damaged: &'static str,
 }
 
-/// The only field that every format of a file has.
+/// Parses just the format number of a JSON file, which is the one field that all formats have in common.
 #[derive(Deserialize)]
 struct FormatOnly {
     format: u32,

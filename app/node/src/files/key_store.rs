@@ -27,8 +27,11 @@ pub struct OpenManagerKeys {
 }
 
 impl OpenManagerKeys {
-    /// Takes over a decrypted keyring, and deletes temporary files that a crash has left next to its file. Nothing else
-    /// in this process may be using that file. `disk` is the manager's disk, and `identity_dir` has the node's key.
+    /// Wraps a keyring that was read from disk and decrypted. `disk` holds the keyring's file, and `identity_dir` holds
+    /// the node's TLS key.
+    ///
+    /// This also deletes any temporary keyring file that a crash has left, so nothing else in this process may be
+    /// writing the keyring.
     pub fn open(keyring: Keyring, disk: Arc<dyn Disk>, identity_dir: PathBuf, random: Arc<dyn Random>) -> Self {
         let store = Arc::new(DiskKeyStore {
             keyring: DiskKeyring::new(disk, KEYRING),
@@ -75,8 +78,10 @@ impl OpenManagerKeys {
         self.keyring.status().autolock
     }
 
-    /// Loads the node's certificate, key and roots. Also makes sure that the key is stored encrypted exactly if
-    /// autolock is on, because a crash may have interrupted a change of that setting.
+    /// Loads the node's certificate, TLS key and root CAs.
+    ///
+    /// This may also rewrite the key file, so that it is encrypted if autolock is on and in plaintext if it is off. A
+    /// crash while autolock was being switched can leave it in the wrong form.
     pub fn load_node_files(&self) -> Result<NodeFiles, FilesError> {
         let mut node_key = self.store.lock_node_key();
         let files = NodeFiles::load(&self.store.identity_dir, Some(&*self.keyring))?;
@@ -106,8 +111,8 @@ impl OpenManagerKeys {
         Ok(())
     }
 
-    /// Returns a channel that says whether the node's current key was on disk in plaintext before it was encrypted.
-    /// Such a key has to be replaced.
+    /// Returns a channel that is `true` while the node's TLS key is exposed: it is encrypted now, but was on disk in
+    /// plaintext earlier. Such a key has to be replaced.
     pub fn watch_key_exposure(&self) -> watch::Receiver<bool> {
         self.store.is_key_exposed.subscribe()
     }
@@ -127,7 +132,8 @@ struct DiskKeyStore {
 
 impl DiskKeyStore {
     fn lock_node_key(&self) -> MutexGuard<'_, Option<SecretBytes>> {
-        // A poisoned lock still contains a complete key, because the key is replaced in one step.
+        // It is safe to ignore poisoning. The key is replaced by a single assignment, so a panic cannot leave it half
+        // written.
         self.node_key.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -204,8 +210,9 @@ fn keyring_report(path: &Path, error: &KeyringError) -> Report {
     explain_with(&path.display().to_string(), error)
 }
 
-/// Whether no manager has ever started in the keyring's directory: it contains neither a keyring nor files that need
-/// one. Temporary files of an interrupted write do not count.
+/// Whether the manager has no keyring yet, as opposed to having lost it.
+///
+/// That is the case if the keyring's directory is absent or empty, apart from temporary files of an interrupted write.
 pub fn is_missing(keyring_path: &Path) -> io::Result<bool> {
     let Some(dir) = keyring_path.parent() else { return Ok(true) };
     let entries = match fs::read_dir(dir) {
@@ -214,7 +221,7 @@ pub fn is_missing(keyring_path: &Path) -> io::Result<bool> {
         Err(error) => return Err(error),
     };
 
-    // A keyring's temporary file can have either name, depending on the release that wrote it.
+    // The temporary file has one of two names, because older releases named it differently.
     let temporary_files = [keyring_path.with_extension("tmp"), durable_file::temporary_path(keyring_path)];
     for entry in entries {
         if !temporary_files.contains(&entry?.path()) {

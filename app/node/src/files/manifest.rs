@@ -1,5 +1,7 @@
-//! Reads and writes `node.json`, the manifest that identifies this node and records any unfinished change. It is
-//! replaced before and after each change that must not stay half done, so that the next start can finish or undo it.
+//! Reads and writes `node.json`, the *manifest*, which says which node and cluster a state directory belongs to.
+//!
+//! The manifest is also rewritten before and after an operation such as a join or leave. If the daemon crashes in
+//! between, its next start sees that and finishes or undoes the operation.
 
 use std::io;
 use std::path::Path;
@@ -30,7 +32,7 @@ pub struct Manifest {
     pub phase: Phase,
     pub cluster_id: String,
     pub node_id: String,
-    /// A copy of the role in the node's certificate. If the two differ after a crash, the certificate counts.
+    /// The node's role, copied from its certificate. If the two differ after a crash, the certificate wins.
     pub role: NodeRole,
     /// The manager's id in Raft, or 0 for a worker.
     pub raft_id: u64,
@@ -49,16 +51,18 @@ pub struct Manifest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// A cluster is being created or restored, and this was not confirmed to the caller yet. The next start undoes it.
+    /// A cluster is being created or restored, and the user has not been told of success yet. If the daemon finds this
+    /// phase at its start, it deletes the half-created cluster.
     Founding,
     /// The cluster has admitted the node. The next start finishes the join if the certificate was saved, and otherwise
     /// undoes it.
     Joining,
     /// The node belongs to its cluster, and no change is in progress.
     Member,
-    /// `--force-new-cluster` is making this manager the only one of its cluster. The next start finishes that.
+    /// `--force-new-cluster` is making this manager the only one of its cluster. If the daemon finds this phase at its
+    /// start, it completes the operation.
     Refounding,
-    /// The node is leaving its cluster. The next start finishes that.
+    /// The node is leaving its cluster. If the daemon finds this phase at its start, it finishes erasing the node.
     Leaving,
     /// The cluster has removed the node. Its keys are erased, and only the reason is kept.
     Removed,

@@ -20,8 +20,8 @@ use wardroom_manager::Manager;
 
 use crate::refusal::Refusal;
 
-/// How long a call waits for a manager that is starting or changing, before it gets an error. Shorter than the client's
-/// own deadline.
+/// How long an API call waits for a manager that is still starting. This is shorter than the client's deadline, so that
+/// the user gets our explanation instead of a plain timeout.
 const START_TIMEOUT: Duration = Duration::from_secs(8);
 /// Path prefix of the service that only managers provide.
 const CONTROL_PATH_PREFIX: &str = "/wardroom.v1.Control/";
@@ -29,12 +29,12 @@ const CONTROL_PATH_PREFIX: &str = "/wardroom.v1.Control/";
 /// A manager that runs in this process.
 struct LocalManager {
     node: Arc<str>,
-    /// Only tests leave this empty.
+    /// Always `Some`, except in tests of the router.
     manager: Option<Manager>,
     /// The manager's API. `None` until the manager is ready to answer calls.
     routes: Option<AxumRouter>,
-    /// Cancelled when the manager is cut off from the other managers. That ends its calls and streams, so that clients
-    /// repeat them with another manager.
+    /// Cancelled when a demo disconnects this manager from the others. That ends its open calls and streams, so that
+    /// clients retry them with another manager.
     cut_off: CancellationToken,
 }
 
@@ -57,20 +57,22 @@ struct CallTarget {
 /// Passes calls of the Control API to a manager of this process. Clones route to the same managers.
 #[derive(Clone)]
 pub struct ControlRouter {
-    /// Calls go to the first manager in this list that accepts calls. It stays the same one as long as it runs, so that
-    /// clients can read what they have written.
+    /// The managers of this process. Calls go to the first one that accepts them. Sticking to one manager lets clients
+    /// read their own writes.
     managers: watch::Sender<Vec<LocalManager>>,
-    /// The node whose manager this clone adds and removes.
+    /// The hostname of the node to which this clone of the router belongs. Methods such as `add_manager` act on that
+    /// node's entry in `managers`.
     node: Arc<str>,
-    /// Waits for a limited time while a manager may still start, then returns the error that explains why there is
-    /// none.
+    /// Produces the error for a call that no manager can take. If a manager may be about to start, it first waits up to
+    /// `START_TIMEOUT`.
     no_manager_error: Arc<dyn Fn() -> BoxFuture<'static, Refusal> + Send + Sync>,
 }
 
 impl ControlRouter {
-    /// Creates a router without a manager. While it has none, the `state` of the process decides what happens to a
-    /// call: the call waits as long as `is_transient` says that a manager may still start, and then fails with the
-    /// error that `error_for_state` returns.
+    /// Creates a router that has no manager yet.
+    ///
+    /// The arguments decide what happens to a call while no manager is available. The call waits, for a limited time,
+    /// as long as `is_transient` is true for the current `state`. It then fails with the error from `error_for_state`.
     pub fn new<S: Send + Sync + 'static>(
         state: watch::Receiver<S>,
         is_transient: fn(&S) -> bool,
@@ -79,7 +81,7 @@ impl ControlRouter {
         let no_manager_error = Arc::new(move || {
             let mut state = state.clone();
             async move {
-                // After a timeout, or when the process stops, the current state is reported.
+                // Ignore a timeout or a closed channel. Either way, the error describes the latest state.
                 let _ = tokio::time::timeout(START_TIMEOUT, state.wait_for(|state| !is_transient(state))).await;
                 error_for_state(&state.borrow())
             }
@@ -130,7 +132,8 @@ impl ControlRouter {
         });
     }
 
-    /// Sets whether the other managers can reach the node's manager. If not, its calls end and it gets no new ones.
+    /// Simulates disconnecting or reconnecting this node's manager. A disconnected manager's open calls end, and new
+    /// calls go to another manager.
     pub fn set_reachable(&self, is_reachable: bool) {
         self.managers.send_modify(|managers| {
             for entry in managers.iter_mut().filter(|entry| entry.node == self.node) {
@@ -193,12 +196,14 @@ impl ControlRouter {
         None
     }
 
-    /// Waits until a manager accepts calls. Fails as soon as it is known why there is no such manager.
+    /// Waits until some manager accepts calls. Fails with an explanation once it is clear that none is starting, or
+    /// after `START_TIMEOUT`.
     async fn wait_for_target(&self) -> Result<CallTarget, Refusal> {
         let mut managers = self.managers.subscribe();
         let refusal = tokio::select! {
             biased;
-            // This error is only returned if the manager is removed again at once.
+            // A manager is available, so `current_target` below normally succeeds. This error is only used if that
+            // manager is removed again in between.
             Ok(_) = managers.wait_for(|entries| entries.iter().any(LocalManager::accepts_calls)) => Refusal::stopping(),
             refusal = (self.no_manager_error)() => refusal,
         };

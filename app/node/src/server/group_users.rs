@@ -1,4 +1,5 @@
-//! Prevents members of the socket's group from changing this machine's node, unless they are admins.
+//! Stops users who reach the daemon's socket through its Unix group from leaving, locking or otherwise changing this
+//! node, unless they are admins.
 //!
 //! A running manager knows the role of each user. A locked manager does not, so a marker file records that some members
 //! of the group are not admins.
@@ -14,9 +15,10 @@ use wardroom_manager::{Replica, is_from_group_user};
 
 use crate::server::control_router::ControlRouter;
 
-/// The name of an empty file in the manager's directory. It exists once some members of the group are not admins.
+/// The name of an empty marker file in the manager's directory. It is created once some users in the socket's Unix
+/// group are not admins, so that a locked manager still knows not to trust the whole group.
 const MARKER_FILE: &str = "has-roles";
-/// The methods that every member of the group may call, because they change nothing or require the unlock key.
+/// The gRPC methods that need no role check: they either change nothing or require the unlock key.
 const UNRESTRICTED_METHODS: [&str; 3] =
     ["/wardroom.v1.Daemon/Info", "/wardroom.v1.Lock/GetLock", "/wardroom.v1.Lock/Unlock"];
 
@@ -35,8 +37,10 @@ pub fn with_role_check(services: Routes, router: ControlRouter, manager_dir: &Pa
     services.into_axum_router().route_layer(role_check).into()
 }
 
-/// Checks the role of a caller who only has access through the socket's group. If no manager runs to look up the role,
-/// the call is refused if the `marker` file exists.
+/// Checks whether a user who connects through the socket's Unix group may make this call. Other callers always may.
+///
+/// A running manager looks up the user's role. Without one, the call is allowed unless the `marker` file says that some
+/// group members are not admins.
 fn authorize(request: &mut Request, router: &ControlRouter, marker: &Path) -> Result<(), Status> {
     if !is_from_group_user(request) || UNRESTRICTED_METHODS.contains(&request.uri().path()) {
         return Ok(());

@@ -88,8 +88,10 @@ pub fn docker_socket(socket: &Path) -> PathBuf {
     sibling_path(socket, "docker.sock")
 }
 
-/// Returns the path of the read-only Docker socket. It has a directory of its own, so that a container can mount that
-/// directory and get nothing else. A mount of the socket itself would stop working when the daemon restarts.
+/// Returns the path of the read-only Docker socket.
+///
+/// The socket is alone in its directory, so that a container can mount the directory without getting anything else.
+/// Mounting just the socket file would break when the daemon restarts and recreates it.
 pub fn read_only_socket(socket: &Path) -> PathBuf {
     sibling_path(socket, "readonly").join("docker.sock")
 }
@@ -135,7 +137,8 @@ async fn serve_docker(
     let engine = find_local_engine();
     while let Some(LocalConnection { stream, mut user }) = clients.recv().await {
         if access != Access::Full {
-            // The read-only socket has a group and limits of its own, so the rules for wardroom's group do not apply.
+            // The user came in through the read-only socket's own group, and that socket restricts the calls itself. So
+            // skip the role checks that are meant for members of the `wardroom` group.
             user.is_admitted_by_group = false;
         }
         let api_queue = api_queue.clone();

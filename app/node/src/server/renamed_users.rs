@@ -25,7 +25,8 @@ fn read_uids(manager_dir: &Path) -> io::Result<UidsByName> {
     }
 }
 
-/// Fails if the user's name has no role, but `uid` was recorded for another name that has one.
+/// Fails if the Unix account seems to have been renamed: its current name has no role, but its `uid` used to belong to
+/// a name that has one.
 pub fn check_not_renamed(manager_dir: &Path, user: &LocalUser, uid: u32) -> io::Result<()> {
     let path = manager_dir.join(FILE);
     let uids = read_uids(manager_dir).map_err(|error| {
@@ -39,7 +40,8 @@ pub fn check_not_renamed(manager_dir: &Path, user: &LocalUser, uid: u32) -> io::
     )))
 }
 
-/// Returns the name under which `uid` was recorded, unless the account's current `name` is recorded too.
+/// Returns the earlier name of the account with this `uid`, if it seems to have been renamed. Returns `None` if its
+/// current `name` is known, or if `uid` was never recorded.
 fn former_name<'a>(uids: &'a UidsByName, name: &str, uid: u32) -> Option<&'a str> {
     if uids.contains_key(name) {
         return None;

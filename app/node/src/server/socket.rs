@@ -1,5 +1,7 @@
-//! Opens the unix sockets for programs on this machine. The kernel checks the file's mode and reports the user of each
-//! connection, who is recorded in the audit log.
+//! Opens the Unix sockets through which programs on this machine reach wardroom.
+//!
+//! The socket file's mode limits who can connect. The kernel tells us the user of each connection, and that name goes
+//! into the audit log.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -24,7 +26,8 @@ use crate::server::renamed_users;
 const DEFAULT_GROUP: &str = "wardroom";
 /// The group whose members may use only the read-only socket. It need not exist.
 const READ_ONLY_GROUP: &str = "wardroom-readonly";
-/// How long the connection of a user without access stays open, so that the client can learn why it is refused.
+/// How long we keep a refused user's connection open to answer its calls with "permission denied". Closing it at once
+/// would leave the client without an explanation.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept, so that a lack of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -56,7 +59,8 @@ pub struct Socket {
 #[derive(Clone)]
 struct Admission {
     group: Option<SocketGroup>,
-    /// The directory in which the manager records user ids. If it is set, renamed group members are refused.
+    /// The manager's directory, which holds the file that maps Unix user names to ids. If this is set, an account that
+    /// was renamed after it got a role is refused.
     manager_dir: Option<PathBuf>,
 }
 
@@ -163,7 +167,8 @@ async fn admit_connection(stream: UnixStream, admission: Admission, sender: mpsc
 async fn refuse_calls(stream: UnixStream, status: Status) {
     let router =
         axum::Router::new().fallback(move || std::future::ready(status.clone().into_http::<axum::body::Body>()));
-    // The server would stop at the end of its stream of connections, so the stream never ends.
+    // The server shuts down when its stream of incoming connections ends. So follow our one connection with a stream
+    // that never yields.
     let connections = tokio_stream::once(Ok::<_, io::Error>(stream)).chain(tokio_stream::pending());
     let server = Server::builder().add_routes(Routes::from(router)).serve_with_incoming(connections);
     let _ = tokio::time::timeout(REFUSAL_TIMEOUT, server).await;

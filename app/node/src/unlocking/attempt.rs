@@ -1,6 +1,8 @@
-//! Checks unlock keys and shares against the keyrings of locked managers. Distinguishes malformed keys from wrong ones,
-//! collects shares, and limits the rate of wrong keys. Does no I/O: the caller passes the time and unlocks the
-//! managers.
+//! Checks what a user enters to unlock a manager: an unlock key, or a *share*, one of several parts into which a key
+//! was split.
+//!
+//! This module tells malformed keys from wrong ones, collects shares, and limits the rate of wrong keys. It does no
+//! I/O: the caller passes in the time, and unlocks the managers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,8 +20,8 @@ use crate::refusal::Refusal;
 use crate::requests::DaemonRequest;
 
 const SHARE_PREFIX: &str = "SWMSHARE-";
-/// How many wrong keys may be entered without a pause. The next one causes the shortest pause, and each further one
-/// doubles the pause.
+/// How many wrong unlock keys may be entered without delay. After each further one, attempts are refused for a while,
+/// starting at a second and doubling each time.
 const FREE_ATTEMPTS: u32 = 2;
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
@@ -44,7 +46,7 @@ pub(super) struct AcceptedKey {
 /// The locked managers of this process, and the unlock attempts so far.
 #[derive(Default)]
 pub struct UnlockAttempts {
-    /// Empty if this process is not part of a cluster.
+    /// The id of the cluster that this process belongs to, or empty if there is none.
     pub cluster_id: String,
     /// The keyrings of the locked managers, sorted by hostname.
     keyrings: Vec<LockedKeyring>,
@@ -58,7 +60,8 @@ impl UnlockAttempts {
         self.keyrings.sort_by(|one, other| one.hostname.cmp(&other.hostname));
     }
 
-    /// Removes a manager that is no longer locked. With the last one, all shares and wrong attempts are forgotten.
+    /// Removes a manager that is no longer locked. When no locked manager is left, the collected shares and the count
+    /// of wrong keys are reset.
     pub(super) fn remove(&mut self, node_id: &str) {
         self.keyrings.retain(|keyring| keyring.file.node != node_id);
         if self.keyrings.is_empty() {
@@ -67,8 +70,10 @@ impl UnlockAttempts {
         }
     }
 
-    /// Tries `text` as an unlock key or as a share of one. Returns the key if it unlocks at least one manager, or
-    /// `None` if more shares are needed. During the pause after too many wrong keys, the text is not even parsed.
+    /// Tries `text` as an unlock key, or as a share (one part of a split key).
+    ///
+    /// Returns the key if it unlocks at least one manager, and `None` if more shares are needed. After too many wrong
+    /// keys, every attempt fails for a while, even with the right key.
     pub(super) fn attempt(&mut self, text: &SecretBytes, now_ms: i64) -> Result<Option<AcceptedKey>, Refusal> {
         if self.keyrings.is_empty() {
             let message = if self.cluster_id.is_empty() { messages::NOT_IN_CLUSTER } else { messages::NOT_LOCKED };
@@ -98,8 +103,8 @@ impl UnlockAttempts {
             .iter()
             .any(|keyring| keyring.file.kek_epoch == share.epoch && keyring.file.kek_check == share.check);
         if !is_for_needed_key {
-            // This does not count as a wrong key, because it reveals nothing: the epoch and the check value are stored
-            // in plaintext in both the share and the keyring.
+            // Do not count this towards the rate limit. The answer helps no attacker, because the values compared here
+            // are stored in plaintext in both the share and the keyring.
             let needed_keys = self.describe_needed_keys();
             let text = format!("{WRONG_KEY}: the share belongs to unlock key epoch {}, {needed_keys}", share.epoch);
             return Err(Refusal::new(Code::Unauthenticated, text));
@@ -119,7 +124,10 @@ impl UnlockAttempts {
         }
     }
 
-    /// Accepts a key if it fits at least one keyring. Otherwise counts it as a wrong key, unless a keyring is damaged.
+    /// Accepts `key` if it decrypts at least one locked keyring.
+    ///
+    /// Otherwise fails, and counts the attempt towards the rate limit. It is not counted if a keyring is damaged,
+    /// because the key may then be right.
     fn check_unlock_key(&mut self, key: UnlockKey, method: &'static str, now_ms: i64) -> Result<AcceptedKey, Refusal> {
         let mut damage = None;
         for keyring in &self.keyrings {
@@ -159,7 +167,8 @@ impl UnlockAttempts {
         self.keyrings.iter().filter(|keyring| keyring.file.check_key(key).is_ok())
     }
 
-    /// Returns, for each locked manager, the epoch of the unlock key that it needs.
+    /// Returns, for each locked manager, which unlock key it needs. Keys are identified by their *epoch*, a sequence
+    /// number that grows when the key is rotated.
     pub fn needed_epochs(&self) -> Vec<u32> {
         self.keyrings.iter().map(|keyring| keyring.file.kek_epoch).collect()
     }

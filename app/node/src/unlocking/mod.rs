@@ -1,5 +1,7 @@
-//! Unlocks the managers of this process with a key, with shares or with a systemd credential. All nodes of a process
-//! share one [`Locks`], so that one key unlocks all managers of its epoch.
+//! Unlocks the managers of this process, with an unlock key, with shares (parts of a split key) or with a systemd
+//! credential.
+//!
+//! All nodes of a process share one [`Locks`], so entering a key once unlocks every manager that uses it.
 //!
 //! ```text
 //! Lock API, systemd_credential ─> Locks ─> attempt (malformed, wrong, too early, share, key) ─> the locked nodes
@@ -46,7 +48,7 @@ pub struct Locks {
     clock: Arc<dyn Clock>,
 }
 
-/// Keeps a manager in the list of locked ones until it is dropped.
+/// A guard that keeps a manager listed as locked in `Locks`. Dropping it removes the manager from the list.
 pub struct LockRegistration {
     locks: Locks,
     node_id: String,
@@ -88,7 +90,7 @@ impl Locks {
         self.attempts.borrow().is_manager_locked(hostname)
     }
 
-    /// Returns, for each locked manager, the epoch of the unlock key that it needs.
+    /// Returns, for each locked manager, the epoch (sequence number) of the unlock key that it needs.
     pub fn needed_epochs(&self) -> Vec<u32> {
         self.attempts.borrow().needed_epochs()
     }
@@ -104,15 +106,18 @@ impl Locks {
         v1::LockStatus { locked: status.locked && router.managers().is_empty(), ..status }
     }
 
-    /// Tries `text` as an unlock key or as a share of one, and unlocks the managers that the key fits. `audit_prefix`
-    /// is put in front of the detail of the audit record.
+    /// Tries `text` as an unlock key or as a share of one, and unlocks the managers that the key fits.
+    ///
+    /// Also returns `Ok` if a share was accepted but more are needed. `audit_prefix` starts the text of the audit
+    /// record, for example `by the systemd credential, `.
     pub async fn unlock(&self, text: &SecretBytes, actor: Actor, audit_prefix: &str) -> Result<(), Refusal> {
         let mut result = Ok(None);
         self.attempts.send_modify(|attempts| result = attempts.attempt(text, self.clock.now_ms()));
         if let Some(AcceptedKey { key, method, wrong_keys }) = result? {
             return self.unlock_managers(key, actor, &format!("{audit_prefix}{method}"), wrong_keys).await;
         }
-        // The text was a share, and more are needed. Shares must not stay in memory forever.
+        // The text was a share, and more are needed. Start a timer that wipes the collected shares if the rest never
+        // come.
         tokio::spawn(self.clone().expire_shares());
         Ok(())
     }
@@ -132,7 +137,8 @@ impl Locks {
         let requests = supervisors.iter().enumerate().map(|(index, supervisor)| {
             let key = Arc::clone(&key);
             let actor = actor.clone();
-            // The wrong keys were entered once for all managers, so only the first manager records them.
+            // Put the number of wrong keys into only one manager's audit record. Otherwise the same attempts would be
+            // counted once per manager.
             let wrong_keys = if index == 0 { wrong_keys } else { 0 };
             let detail = Unlock { means: method, wrong_keys }.to_string();
             send_request(supervisor, |reply| DaemonRequest::Unlock(key, actor, detail, reply))
@@ -193,7 +199,8 @@ pub fn service<R: Send + 'static>(
     LockServer::new(LockService { locks, router, requests, build_lock_request })
 }
 
-/// `R` is the request type of whatever owns the managers: a daemon's supervisor or an embedded cluster.
+/// Implements the Lock gRPC API. `R` is the type of the request that asks the managers' owner to lock them:
+/// `DaemonRequest` for a daemon, and `ClusterRequest` for an embedded cluster.
 struct LockService<R> {
     locks: Locks,
     router: ControlRouter,

@@ -1,4 +1,5 @@
-//! Collects the shares of an unlock key, and forgets them after 15 minutes.
+//! Collects *shares*, the parts into which an unlock key was split, until there are enough to rebuild the key.
+//! Incomplete sets are forgotten after 15 minutes.
 
 use wardroom_keys::{Share, ShareCollection, UnlockKey};
 
@@ -6,13 +7,14 @@ use crate::refusal::Refusal;
 
 /// An incomplete set of shares is deleted this long after its last share was entered.
 const SET_LIFETIME_MS: i64 = 15 * 60 * 1000;
-/// How many sets are collected at the same time. A key has several sets of shares if it was split more than once.
+/// How many incomplete sets of shares are kept at once. A key can be split more than once, and shares from different
+/// splits cannot be combined, so each split is collected separately.
 const SETS_MAX: usize = 4;
 
 /// The shares that were entered so far.
 #[derive(Default)]
 pub struct Shares {
-    /// The set that got a share most recently is the last one.
+    /// One entry for each split of the key, ordered by when its last share was entered, oldest first.
     sets: Vec<ShareSet>,
 }
 
@@ -46,7 +48,10 @@ pub struct ShareProgress {
 }
 
 impl Shares {
-    /// Adds a share to its set. If that completes the set, combines its shares and deletes them, whatever the result.
+    /// Adds a share to the others from the same split of the key.
+    ///
+    /// Once there are enough, they are combined and removed from memory, even if they turn out not to yield the right
+    /// key.
     pub fn add(&mut self, share: Share, now_ms: i64) -> Result<Collected, Refusal> {
         self.remove_expired(now_ms);
         let mut set = match self.sets.iter().position(|set| set.id == share.set) {

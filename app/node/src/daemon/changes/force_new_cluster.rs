@@ -24,12 +24,14 @@ use crate::refusal::Refusal;
 use crate::reports::explain;
 use crate::requests::Restore;
 
-/// How long the only manager may take to elect itself.
+/// How long to wait for the sole manager of a recovered cluster to elect itself as leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Supervisor {
-    /// Implements `wardroom swarm init --force-new-cluster` on a manager. An interrupted attempt is finished by the
-    /// next start, because the old cluster cannot continue.
+    /// Implements `wardroom swarm init --force-new-cluster` on a manager.
+    ///
+    /// The intent is saved in the manifest first. If the daemon crashes halfway, its next start completes the change,
+    /// because there is no way back to the old cluster.
     pub async fn force_new_cluster(
         &mut self,
         request: &v1::InitRequest,
@@ -80,7 +82,8 @@ impl Supervisor {
             return Err(Refusal::wrong_state(messages::NOT_IN_CLUSTER));
         };
         if member.manifest.advertise != manifest.advertise {
-            // None of the addresses that the agent knows leads to a manager any more, so it has to be started again.
+            // The agent only knows manager addresses that no longer work. Stop it, so that `activate_cluster` starts it
+            // again with the new address.
             stop_agent(member).await;
         }
         member.manifest = manifest.clone();
@@ -97,7 +100,8 @@ impl Supervisor {
         self.activate_cluster(manifest)
     }
 
-    /// Turns the stopped manager's data into that of a cluster with one manager, and starts the manager on it.
+    /// Rewrites the stopped manager's Raft data so that it is the only member, and starts the manager again. Then
+    /// removes the other managers from the replicated state.
     async fn start_from_own_log(&mut self, manifest: &Manifest, actor: &Actor) -> Result<(), Refusal> {
         let keys = self.require_keys()?;
         let config = self.environment.manager_config(manifest);
@@ -126,8 +130,8 @@ impl Supervisor {
             )));
         }
 
-        // A surviving manager keeps the rest of its record, such as its labels. A machine that has restored a backup
-        // has no record yet.
+        // If the state already has an entry for this node, update it and keep the rest, such as its labels. After a
+        // restore from a backup, this machine is a new node and has no entry yet.
         let own_record = self.own_node_record(manifest)?;
         let node = match manager.replica().read(|state: &State| state.nodes().get(&own_record.id).cloned()) {
             Some(existing_record) => StateNode {

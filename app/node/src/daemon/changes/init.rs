@@ -1,6 +1,7 @@
-//! Creates a cluster with this machine as its first manager. The root, the keys and the identity are saved first. The
-//! reply is sent only after the manager has committed the first change. If the daemon crashes before that, the next
-//! start deletes everything.
+//! Creates a cluster with this machine as its first manager.
+//!
+//! The root CA, the keys and the node's certificate are saved first. The reply is sent only after the manager has
+//! committed its first Raft entry. If the daemon crashes before that, the next start deletes everything.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,7 +37,8 @@ pub struct Addresses {
     pub advertise: SocketAddr,
 }
 
-/// The addresses that follow from the administrator's arguments alone.
+/// The listen and advertise addresses as far as `--listen-addr` and `--advertise-addr` determine them, before any
+/// guessing.
 pub struct RequestedAddresses {
     pub listen: SocketAddr,
     /// `None` if no address to advertise was specified, and the node listens on all interfaces.
@@ -47,9 +49,10 @@ pub struct RequestedAddresses {
 /// Which port to use if the listen address is specified without one.
 #[derive(Clone, Copy)]
 pub enum ListenPort {
-    /// Choose a free port, for a new node. A worker needs one too, because it can be promoted.
+    /// Choose a free port, for a new node. A worker does not listen, but gets a port in case it is promoted to manager.
     Free,
-    /// Keep the port of an existing node. It is not checked, because the node's own manager may be listening there.
+    /// Keep the port of an existing node. We do not check that it is free, because the node's own manager may be using
+    /// it.
     Current(u16),
 }
 
@@ -139,7 +142,7 @@ impl Supervisor {
         result
     }
 
-    /// Generates the root and the keys of a new cluster, starts its first manager, and commits its first state.
+    /// Generates the root CA and the keys of a new cluster, starts its first manager, and commits the initial state.
     async fn create_cluster(
         &mut self,
         request: &v1::InitRequest,
@@ -215,8 +218,10 @@ impl Supervisor {
         Ok(new_node(manifest, &self.environment.hostname, certificate, self.environment.clock.now_ms()))
     }
 
-    /// Finishes the creation or recovery of a cluster whose only manager is already the leader. Records that in the
-    /// manifest, so that the next start keeps the cluster. Then routes calls to the manager, and starts the agent.
+    /// The last step of creating or recovering a cluster, once its only manager is the leader.
+    ///
+    /// Marks the node as a full member in the manifest, so that the next start keeps the cluster. Then starts routing
+    /// API calls to the manager, and starts the agent.
     pub fn activate_cluster(&mut self, mut manifest: Manifest) -> Result<(), Refusal> {
         manifest.phase = Phase::Member;
         self.state_dir.save_manifest(&manifest)?;
@@ -233,9 +238,10 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Turns autolock on in the replicated state of a new cluster, with the unlock key that the first manager's keyring
-    /// already uses. Returns that key. If the daemon crashes before the user gets it, the next start deletes the
-    /// cluster.
+    /// Turns autolock on for a new cluster, and returns the unlock key to show to the user.
+    ///
+    /// The manager's keyring is already encrypted with that key, so this only records it in the replicated state. If
+    /// the daemon crashes here, nobody knows the key, but the next start deletes the unfinished cluster anyway.
     async fn enable_autolock(
         &self,
         manager: &Manager,
@@ -293,8 +299,10 @@ fn first_keyring(
     keyring
 }
 
-/// Creates the keyring of a manager that restores the `state` from a backup. It uses the newest confirmed unlock key in
-/// that state, and has autolock on if the state requires it.
+/// Creates the keyring for a manager that is restored from a backup.
+///
+/// The keyring uses the newest confirmed unlock key in the backup's `state`, if there is one. Autolock is turned on if
+/// that state requires it.
 pub fn restored_keyring(
     manifest: &Manifest,
     master_key: &MasterKey,

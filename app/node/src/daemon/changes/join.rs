@@ -1,6 +1,8 @@
-//! Joins this machine to a cluster with a join token. The machine verifies the cluster by the hash of the root in the
-//! token, then sends the token and a certificate request. The key is saved before the first attempt, so that a repeated
-//! attempt is for the same node.
+//! Joins this machine to a cluster with a join token.
+//!
+//! The token contains a hash of the cluster's root CA, by which the machine verifies the manager. It then sends the
+//! token and a certificate request. Its private key is saved before the first attempt, so that the cluster recognizes a
+//! retry as coming from the same node.
 
 use std::time::Duration;
 
@@ -85,7 +87,8 @@ impl Supervisor {
         };
         let tls = JoinTls::new(token.pin(), self.environment.clock.clone());
         let call = manager_client::join(&*self.environment.net, &tls, &request.remotes, &admit_request, |root_pem| {
-            // A node that rejoins sends its certificate request only to its own cluster.
+            // A node that rejoins may only join the cluster that it already belongs to. Check that before anything is
+            // sent.
             if is_rejoin { self.check_own_cluster(root_pem) } else { Ok(()) }
         });
         let admission = self.unless_stopped(call).await?.map_err(admission_error)?;
@@ -100,8 +103,10 @@ impl Supervisor {
         self.install_identity(old_manifest, files, admission, addresses.listen, &request.remotes).await
     }
 
-    /// Fails unless this machine may join a cluster. It may if it has no node, or if its node's certificate has expired
-    /// or is not valid yet. In the latter case the node rejoins, and its manifest is returned.
+    /// Fails unless this machine may join a cluster.
+    ///
+    /// Returns `None` for a machine that is in no cluster. A node whose certificate has expired or is not valid yet may
+    /// rejoin its cluster, and in that case its manifest is returned.
     fn check_can_join(&self) -> Result<Option<Manifest>, Refusal> {
         match &self.node {
             Node::None => Ok(None),
@@ -132,10 +137,10 @@ impl Supervisor {
         Ok((addresses, key_request))
     }
 
-    /// Fails unless `root_pem` is a root of the cluster to which this node already belongs.
+    /// Checks that `root_pem` is a root certificate of the cluster that this node already belongs to.
     fn check_own_cluster(&self, root_pem: &str) -> Result<(), tonic::Status> {
         let files = self.load_own_files().map_err(Refusal::from)?;
-        // This is a separate TLS configuration, so the running node does not start to trust the root.
+        // Try the root on a throwaway TLS configuration, so that the running node's trusted roots stay as they are.
         let tls = self.environment.tls(&files).map_err(Refusal::from)?;
         if tls.set_trusted_roots(root_pem).is_ok() {
             Ok(())
@@ -144,8 +149,10 @@ impl Supervisor {
         }
     }
 
-    /// Checks and saves the identity that a manager has issued, and starts the node with it. `old_manifest` is set if
-    /// the node rejoins. The order of the steps allows the next start to finish or undo them.
+    /// Checks and saves the certificate that a manager has issued, and starts the node with it.
+    ///
+    /// `old_manifest` is set if the node is rejoining. If the daemon crashes in between, its next start either
+    /// completes the join or undoes it.
     async fn install_identity(
         &mut self,
         old_manifest: Option<Manifest>,
@@ -169,7 +176,7 @@ impl Supervisor {
         if let Some(old_manifest) = &old_manifest {
             keys = self.stop_node().await;
             if old_manifest.raft_id != manifest.raft_id || role == NodeRole::Worker {
-                // The old keys belong to a Raft member that was removed.
+                // This node's earlier manager has been removed from Raft, so its keys are of no use any more.
                 keys = None;
             }
         }
@@ -195,8 +202,10 @@ impl Supervisor {
         }
     }
 
-    /// Saves the manifest and the identity of a node that the cluster has admitted. After an error, the files on disk
-    /// may still describe a valid node: the one that rejoined, or the new one if its certificate was saved.
+    /// Saves the manifest, certificate and key of a node that the cluster has admitted.
+    ///
+    /// An error does not mean that there is no node on disk. A rejoining node may still have its old files, and a new
+    /// node exists as soon as its certificate is saved.
     pub fn save_admitted_node(
         &self,
         old_manifest: Option<&Manifest>,

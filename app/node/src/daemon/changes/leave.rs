@@ -17,8 +17,8 @@ use crate::messages::{self, ManagerCounts};
 use crate::refusal::Refusal;
 use crate::reports::explain;
 
-/// How long a leaving node waits for a manager to confirm that. It then leaves anyway, because the cluster may no
-/// longer exist.
+/// How long a leaving node waits for a manager to confirm its departure. After that it leaves anyway, because the
+/// cluster may no longer exist.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Supervisor {
@@ -61,8 +61,10 @@ impl Supervisor {
         }
     }
 
-    /// Ends the node's tasks, tells the managers that the node is leaving, and stops it. The tasks end first, so that
-    /// the managers get the last receipts before they remove the node.
+    /// Ends the node's tasks, tells the managers that the node is leaving, and stops the node.
+    ///
+    /// The tasks end first, so that the managers learn that their secrets are erased while they still accept reports
+    /// from this node.
     async fn announce_and_stop(&mut self) {
         self.router.remove_manager();
         self.end_tasks().await;
@@ -123,8 +125,8 @@ impl Supervisor {
     }
 }
 
-/// Whether the node has a manager's data that is worth protecting. The data of a node that was removed, or has begun to
-/// leave, is already being erased.
+/// Whether this node holds manager data that should not be deleted without `--force`. That is not so for a node that
+/// was removed or has begun to leave, because its data is already being erased.
 fn has_manager_data(manifest: &Manifest) -> bool {
     manifest.role == NodeRole::Manager && !matches!(manifest.phase, Phase::Removed | Phase::Leaving)
 }

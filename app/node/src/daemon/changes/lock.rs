@@ -13,7 +13,8 @@ use crate::refusal::Refusal;
 use crate::unlocking::{LockedKeyring, audit_lock};
 
 impl Supervisor {
-    /// Puts the node into the locked state, in which it waits for the unlock key of the keyring `file`.
+    /// Puts the node into the locked state, in which it waits for the key that decrypts the keyring `file`. Tasks from
+    /// an earlier run keep running if they can be adopted after the unlock, and the others are ended.
     pub fn enter_locked_state(&mut self, manifest: Manifest, certificate_not_after_ms: i64, file: KeyringFile) {
         let kept_tasks = self.environment.keep_adoptable_tasks(&manifest);
         tracing::warn!(
@@ -33,14 +34,15 @@ impl Supervisor {
         let manifest = manifest.clone();
         let keyring = key_store::unlock(&self.state_dir.keyring_path(), &manifest.cluster_id, &manifest.node_id, key)?;
         let keys = self.environment.open_keys(&self.state_dir, keyring)?;
-        // Check that the node's own key can be loaded too, while an error still leaves the node locked.
+        // Check that the node's TLS key can be loaded too. Doing that now means that a failure leaves the node locked,
+        // not broken.
         self.environment.load_identity(&self.state_dir, Some(&keys))?;
 
         let object = self.environment.hostname.clone();
         self.pending_unlock_event =
             Some(LockEvent { actor, action: LockEvent::UNLOCKED, object, detail: audit_detail });
-        // Clients see the manager as locked until this value is dropped. It is kept until the manager runs, because
-        // starting takes a while if the log is long.
+        // Keep the old `Node::Locked` value alive until this function returns, because clients see the manager as
+        // locked for as long as it exists. With a long Raft log, the start below takes a while.
         let _locked_node = std::mem::replace(&mut self.node, Node::None);
         self.start_node(manifest, Some(keys)).await;
         Ok(())
@@ -52,7 +54,8 @@ impl Supervisor {
         let member = match &self.node {
             Node::Member(member) => member,
             Node::Locked { .. } => {
-                // A manager that is locked since a restart may still have tasks from its previous run.
+                // Already locked. But if the manager came up locked after a restart, tasks from its previous run may
+                // still be running, and an explicit lock must end them.
                 self.end_tasks().await;
                 return Ok(());
             }
@@ -89,8 +92,8 @@ impl Supervisor {
             return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
         }
 
-        // The keyring file is only read after the manager has stopped, because a running manager may replace it. An
-        // error is only logged, because the file is not needed before the unlock.
+        // Read the keyring file only now, because a running manager may still replace it. If it cannot be read, lock
+        // anyway: the user can repair the file before unlocking.
         let file = match self.load_keyring(&manifest) {
             Ok(Some(StoredKeyring::Locked(file_on_disk))) => file_on_disk,
             Ok(_) => file_from_memory,

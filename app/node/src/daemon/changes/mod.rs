@@ -1,4 +1,5 @@
-//! The changes that the supervisor makes to its node, one in each file.
+//! The operations that change a node's cluster membership or lock state, such as init, join and leave. Each file adds
+//! the methods for one of them to `Supervisor`.
 
 pub mod force_new_cluster;
 pub mod init;

@@ -51,8 +51,8 @@ impl Supervisor {
     /// Schedules the next renewal after a new certificate was installed. If the certificate does not have the desired
     /// role yet, the node soon asks again: a demoted manager only gets a worker's certificate after it has left Raft.
     fn finish_renewal(&mut self) {
-        // The new certificate can be invalid here if the issuer's clock is far from this machine's. Asking the issuer
-        // again would not help then.
+        // The new certificate may look invalid on this machine if the issuing manager's clock is far from ours. Asking
+        // again would give the same result, so a manager issues one for itself instead.
         self.replace_invalid_certificate();
 
         let Node::Member(member) = &mut self.node else { return };
@@ -83,8 +83,8 @@ impl Supervisor {
             self.stop_and_wipe_manager().await?;
         }
 
-        // The manifest with the Raft id is saved before the certificate. After a crash in between, the node is still a
-        // worker and asks again.
+        // Save the manifest, with its new Raft id, before the certificate. The certificate decides the role, so after a
+        // crash in between the node is still a worker and simply asks again.
         let Node::Member(member) = &mut self.node else { return Ok(()) };
         if is_manager {
             member.manifest.raft_id = response.raft_id;
@@ -98,8 +98,8 @@ impl Supervisor {
         self.state_dir.save_manifest(&member.manifest)?;
 
         if is_manager && !was_manager {
-            // With autolock, a manager's key must never be on disk in plaintext. So the keyring that encrypts it is
-            // needed before the new certificate is saved. Until then the node stays a worker.
+            // With autolock, a manager's TLS key must never be on disk in plaintext. So first fetch the keyring that
+            // encrypts it. The node stays a worker until `finish_promotion` saves the new certificate.
             let tls = self.environment.tls(&files)?;
             let dependencies = self.environment.dependencies(&self.state_dir)?;
             request_keys(member, tls, Some(Box::new(files)), dependencies);

@@ -1,4 +1,5 @@
-//! Resumes the node that the state directory describes, or undoes an unfinished step.
+//! At the daemon's start, brings up the node that the state directory describes. If the last run was interrupted in the
+//! middle of an init, join or leave, finishes or undoes that first.
 
 use wardroom_report::Report;
 
@@ -29,8 +30,8 @@ impl Supervisor {
                 tracing::warn!("undoing a change that the last run did not finish");
                 self.wipe_node(&manifest)?;
             }
-            // The cluster has admitted the node, but its certificate was not saved. The key stays, so that the next
-            // join request is for the same node.
+            // The cluster admitted the node, but the daemon stopped before it saved the certificate. Remove only the
+            // manifest and keep the private key, so that the cluster recognizes the node when it joins again.
             Phase::Joining if !self.has_saved_certificate(&manifest) => {
                 tracing::warn!("this machine has not finished joining; repeat `wardroom swarm join`");
                 Manifest::remove(self.state_dir.dir()).map_err(|error| self.state_dir_error(&error))?;
@@ -83,7 +84,8 @@ impl Supervisor {
         mut keys: Option<OpenManagerKeys>,
     ) -> Result<(), Report> {
         let (identity, certificate) = self.state_dir.read_certificate()?;
-        // The certificate determines the role, because a crash may have left the manifest one step ahead or behind.
+        // Take the role from the certificate. After a crash during a promotion or demotion, the manifest may have the
+        // wrong one.
         manifest.role = NodeRole::from_certificate_role(identity.role).unwrap_or(NodeRole::Worker);
         if manifest.role == NodeRole::Worker {
             manifest.raft_id = 0;
