@@ -12,7 +12,8 @@ const DESTRUCTIVE: [&str; 15] = [
 ];
 const NEGATIONS: [&str; 4] = ["no", "not", "skip", "without"];
 const SUGGESTIONS_MAX: usize = 3;
-/// The rank of a name that is not a misspelling of the typed one, but a longer or shorter form of it.
+/// The rank given to a name that is a longer or shorter form of what the user typed, rather than a misspelling of it.
+/// Lower ranks win, so such a name is suggested only if there is no likely misspelling.
 const WORST_RANK: usize = usize::MAX;
 
 /// Returns the name that is most similar to `typed`, ignoring case. A name qualifies if at most a third of the letters
@@ -50,8 +51,10 @@ pub fn suggest_commands<'a>(typed: &str, names: impl IntoIterator<Item = &'a str
     best_candidates.take(SUGGESTIONS_MAX).map(|(_, name)| *name).collect()
 }
 
-/// Returns the first name that differs from `typed` by at most one typo and is safe to suggest. Use this instead of
-/// [`suggest_commands`] if the list is so long that almost any input resembles one of its names.
+/// Returns the first name that differs from `typed` by at most one typo and is safe to suggest.
+///
+/// This is stricter than [`suggest_commands`]. Use it when there are so many `names` that a looser match would find one
+/// for almost any input.
 pub fn correct_typo<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let typed = typed.to_lowercase();
     names.into_iter().find(|name| is_within_one_typo(&typed, name) && is_safe_to_suggest(name, &typed))
@@ -104,7 +107,8 @@ fn similarity_rank(typed: &str, name: &str) -> Option<usize> {
 
     let name_has_all_typed_words = typed_words.iter().all(|word| name_words.contains(word));
     let is_shortened = typed.len() >= 3 && (name.starts_with(typed) || name_has_all_typed_words);
-    // An extra word such as `no` or `rm` reverses the meaning, so the name without it would be a bad suggestion.
+    // The user may have typed a valid name plus extra words. If an extra word is `no` or `rm`, the user wants the
+    // opposite of what that name does, so the name must not be suggested.
     let is_reversed = typed_words.iter().any(|word| NEGATIONS.contains(word) || *word == REMOVE);
     let is_extended = !is_reversed && name_words.iter().all(|word| typed_words.contains(word));
     if is_shortened || is_extended { Some(WORST_RANK) } else { None }

@@ -1,4 +1,6 @@
-//! Parses `--secret` and `--config` options into grants. The format is Docker's (one CSV record), plus `on-change`.
+//! Parses `--secret` and `--config` options into grants. A grant gives a service a secret as a file.
+//!
+//! The format is Docker's, such as `source=db,target=password,mode=0400`, plus the key `on-change`.
 //!
 //! A plain name is both the source and the target. Keys are case-insensitive. Without a target, the file is named after
 //! the source. The managers validate names and targets, so this module refuses only values that are ambiguous.
@@ -82,8 +84,10 @@ fn check_is_plain_name(text: &str) -> Result<(), Report> {
     Err(report)
 }
 
-/// Adapts the target of a config to the executor. In a container, configs are placed below the root directory, so the
-/// result is absolute. Otherwise they are placed in the directory of the secrets, so the result is relative.
+/// Adapts the path of a config's file to how the service runs.
+///
+/// In a container, the path starts at the root directory, so `app.conf` becomes `/app.conf`. Without a container,
+/// configs go into the same directory as the secrets, so the result is a relative path.
 pub fn config_target(target: &str, is_container: bool) -> String {
     let relative_target = target.trim_start_matches('/');
     if is_container { format!("/{relative_target}") } else { relative_target.to_owned() }
@@ -161,6 +165,7 @@ fn unknown_key_error(key: &str) -> Report {
 fn set_source(grant: &mut v1::Grant, value: &str) -> Result<(), Report> {
     let Some((name, version)) = value.split_once('@') else {
         value.clone_into(&mut grant.secret_name);
+        // 0 means that the grant is not pinned, and follows the secret's current version.
         grant.pinned = 0;
         return Ok(());
     };

@@ -2,7 +2,8 @@
 
 use wardroom_api::v1::{self, MountKind};
 
-/// The options that control whether mounts made inside a bind mount are propagated to or from the host.
+/// The options of a bind mount that select its propagation: whether file systems mounted below it later become visible
+/// on the other side, that is, on the host or in the container.
 const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -8,7 +8,8 @@ pub fn join_network(run: &mut v1::RunSpec, network: v1::NetworkUse) {
         run.networks.push(network.name.clone());
     }
 
-    // `options.networks` lists only the networks on which the service has settings of its own.
+    // `run.networks` names all of the service's networks. `options.networks` has an entry only for those that come with
+    // settings, such as aliases. Drop the old entry here, and add a new one below if it is needed.
     if let Some(options) = &mut run.options {
         options.networks.retain(|existing| existing.name != network.name);
     }

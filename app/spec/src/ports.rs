@@ -57,7 +57,8 @@ fn parse_port_number(text: &str) -> Option<u32> {
 /// The parts of `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`. Each of the ports may be a range.
 struct ShortForm<'a> {
     address: &'a str,
-    /// Stays text, because `docker run` accepts a published port of `0` and services do not.
+    /// The port or range on the host, not parsed yet. Whether `0` is valid here depends on the caller: `docker run`
+    /// accepts it, and a service does not.
     published: &'a str,
     target: PortRange,
     protocol: Protocol,
@@ -98,7 +99,8 @@ pub fn parse_short_bindings(text: &str) -> Result<Vec<PortBinding>, PortError> {
     let form = ShortForm::parse(text)?;
     let mut published = if form.published == "0" { None } else { form.published_range()? };
 
-    // A range that is mapped to a single target is one binding, for which the engine picks a port from that range.
+    // In `8000-8010:80`, several host ports are mapped to one container port. That is a single binding, for which the
+    // Docker Engine picks one free port from the range.
     let mut last_choice = None;
     if let Some(range) = &mut published
         && range.count() > 1

@@ -95,7 +95,8 @@ pub fn set_value<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), Se
             let mode = parse_service_mode(text)?;
             mode.apply_to(field(object));
         }
-        // The callers parse these lists themselves, because one text is not enough to describe their elements.
+        // Environment variables and lists of structured elements, such as mounts, need more than this one text. The
+        // callers parse those themselves.
         Form::Environment(_) | Form::Part(_) => {}
     }
     Ok(())
@@ -156,7 +157,8 @@ pub fn format_values<O>(form: &Form<O>, object: &mut O) -> Vec<String> {
         }
         Form::Ulimits(field) => field(object).iter().map(format_ulimit).collect(),
         Form::Devices(field) => field(object).iter().map(format_device).collect(),
-        // A disabled health check appears as the test `NONE`. The callers format the elements of a `Part` themselves.
+        // Neither needs text of its own here. A disabled health check is already shown as the health command `NONE`,
+        // and the callers format lists of structured elements (`Part`), such as mounts, themselves.
         Form::NoHealthCheck(_) | Form::Part(_) => Vec::new(),
         Form::Mode(field) => list_unless_empty(field(object).mode().to_owned()),
     }
@@ -167,7 +169,8 @@ fn list_unless_empty(text: String) -> Vec<String> {
     if text.is_empty() { Vec::new() } else { vec![text] }
 }
 
-/// Returns the names of an enum's values to offer to the user, without aliases or repeated names.
+/// Returns the choices of an enum setting that are shown to the user. The table `names` may have several names for one
+/// value, or several values for one name; the result lists only the main name of each value, once.
 pub fn choice_names(names: LabelTable) -> Vec<&'static str> {
     let mut choices = Vec::new();
     for &(name, value) in names {

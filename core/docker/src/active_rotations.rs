@@ -1,5 +1,7 @@
-//! Tracks the rotations that this process is running. A rotation stops when its process exits, so the command line
-//! waits for them first.
+//! Tracks which secret rotations on a Docker Swarm this process is carrying out.
+//!
+//! Docker does not run these rotations itself, so they stop making progress when this process exits. The command line
+//! therefore waits for them to end before it exits.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -35,6 +37,7 @@ impl Drop for ActiveRotation {
     }
 }
 
+/// Remembers the error message of a failed rotation, so that `wait_until_idle` can return it.
 pub(crate) fn record_failure(failure: String) {
     STATE.send_modify(|state| state.failures.push(failure));
 }
@@ -54,7 +57,8 @@ pub fn is_busy() -> bool {
     !STATE.borrow().rotation_ids.is_empty()
 }
 
-/// Waits until this process is running no rotation. Returns the error messages of those that have failed.
+/// Waits until all rotations that this process is running have ended. Returns the error messages of the rotations that
+/// have failed since the last call.
 pub fn wait_until_idle() -> BoxFuture<'static, Vec<String>> {
     Box::pin(async move {
         // Waiting cannot fail, because the static sender is never dropped.

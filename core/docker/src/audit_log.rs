@@ -1,5 +1,7 @@
-//! Records wardroom's own changes in the labels of a config, because Docker keeps no audit log. No service uses that
-//! config, and Docker replicates it to every manager. Any client that may change the Swarm can also change the records.
+//! Keeps an audit log of the changes that wardroom makes to a Docker Swarm, because Docker has none.
+//!
+//! The records are stored as labels of a Docker config that no service uses, so Docker replicates them to every
+//! manager. Any client that may change the Swarm can also change the records.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +23,8 @@ const LABEL_PREFIX: &str = "com.wardroom.audit.";
 /// The number of records that are kept. Older ones are removed.
 const RECORDS_MAX: usize = 200;
 
-/// A record as it is stored in its label. The stored hash is ignored and computed again, so that changes are detected.
+/// An audit record as it is stored in a label, in JSON. The label also has the record's hash, but that is not read. The
+/// hash is computed again instead, so that an altered record can be detected.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct StoredRecord {
@@ -46,7 +49,8 @@ pub(crate) fn caller() -> Caller {
     Caller { user: user.unwrap_or_else(|| "root".to_owned()), host: wardroom_api::hostname().unwrap_or_default() }
 }
 
-/// Adds an audit record for a change that has been made. A failure is only logged, because the change stands anyway.
+/// Adds a record to the Swarm's audit log, after a change has been made. If the record cannot be written, this logs a
+/// warning instead of failing, because the change itself has already happened.
 pub fn record<'a>(engine: &'a Engine, action: &'a str, object: &'a str, detail: &'a str) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         let Caller { user: actor, host: from } = caller();
@@ -62,8 +66,8 @@ pub fn record<'a>(engine: &'a Engine, action: &'a str, object: &'a str, detail: 
         };
         let mut result = write_record(engine, &record).await;
         if result.as_ref().is_err_and(EngineError::is_not_found) {
-            // Docker requires some data in a config. An error is ignored, because another client may have created the
-            // config in the meantime.
+            // The config that holds the log does not exist yet, so create it. Docker refuses an empty config, hence the
+            // dummy `Data`. An error is ignored, because another client may have just created the config.
             let config = json!({ "Name": NAME, "Data": "QQ==", "Labels": {} });
             let _ = engine.post("/configs/create", &config).await;
             result = write_record(engine, &record).await;
@@ -87,8 +91,8 @@ async fn write_record(engine: &Engine, record: &AuditRecord) -> Result<(), Engin
     Ok(())
 }
 
-/// Adds the record to the labels, chained to the previous record by its hash, and removes the oldest records if there
-/// are too many.
+/// Adds a label for the record, and removes the oldest records if there are too many. The record gets the next sequence
+/// number and the hash of the record before it, so that the records form a hash chain.
 fn append(labels: &mut BTreeMap<String, String>, record: AuditRecord) {
     let previous = read_records(labels).pop().unwrap_or_default();
     let mut record = AuditRecord { sequence: previous.sequence + 1, previous: previous.hash, ..record };

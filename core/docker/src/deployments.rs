@@ -1,8 +1,9 @@
 //! Decides whether wardroom may change a service of a Docker Swarm, and marks the changes that it makes.
 //!
-//! Docker has one update status and one previous spec for each service, and every write replaces both. A write during
-//! somebody's deployment would therefore resume it if it is paused, and overwrite the spec that its rollback needs. So
-//! wardroom waits for every update that it has not started itself. Only a revocation does not wait.
+//! Docker keeps one update status and one previous spec for each service, and every write to the service replaces both.
+//! If wardroom wrote during somebody else's deployment, it would resume that deployment if it is paused, and would
+//! overwrite the spec that a rollback needs. So wardroom waits for every update that it has not started itself. Only
+//! the revocation of a secret does not wait.
 
 use std::fmt;
 
@@ -17,26 +18,30 @@ use crate::snapshot::EngineObjects;
 
 /// How long Docker may take after a write to show that an update has started.
 const UPDATE_START_MS: i64 = 3_000;
-/// How long a task may wait for a node before that counts as a problem. The task that it replaces may still be using
-/// its port.
+/// How long a task may wait to be scheduled on a node before that is reported as a problem. A short wait is normal, for
+/// example while the task that is being replaced still occupies a published port.
 const SCHEDULING_GRACE_MS: i64 = 15_000;
 
-/// Why wardroom waits before it changes a service. `Display` writes the rest of a sentence that starts with the
-/// service's name.
+/// A reason why wardroom has to wait before it changes a service.
+///
+/// `Display` gives text that follows the service's name, such as "is being deployed" in "web is being deployed".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
     Deployment,
     Rollback,
     PausedDeployment,
     PausedRollback,
-    /// The service is new or has lost a task. An update could stop its only working task.
+    /// Some of the service's tasks are still starting, because the service is new or has lost a task. An update now
+    /// could stop the only task that works.
     Starting,
-    /// The service's new tasks fail, so an update that first stops a task could leave it without any.
+    /// The service's new tasks keep failing. An update that stops each old task before it starts the replacement could
+    /// leave the service with no working task at all.
     FailingTasks,
-    /// wardroom is updating the service for another secret. With two new values at once, it could not tell which of
-    /// them has caused a failure.
+    /// wardroom is still updating the service for the rotation of another secret. If the service got two new values at
+    /// once and then failed, wardroom could not tell which value is to blame.
     OtherSecret,
-    /// A task runs on a paused node. Docker starts no tasks there, so the service could lose that task.
+    /// One of the service's tasks runs on a paused node. Docker starts no new tasks on such a node, so an update could
+    /// stop the task without replacing it.
     PausedNode {
         hostname: String,
     },
@@ -141,7 +146,8 @@ fn missing_tasks_obstacle(docker: &EngineObjects, service: &Service) -> Option<O
         return Some(Obstacle::Starting);
     }
 
-    // The old value may be the cause of the failures, so the service is updated unless that could stop a working task.
+    // The service is failing, possibly because of the secret's old value, so an update may be just what it needs. Go
+    // ahead, unless the update could stop a task that still works.
     let could_lose_working_task = counts.settled > 0 && !starts_new_task_first(service);
     if could_lose_working_task { Some(Obstacle::FailingTasks) } else { None }
 }
@@ -153,8 +159,8 @@ fn starts_new_task_first(service: &Service) -> bool {
 
 /// Returns the reason why wardroom cannot undo its own running update of the service yet, if there is one.
 ///
-/// When an update is undone, Docker immediately stops a task that the update has just started. That must wait if it
-/// could be the only running task.
+/// When an update is undone, Docker immediately stops a task that the update has just started. If that could be the
+/// service's only running task, the service would go down, so wardroom waits.
 pub(crate) fn obstacle_to_undo(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     if service.update_status.state != "updating" || starts_new_task_first(service) {
         return None;
@@ -163,7 +169,8 @@ pub(crate) fn obstacle_to_undo(docker: &EngineObjects, service: &Service) -> Opt
     let running_tasks = docker.tasks_of(&service.id).filter(|task| task.is_wanted() && task.is_running());
     let (new_tasks, old_tasks): (Vec<&Task>, Vec<&Task>) =
         running_tasks.partition(|task| has_current_files(task, service));
-    // Unless the update delay is long, Docker may stop one more old task between wardroom's read and its write.
+    // Undoing is safe if an old task is sure to keep running. Docker may stop one more old task between wardroom's read
+    // and its write, so two are required, unless the service has a long delay between the updates of its tasks.
     let old_tasks_min = if describe_long_delay(service).is_some() { 1 } else { 2 };
     if new_tasks.is_empty() || old_tasks.len() >= old_tasks_min || is_settled(docker, service) {
         return None;
@@ -192,7 +199,8 @@ pub(crate) fn is_failing(docker: &EngineObjects, service: &Service) -> bool {
 pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     let state = service.update_status.state.as_str();
     if let Some(author) = update_author(service) {
-        // wardroom's own update counts until the service has settled, as long as Docker or a rotation is working on it.
+        // The last update was wardroom's own. It is an obstacle only while Docker or the rotation that made it is still
+        // at work, and the new tasks have not all run for the service's monitor time yet.
         let has_running_rotation =
             docker.unfinished_journals().any(|journal| journal.id == author && !journal.is_stuck());
         let is_updating = state == "updating" || is_update_about_to_start(docker, service);
@@ -221,7 +229,8 @@ pub(crate) fn may_roll_back(docker: &EngineObjects, service: &Service) -> bool {
     was_updated_by_wardroom && !is_settled(docker, service)
 }
 
-/// Returns an obstacle if Docker could not replace one of these tasks, because its node is paused or it has no node.
+/// Returns an obstacle if one of these tasks is on a paused node, or has been waiting too long for Docker to find a
+/// node for it. Docker might then be unable to start a replacement for the task.
 pub(crate) fn placement_obstacle<'a>(
     docker: &EngineObjects,
     tasks: impl Iterator<Item = &'a Task>,
@@ -246,8 +255,8 @@ fn is_update_about_to_start(docker: &EngineObjects, service: &Service) -> bool {
         && previous_spec.raw["TaskTemplate"] != service.spec.raw["TaskTemplate"]
 }
 
-/// Whether the service has all its tasks, each has the files of the current spec, and each has run for the monitor
-/// time.
+/// Whether the service is up to date and stable. That is the case if it has all its tasks, they have the secrets and
+/// configs of its current spec, and they have run for the service's monitor time (`--update-monitor`).
 pub(crate) fn is_settled(docker: &EngineObjects, service: &Service) -> bool {
     let counts = docker.task_counts(&service.id, None);
     let mut wanted_tasks = docker.tasks_of(&service.id).filter(|task| task.is_wanted());
@@ -259,9 +268,11 @@ fn has_current_files(task: &Task, service: &Service) -> bool {
     task.spec.container_spec.version_ids() == service.spec.version_ids()
 }
 
-/// If the last write to the service was made by [`update_files`], returns the author that it has recorded.
+/// If the last write to the service was made by [`update_files`], returns the `author` that was passed to it, such as
+/// the id of a rotation. Returns `None` if anybody else wrote last, or if the service was rolled back.
 ///
-/// That function changes a label with every write. Other clients keep or drop the label, but never change it.
+/// `update_files` gives a label of the service a new value with every write, whereas other clients keep or drop the
+/// label. So if the label differs from the one in the previous spec, the last write was wardroom's.
 pub(crate) fn update_author(service: &Service) -> Option<&str> {
     let label = service.spec.labels.get(ROTATION_LABEL)?;
     let previous_spec = service.previous_spec.as_ref()?;
@@ -271,7 +282,8 @@ pub(crate) fn update_author(service: &Service) -> Option<&str> {
     label.split(' ').next()
 }
 
-/// Changes the versions in the service's files, and records `author` in a label of the service.
+/// Updates a service so that it mounts other versions of its secrets and configs. `author`, such as the id of a
+/// rotation, is recorded in a label, so that `update_author` can recognize this update later.
 ///
 /// `choose_version` receives the name and version of each file, and returns the version that the file should have, or
 /// `None` to remove the file. Returns false without writing if the service was changed or removed since it was read.
@@ -283,14 +295,17 @@ pub(crate) async fn update_files(
 ) -> Result<bool, EngineError> {
     write_if_unchanged(engine, service, |spec| {
         change_files(spec, &choose_version);
-        // The index makes the label differ from the previous one, even if the author is the same.
+        // `update_author` needs the label to change with every write. Appending the service's version index ensures
+        // that, even if the same author writes twice.
         spec["Labels"][ROTATION_LABEL] = Value::from(format!("{author} {}", service.version.index));
     })
     .await
 }
 
-/// Writes the service's spec unchanged, which overwrites its previous spec and restarts no task. This is needed before
-/// a secret is deleted, because a rollback to a spec with a deleted secret would take the service down.
+/// Makes Docker forget the service's previous spec, by writing the current spec again. That restarts no task.
+///
+/// This is needed before a secret is deleted. If the previous spec still used the secret, a later rollback to that spec
+/// would take the service down.
 ///
 /// Returns false without writing if the service was changed or removed since it was read.
 pub(crate) async fn drop_previous_spec(engine: &Engine, service: &Service) -> Result<bool, EngineError> {

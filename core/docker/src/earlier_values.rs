@@ -1,27 +1,34 @@
-//! Detects whether a value that a stack deploys again has been replaced in the meantime.
+//! Prevents the deployment of a stack from undoing the rotation of a secret.
 //!
-//! A stack is often deployed with unchanged secret files. Such a file must not restore a value that somebody has
-//! rotated since, for example because it leaked.
+//! A stack file can take a secret's value from a local file, and is often deployed again while that file is unchanged.
+//! If somebody has rotated the secret in the meantime, for example because the value leaked, the deployment must not
+//! bring the old value back.
 
 use wardroom_api::ValueCheck;
 use wardroom_api::v1::{Plan, Secret, VersionState};
 
-/// The label that records which version last got its value from the stack's file. A rotation keeps this label.
+/// The label on a secret that holds the number of the version which a stack last deployed from a local file. Rotating
+/// the secret leaves the label as it is.
 pub const DEPLOYED_LABEL: &str = "com.wardroom.stack.version";
 
-/// Why the value in a stack's file must not become the secret's current value.
+/// Why a stack deployment must not make the value in its local secret file the secret's current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replaced {
-    /// The file still has the value of this version, which was replaced since the last deployment.
+    /// The file still holds the value of the version with this number, and the secret has been rotated to another value
+    /// since the last deployment.
     Since(u32),
-    /// This version got the file's last deployed value, but was deleted. So it is unknown whether the file has changed.
+    /// The version with this number is the one that was last deployed from the file, but it has been deleted. There is
+    /// nothing to compare the file with, so it is unknown whether the file has changed.
     Unknown(u32),
 }
 
-/// Checks whether deploying a stack's file could undo a rotation. `plan` is the plan of a rotation to the file's value,
-/// which differs from the current value.
+/// Checks whether deploying the value in a stack's secret file could undo a rotation. Returns the reason if so, and
+/// `None` if the value may be deployed.
+///
+/// `plan` is the result of a dry run of rotating the secret to the file's value, which differs from the current value.
 pub fn check_replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
-    // A value from before the last deployment is accepted, because somebody has changed the file back on purpose.
+    // Only a match with the last deployed version or a later one counts. If the file matches an even older version,
+    // somebody must have edited the file back to that value on purpose.
     if let Some(version) = version_with_same_value(secret, plan)
         && version >= last_deployed_version(secret)
     {
@@ -35,17 +42,18 @@ pub fn check_replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
     unlisted_deployed_version(secret).map(Replaced::Unknown)
 }
 
-/// Returns the version that was last deployed from the file, if a wardroom cluster no longer lists it. A cluster drops
-/// the oldest destroyed versions from its list.
+/// Returns the number of the version that was last deployed from the stack's secret file, if that version is missing
+/// from the secret's list of versions. That happens because a wardroom cluster forgets its oldest destroyed versions.
 fn unlisted_deployed_version(secret: &Secret) -> Option<u32> {
-    // The secrets of a Docker Swarm have no index. For them, the plan reports a deleted version.
+    // This check is only for wardroom clusters. On a Docker Swarm, where `version_index` is always 0, the rotation's
+    // plan reports a deleted version instead.
     let is_in_wardroom_cluster = secret.version_index > 0;
     let number = last_deployed_version(secret).max(1);
     if is_in_wardroom_cluster && secret.version(number).is_none() { Some(number) } else { None }
 }
 
-/// If the stack's file was changed back to the value of a version from before the last deployment, returns that
-/// version.
+/// Checks whether somebody has edited a stack's secret file back to a value that the secret had before the last
+/// deployment. If so, returns the number of the version that had this value.
 pub fn restored_version(secret: &Secret, plan: &Plan) -> Option<u32> {
     if let Some(version) = version_with_same_value(secret, plan)
         && version < last_deployed_version(secret)
@@ -58,8 +66,8 @@ pub fn restored_version(secret: &Secret, plan: &Plan) -> Option<u32> {
     })
 }
 
-/// Returns the earlier version that has the same value as the planned rotation. A version that was rolled back is
-/// ignored, so that its deployment can be tried again.
+/// Returns the number of an earlier version that has the value which `plan` would rotate to. A version whose rotation
+/// failed and was rolled back does not count, so that the user can try to deploy that value again.
 fn version_with_same_value(secret: &Secret, plan: &Plan) -> Option<u32> {
     let number = value_checks(plan).find_map(|check| match check {
         ValueCheck::UsedBefore { version } => Some(version),
@@ -75,7 +83,8 @@ fn value_checks(plan: &Plan) -> impl Iterator<Item = ValueCheck<'_>> {
     plan.checks.iter().filter_map(|check| ValueCheck::parse(&check.text))
 }
 
-/// Returns the version that last got its value from the stack's file, or 0 if the secret has no label that says so.
+/// Returns the number of the version that a stack last deployed from its secret file, or 0 if the secret has no label
+/// that records this.
 pub fn last_deployed_version(secret: &Secret) -> u32 {
     let Some(label) = secret.labels.get(DEPLOYED_LABEL) else { return 0 };
     label.parse().unwrap_or(0)

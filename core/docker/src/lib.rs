@@ -17,7 +17,8 @@
 //! - Both directions use `objects` (Docker's JSON as structs), `service_spec` (the conversion of specs), `names` (names
 //!   and labels) and [`earlier_values`].
 //!
-//! Docker sends no receipts, so a delivery is never reported as verified. wardroom knows only that a task is running.
+//! wardroom's own workers confirm each secret file that they write, but Docker does not. On a Docker Swarm, a file is
+//! therefore never reported as verified: wardroom knows only that the task is running.
 
 pub mod active_rotations;
 pub mod api;

@@ -1,5 +1,8 @@
-//! Records the files in the containers of a removed node. Docker forgets the node's tasks, although they may still run.
-//! Each file is stored as a label of a config that no service uses, until an operator writes the copy off.
+//! Remembers which secret files were in containers on a node when that node was removed from the Swarm.
+//!
+//! Docker forgets the node's tasks, but the containers may still be running with the secrets. Each such "lost copy" is
+//! stored as a label of a config that no service uses. It stays there until an operator writes it off, that is, accepts
+//! that its erasure will never be confirmed.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -34,7 +37,7 @@ impl LostCopy {
         Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms }
     }
 
-    /// Describes for the operator where the copy is.
+    /// Describes for the operator where the copy is. For example, `web.1 on the removed node worker-1`.
     pub(crate) fn location(&self) -> String {
         format!("{} on the removed node {}", self.task_name, self.hostname)
     }
@@ -79,8 +82,8 @@ pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), Engi
     if copies.is_empty() {
         return Ok(());
     }
-    // Docker requires some data in a config. An error is ignored: either the config exists already, or the next request
-    // fails too.
+    // Create the config in case it does not exist yet. Docker refuses an empty config, hence the dummy `Data`. An error
+    // is ignored: either the config exists already, or the next request fails too.
     let _ = engine.post("/configs/create", &json!({ "Name": NAME, "Data": "QQ==", "Labels": {} })).await;
 
     let path = format!("configs/{NAME}");

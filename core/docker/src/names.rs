@@ -10,7 +10,8 @@ pub const CONFIG_PREFIX: &str = "config/";
 /// The label that `docker stack deploy` sets on its objects.
 pub(crate) const STACK_LABEL: &str = wardroom_api::teams::STACK_LABEL;
 
-/// Docker's id and name of a version. A journal stores them as a JSON array of two strings.
+/// The id and name of a Docker secret or config, which wardroom treats as one version of a secret. In a rotation's
+/// journal, this is stored as the JSON array `[id, name]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[String; 2]", into = "[String; 2]")]
 pub(crate) struct VersionName {
@@ -35,7 +36,7 @@ pub fn display_name(name: &str) -> &str {
     name.strip_prefix(CONFIG_PREFIX).unwrap_or(name)
 }
 
-/// Returns the collection in Docker's API that contains the versions of the secret or config with this name.
+/// Returns `configs` or `secrets`: the path in Docker's API under which the versions of `name` are found.
 pub(crate) fn collection(name: &str) -> &'static str {
     if name.starts_with(CONFIG_PREFIX) { "configs" } else { "secrets" }
 }
@@ -45,9 +46,10 @@ pub fn is_internal_label(label: &str) -> bool {
     label.starts_with("com.wardroom.")
 }
 
-/// The label with the name of the secret that a Docker object is a version of.
+/// The label that groups several Docker secrets or configs into versions of one wardroom secret. Its value is the name
+/// of that secret.
 pub(crate) const SECRET_LABEL: &str = "com.wardroom.secret";
-/// The label with the version number of a Docker object.
+/// The label that says which version of its wardroom secret a Docker secret or config is. Its value is a number.
 pub(crate) const VERSION_LABEL: &str = "com.wardroom.version";
 
 /// Returns the labels that make a Docker secret or config the version `number` of the secret `secret_name`.
@@ -55,13 +57,15 @@ pub fn version_labels(secret_name: &str, number: u32) -> BTreeMap<String, String
     BTreeMap::from([(SECRET_LABEL.to_owned(), secret_name.to_owned()), (VERSION_LABEL.to_owned(), number.to_string())])
 }
 
-/// Marks a revoked version, which was removed from the services. Its value stays in Docker's store until the version is
-/// deleted.
+/// The label that marks a version as revoked. wardroom removes such a version from all services, but its value stays in
+/// Docker's store until the version is deleted.
 pub(crate) const REVOKED_LABEL: &str = "com.wardroom.revoked";
-/// Marks a version that Docker has deleted, but that containers still have. See `snapshot::held_secrets`.
+/// The label that marks a placeholder for a secret which Docker has deleted, but which running containers still have.
+/// See `snapshot::held_secrets`.
 pub(crate) const REMOVED_LABEL: &str = "com.wardroom.removed";
 
-/// Derives an id in Docker's format from a name. A secret therefore keeps its id when its versions change.
+/// Derives an id that looks like Docker's by hashing a name. The same name always gives the same id, so a secret keeps
+/// its id while the Docker objects that hold its versions come and go.
 pub(crate) fn id_from_name(name: &str) -> String {
     const DIGITS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyz";
     let digest = Sha256::digest(name.as_bytes());

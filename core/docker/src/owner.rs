@@ -1,4 +1,5 @@
-//! Marks the secrets and configs that a service of a wardroom cluster syncs, so that nobody else rotates them.
+//! Labels the Docker secrets and configs that a wardroom cluster copies ("syncs") into a Swarm. The label names the
+//! service that does the syncing, so that other wardroom clients know not to rotate these secrets.
 
 use serde::{Deserialize, Serialize};
 use wardroom_engine::objects::Labels;
@@ -23,13 +24,15 @@ pub struct ValueId {
     pub version: u32,
 }
 
-/// The label on each synced version. The field names must not change, because other releases read the stored JSON.
+/// The content of the label on each Docker secret or config that a wardroom cluster has synced into the Swarm. The
+/// field names must not change, because other releases of wardroom read the stored JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct OwnerLabel {
     #[serde(flatten)]
     pub(crate) owner: Owner,
-    /// The values that the version contains: a single value, or a template and the values that were inserted into it.
-    /// Empty if the version existed before a take-over, and its value did not come from the cluster.
+    /// Which of the cluster's values this Docker secret contains: a single value, or a template and the values that
+    /// were inserted into it. Empty if the secret was already in the Swarm when the sync took it over, so that its
+    /// value did not come from the cluster.
     pub(crate) values: Vec<ValueId>,
 }
 

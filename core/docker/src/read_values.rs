@@ -78,7 +78,7 @@ pub fn read<'a>(
             values = read_from_service(engine, &id, secrets) => values,
             _ = tokio::signal::ctrl_c() => Err(ReadValuesError::Interrupted),
         };
-        // The service has all the values, so it is removed even if reading has failed.
+        // The temporary service's container holds all the secret values, so it is removed even if reading has failed.
         let removal = engine.delete(&format!("/services/{id}")).await;
         removal.map_err(|source| ReadValuesError::Remove { service: name, source })?;
         values

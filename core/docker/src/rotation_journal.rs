@@ -1,4 +1,5 @@
-//! Stores a rotation's progress in a label of the new version, so that any client can continue it or roll it back.
+//! Stores the progress of a rotation on a Docker Swarm, called its journal. The journal is JSON in a label of the
+//! secret's new version, so that any client can continue the rotation or roll it back.
 //!
 //! The labels of a service would not work for this, because Docker rolls them back with the service. The client that
 //! runs a rotation also rewrites the label every few seconds as a heartbeat. Docker records the time of each write, so
@@ -22,7 +23,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// clocks of two managers may differ, and an engine can be slow.
 pub(crate) const HEARTBEAT_TIMEOUT_MS: i64 = 20_000;
 
-/// On a secret or config, this label contains the journal. On a service, it records who made wardroom's last update.
+/// On a secret or config, this label contains the journal of the rotation to that version. On a service, it identifies
+/// the last update that wardroom has made; see `deployments::update_author`.
 pub(crate) const ROTATION_LABEL: &str = "com.wardroom.rotation";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +47,7 @@ pub(crate) struct RotatedService {
     pub(crate) name: String,
     /// The version that each file had before the rotation, by file name. A rollback restores these versions.
     pub(crate) files: BTreeMap<String, VersionName>,
-    /// How many times the rotation has updated the service since another client last did.
+    /// How many times the rotation has updated the service. Starts again at 0 if another client overwrites the update.
     #[serde(default)]
     pub(crate) updates: u32,
     /// Whether the service was already failing when it got the new version.
@@ -96,7 +98,8 @@ pub(crate) struct Journal {
     pub(crate) began_ms: i64,
     pub(crate) ended_ms: i64,
     pub(crate) is_config: bool,
-    /// What the rotation was waiting for after its last round, so that other clients can show it.
+    /// What the rotation was waiting for when it last checked the Swarm. It is stored so that other clients can show
+    /// it.
     #[serde(default)]
     pub(crate) waiting: Option<Progress>,
 }
@@ -111,7 +114,8 @@ impl Journal {
         matches!(self.phase, Phase::Done | Phase::RolledBack)
     }
 
-    /// Whether Docker has refused to roll a service back. Later rotations do not wait for such a rotation.
+    /// Whether the rollback cannot finish, because Docker has refused to give a service its earlier version again.
+    /// Later rotations do not wait for a rotation that is stuck like this.
     pub(crate) fn is_stuck(&self) -> bool {
         self.phase == Phase::Back && StuckRollback::parse(&self.why).is_some()
     }
@@ -148,7 +152,7 @@ impl Journal {
         serde_json::to_string(self).expect("names and texts are JSON")
     }
 
-    /// Returns the collection in Docker's API that contains the rotated object.
+    /// Returns `configs` or `secrets`: the path in Docker's API under which the rotated object is found.
     pub(crate) fn collection(&self) -> &'static str {
         if self.is_config { "configs" } else { "secrets" }
     }
@@ -180,6 +184,7 @@ impl Journal {
         let path = format!("{collection}/{version_id}");
         loop {
             tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            // Writing the spec back unchanged is enough, because Docker records the time of the write.
             // An error is ignored: another heartbeat follows, and the rotation itself reports an unreachable engine.
             let _ = engine.edit(&path, |_| true).await;
         }

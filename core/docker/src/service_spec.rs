@@ -16,8 +16,10 @@ use crate::objects::{self, PortConfig, Reference, UpdateConfig};
 /// The label that stores the parts of a client's spec for which wardroom has no field. See `api::as_sent`.
 pub(crate) const AS_SENT_LABEL: &str = "com.wardroom.docker.spec";
 
-/// Converts Docker's spec into wardroom's. `spec` supplies the settings that Docker does not have, and must not contain
-/// any that Docker has. `to_grant` converts each reference to a secret or config.
+/// Converts Docker's spec into wardroom's.
+///
+/// The result is built on top of `spec`, in which the caller passes the settings that only wardroom has. Settings that
+/// Docker has too must be unset in it. `to_grant` converts each reference to a secret or config.
 pub(crate) fn from_docker(
     docker: &WithRaw<objects::ServiceSpec>,
     mut spec: ServiceSpec,
@@ -61,7 +63,8 @@ fn task_count(mode: &objects::Mode) -> u32 {
     1
 }
 
-/// Applies Docker's rules for the two fields of an update or rollback config whose absence has a special meaning.
+/// Copies `parallelism` from Docker's update or rollback config, and fills in Docker's default monitor time if
+/// `settings` has none. These two fields need care, because 0 or a missing value has a special meaning for each.
 fn apply_update_config(config: &UpdateConfig, settings: &mut RollSettings) {
     // A missing parallelism reads as 0, which updates all tasks at once.
     settings.parallelism = config.parallelism;

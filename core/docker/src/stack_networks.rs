@@ -9,7 +9,8 @@ use wardroom_engine::{Engine, EngineError};
 
 use crate::names::STACK_LABEL;
 
-/// How long to retry. For a moment after the services are removed, Docker still considers their networks to be in use.
+/// How long to keep trying to remove a network. Docker still considers a network to be in use for a moment after its
+/// services are removed.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 

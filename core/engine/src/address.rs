@@ -38,7 +38,7 @@ pub enum AddressError {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Context {
-    /// The endpoints by their kind. The engine's endpoint has the kind `docker`.
+    /// The context's endpoints by name. The Docker Engine is the one named `docker`.
     endpoints: BTreeMap<String, Endpoint>,
 }
 
@@ -95,7 +95,7 @@ fn path_variable(name: &str, read_variable: ReadVariable<'_>) -> Option<PathBuf>
 
 /// Reads the address of the engine in a Docker context, with its certificates if it uses TLS.
 fn read_context(name: &str, contexts_directory: &Path) -> Result<EngineAddress, AddressError> {
-    // Docker names the directories of a context after the digest of the context's name.
+    // Docker stores the files of a context in directories that are named after the SHA-256 hash of the context's name.
     let digest = hex(&Sha256::digest(name.as_bytes()));
     let path = contexts_directory.join("meta").join(&digest).join("meta.json");
     let bytes = fs::read(&path).map_err(|source| AddressError::NoContext {

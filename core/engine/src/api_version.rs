@@ -1,5 +1,7 @@
-//! Chooses the version of Docker's API for requests about containers. That is not always the engine's newest version,
-//! because later versions refuse sysctls for `eth0`, and leave out fields that the clients of wardroom's socket expect.
+//! Chooses the version of Docker's API for requests about containers.
+//!
+//! That is not always the engine's newest version. Versions after 1.47 refuse sysctls for `eth0`. They also leave out
+//! fields that are expected by the Docker clients whose requests wardroom forwards to the engine.
 
 /// The newest version of the API that wardroom uses for containers, unless the engine no longer accepts it.
 pub(crate) const FOR_CONTAINERS: &str = "1.47";
@@ -15,8 +17,8 @@ pub(crate) fn is_later(version: &str) -> bool {
     parse(version) > parse(FOR_CONTAINERS)
 }
 
-/// Chooses the version for an engine whose newest version is later than [`FOR_CONTAINERS`]. If the engine no longer
-/// accepts that version, the oldest one that it does accept is used.
+/// Chooses the API version to use with an engine that is newer than [`FOR_CONTAINERS`]. That is `FOR_CONTAINERS` itself
+/// if the engine still accepts it, and otherwise the oldest version that the engine accepts.
 pub(crate) fn for_later_engine(oldest_accepted: Option<&str>) -> &str {
     match oldest_accepted {
         Some(oldest) if is_later(oldest) => oldest,

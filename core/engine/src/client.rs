@@ -35,8 +35,8 @@ use crate::error::{EngineError, OUTDATED};
 use crate::json;
 use crate::objects::{Info, ObjectVersion};
 
-/// The time limit for a request. It is longer than the 20 seconds after which a Docker Swarm manager without a quorum
-/// sends its own error.
+/// The time limit for a request. A Docker Swarm manager without a quorum responds with an error after 20 seconds. The
+/// limit is longer than that, so that the user sees this error instead of a timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit for a request about a container. Starting or removing one takes longer than changing a Swarm object.
 const CONTAINER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,7 +48,8 @@ const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The path of the request for the unlock key of a Docker Swarm.
 pub const UNLOCK_KEY_PATH: &str = "/swarm/unlockkey";
 
-/// The fields of a request that can contain a secret value.
+/// The top-level JSON fields of a request body that can contain a secret value. A connection that has sent one of them
+/// is closed afterwards, instead of being reused.
 const FIELDS_WITH_VALUES: [&str; 2] = ["Data", "Env"];
 
 type Connection = SendRequest<Full<Bytes>>;
@@ -72,7 +73,8 @@ pub fn filters_query(values: &[(&str, &[&str])]) -> String {
 #[derive(Clone)]
 pub struct Engine {
     address: EngineAddress,
-    /// The newest API version of the engine. It is used by default, because an older version would leave out fields.
+    /// The newest API version that the engine supports, once it has been asked. Requests use this version by default,
+    /// because responses in an older version lack some fields.
     newest_version: Arc<OnceCell<String>>,
     /// The API version for requests about containers, if the engine's newest version is too new for them.
     container_version: Arc<OnceCell<String>>,
@@ -113,13 +115,14 @@ pub struct Editable {
 }
 
 impl Engine {
-    /// Creates a client for a host, without connecting yet. `read_variable` reads the environment variables that locate
-    /// Docker's contexts and certificates.
+    /// Creates a client for the Docker Engine at `host`, without connecting yet. `read_variable` looks up the
+    /// environment variables that say where Docker's contexts and certificates are, such as `DOCKER_CONFIG`.
     pub fn find(host: &EngineHost, read_variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, AddressError> {
         Ok(Self::new(EngineAddress::find(host, read_variable)?))
     }
 
-    /// Creates a client for the engine at a socket, with the time limit and the API version for containers.
+    /// Creates a client for managing containers through the engine's Unix socket. It has a longer timeout than other
+    /// clients, and uses the API version that `api_version` chooses for containers.
     pub fn for_containers(socket: &str) -> Self {
         Self { timeout: CONTAINER_TIMEOUT, ..Self::new(EngineAddress::Socket(socket.into())) }.with_container_api()
     }
@@ -136,16 +139,16 @@ impl Engine {
         Self { uses_container_version: false, ..self.clone() }
     }
 
-    /// Creates an independent client for the same engine. It asks for the API version again, which an upgrade of the
-    /// engine may have raised.
+    /// Creates a client for the same engine that shares nothing with this one. It asks the engine for its API version
+    /// again, which may be higher if the engine was upgraded.
     #[must_use]
     pub fn new_client(&self) -> Self {
         Self::new(self.address.clone())
     }
 
     fn new(address: EngineAddress) -> Self {
-        // Over ssh, each new connection needs a login, which takes much longer than a request. So requests run one
-        // after another there, and share one connection.
+        // Over ssh, each new connection needs a login, which takes much longer than a request. So allow only one
+        // request at a time, which lets all requests share one connection.
         let permits = if matches!(address, EngineAddress::Ssh(_)) { 1 } else { Semaphore::MAX_PERMITS };
         Self {
             address,
@@ -201,7 +204,8 @@ impl Engine {
             return Err(EngineError::SshStreams);
         };
 
-        // ssh does not have to be killed, because it exits when the connection is dropped, which closes its input.
+        // There is no need to kill ssh later. Dropping the connection closes ssh's input, and ssh then exits. This task
+        // only saves ssh's error output, to explain a failed connection.
         let ssh_stderr = self.ssh_stderr.clone();
         tokio::spawn(async move {
             if let Ok(output) = ssh.wait_with_output().await
@@ -293,7 +297,8 @@ impl Engine {
                 Ok(response) => return Ok((response, connection)),
                 Err(error) => error,
             };
-            // hyper gives the request back only if the connection was closed before it was sent, so a retry is safe.
+            // The engine may have closed the idle connection. hyper hands the request back only if it was never sent,
+            // so it is safe to try it again on another connection.
             match error.take_message() {
                 Some(unsent_request) => request = unsent_request,
                 None => return Err(self.disconnection_error(error.into_error()).await),
@@ -313,7 +318,8 @@ impl Engine {
         self.idle_connections.lock().await.pop()
     }
 
-    /// Explains why a connection has closed. Over ssh, waits briefly for the error output of ssh, which says more.
+    /// Builds the error for a connection that has closed unexpectedly. Over ssh, this waits briefly for ssh's error
+    /// output, because that explains the cause better than hyper's error does.
     async fn disconnection_error(&self, error: hyper::Error) -> EngineError {
         if let EngineAddress::Ssh(host) = &self.address {
             let mut receiver = self.ssh_stderr.subscribe();
@@ -325,8 +331,10 @@ impl Engine {
         EngineError::Disconnected(Arc::new(error))
     }
 
-    /// Sends a request to exactly this path, and turns an error status into an error. Returns a successful response
-    /// with its connection, which the caller may keep for reuse after it has read the body.
+    /// Sends a request to `path`, without adding an API version to it. An HTTP error status becomes an `EngineError`.
+    ///
+    /// A successful response is returned with its connection, which the caller may keep for reuse after reading the
+    /// body.
     fn exchange<'a>(
         &'a self,
         method: Method,
@@ -335,7 +343,8 @@ impl Engine {
         body: Vec<u8>,
     ) -> BoxFuture<'a, Result<(Response<Incoming>, Connection), EngineError>> {
         Box::pin(async move {
-            // The body of a POST may contain a secret value, which would stay in the buffers of a reused connection.
+            // The body of a POST may contain a secret value, which would linger in the connection's buffers. So if a
+            // POST fails, its connection is closed below rather than reused.
             let may_carry_value = method == Method::POST;
             let request = build_request(method, path, headers, body)?;
             let (response, connection) = self.send(request).await?;
@@ -552,8 +561,8 @@ fn may_contain_value(body: &Value) -> bool {
     FIELDS_WITH_VALUES.iter().any(|field| !body[field].is_null())
 }
 
-/// Whether the status of a response means success. That includes "not modified", with which an engine responds to the
-/// start of a container that is running already.
+/// Whether the HTTP status means success. That includes 304 Not Modified, which Docker sends when it is asked to start
+/// a container that is already running.
 fn is_success(status: StatusCode) -> bool {
     status.is_success() || matches!(status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::NOT_MODIFIED)
 }

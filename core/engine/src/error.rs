@@ -11,8 +11,10 @@ use wardroom_api::NO_LEADER;
 /// A part of Docker's error message for an update of an object that another client has changed since it was read.
 pub const OUTDATED: &str = "update out of sequence";
 
-/// Why a request to an engine has failed. The causes are in an `Arc` so that the error can be cloned, because every
-/// watcher of a Swarm receives the error of the same request.
+/// Why a request to a Docker Engine has failed.
+///
+/// The underlying errors are wrapped in `Arc` to make this type `Clone`. When polling a Swarm fails, every client that
+/// is watching the Swarm gets a copy of the same error.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EngineError {
     /// The engine has responded with an error status. All other variants mean that there is no usable response.
@@ -85,7 +87,7 @@ impl From<EngineError> for Status {
     fn from(error: EngineError) -> Self {
         let http_status = error.status();
         let message = error.to_string();
-        // Docker has no codes for these two errors of a Swarm, so they are recognized by Docker's messages.
+        // The HTTP status does not identify a Swarm without a leader or a locked manager, so look at Docker's message.
         if message.contains("does not have a leader") {
             return Status::unavailable(NO_LEADER);
         }

@@ -39,8 +39,9 @@ pub fn wipe(value: Value) {
     }
 }
 
-/// Reads an optional field with `deserialize_with`, so that a value of the wrong type becomes `None`. In a plain
-/// `Option`, such a value would become `Some` with a default value.
+/// Reads an optional field so that a value of the wrong type becomes `None`. Use it with serde's `deserialize_with`.
+///
+/// Without it, this module's lenient reading would turn such a value into `Some` of the type's default.
 pub fn optional<'de, D: Deserializer<'de>, T: DeserializeOwned>(deserializer: D) -> Result<Option<T>, D::Error> {
     let value = Value::deserialize(deserializer)?;
     Ok(T::deserialize(Reader { value: &value, is_strict: true }).ok())
@@ -130,8 +131,8 @@ impl<'de> Reader<'de> {
         Self { value, is_strict: false }
     }
 
-    /// Takes the result of a conversion such as `Value::as_bool`, which is `None` for a value of another type. A strict
-    /// reader turns that into an error, and a lenient reader passes it on.
+    /// Checks the result of a conversion such as `Value::as_bool`, which is `None` if the JSON value has another type.
+    /// A strict reader turns that `None` into an error. A lenient reader returns it, and the caller uses a default.
     fn check_type<T>(self, converted: Option<T>) -> Result<Option<T>, Error> {
         if converted.is_none() && self.is_strict {
             return Err(Error::custom("the value has another type"));
@@ -212,13 +213,15 @@ impl<'de> Deserializer<'de> for Reader<'de> {
         visitor.visit_unit()
     }
 
-    // These types are not read leniently, so a struct must not use them: an unexpected value would make it fail.
+    // The following types get no lenient handling, so structs that are read with this module must not use them. One
+    // value of an unexpected type would make reading the whole struct fail.
     forward_to_deserialize_any! {
         i8 i16 u8 u16 f32 char str bytes byte_buf unit unit_struct newtype_struct tuple tuple_struct enum identifier
     }
 }
 
-/// Prepares one field of an object for lenient reading. As a closure, this would be compiled again for each struct.
+/// Wraps one field of a JSON object for lenient reading. This is a function rather than a closure in `deserialize_map`,
+/// because a closure would be compiled again for each struct that is read.
 fn lenient_field<'de>((name, value): (&'de String, &'de Value)) -> (&'de str, Reader<'de>) {
     (name, Reader::lenient(value))
 }

@@ -131,8 +131,8 @@ impl LocalEngine {
         Ok(Some(info))
     }
 
-    /// Converts the error of a request for the user. If the engine has not responded, finds out why: its socket may be
-    /// missing, or this user may not be allowed to use it.
+    /// Turns the error of a request to this engine into one that tells the user what to do. If the engine has not
+    /// responded, this finds out why: its socket may be missing, or this user may not be allowed to use it.
     pub fn explain(&self, source: EngineError) -> LocalEngineError {
         if source.status().is_some() {
             return LocalEngineError::Response(source);

@@ -27,7 +27,8 @@ impl Info {
         settings.any(|setting| setting.strip_prefix("name=") == Some(name))
     }
 
-    /// Whether containers can read a mounted directory only if the engine labels it for `SELinux`.
+    /// Whether the engine enforces `SELinux`. Containers can then read a bind-mounted directory only if the engine is
+    /// asked to relabel it.
     pub fn needs_selinux_labels(&self) -> bool {
         self.has_security_option("selinux")
     }

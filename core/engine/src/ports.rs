@@ -9,8 +9,8 @@ use wardroom_api::{Labeled, v1};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortBinding {
     pub port: v1::Port,
-    /// If this is set, the engine chooses any free host port from `port.published` up to this one. Only a one-off
-    /// container can have such a range, and not a service.
+    /// The end of a range of host ports. If this is set, the engine chooses a free port between `port.published` and
+    /// this one. Services cannot have such a range; it is only for containers that are run directly.
     pub published_range_end: Option<u32>,
 }
 

@@ -1,5 +1,7 @@
-//! Reads the output of a program in a container. If the program has a terminal, the engine sends its output as it is.
-//! Otherwise the engine sends frames, whose headers tell standard output from standard error.
+//! Reads the output of a program in a container.
+//!
+//! If the program has a terminal, the Docker Engine sends its output unchanged. Otherwise the engine sends frames, each
+//! with a header that says whether it is from standard output or standard error.
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 use wardroom_keys::SecretBytes;
@@ -9,7 +11,7 @@ pub const FRAME_HEADER_BYTES: usize = 8;
 /// The first byte of the header of a frame from standard error.
 const STDERR_STREAM: u8 = 2;
 
-/// The most output that is read at once.
+/// The maximum number of bytes that one call of `ProgramOutput::next` returns.
 const PIECE_BYTES: usize = 8 * 1024;
 
 pub struct ProgramOutput<S> {
@@ -26,10 +28,12 @@ impl<S: AsyncRead + Unpin> ProgramOutput<S> {
         Self { stream, is_terminal, unread_frame_bytes: 0, is_stderr: false }
     }
 
-    /// Reads the next piece of output, and returns whether it is from standard error, and its bytes. Returns `None`
-    /// when the stream ends or fails. The bytes are wiped when they are dropped, because they may contain a secret.
+    /// Reads the next chunk of output, as `(is_stderr, bytes)`. Returns `None` when the stream ends or fails.
+    ///
+    /// The bytes are wiped when they are dropped, because they may contain a secret.
     pub async fn next(&mut self) -> Option<(bool, SecretBytes)> {
-        // This is a loop because a frame can be empty.
+        // If the current frame is used up, read the next frame's header. Frames can be empty, so repeat until one has
+        // data.
         while !self.is_terminal && self.unread_frame_bytes == 0 {
             let mut header = [0; FRAME_HEADER_BYTES];
             self.stream.read_exact(&mut header).await.ok()?;

@@ -33,7 +33,7 @@ struct InspectedImage {
     identity: Identity,
 }
 
-/// Whether the engine has pulled or built an image. Older engines record neither.
+/// The engine's record of how it got an image: by pulling it or by building it. Older engines record neither.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Identity {
@@ -91,13 +91,14 @@ pub async fn pin_digest(
     let image = with_default_tag(image);
     let registry_digest = match query_registry(&engine, &image, headers.clone()).await {
         Ok(digest) => digest,
-        // The engine has an image that the registry does not have, so it was built here.
+        // The engine has this image but the registry does not, so the image must have been built locally.
         Err(error) if digest_of_unknown_origin.is_some() && is_missing(&error, &image) => return Ok(None),
         Err(error) => return Err(error),
     };
 
-    // If the engine's image differs from the registry's, it was either built here, or pulled before the tag was moved.
-    // Only in the second case does the registry know its digest.
+    // The local image differs from the one that the tag has in the registry. Either it was built locally, or it was
+    // pulled before the tag moved to a newer image. To find out, ask the registry for the local image's digest. If the
+    // registry does not know it, the image is a local build and is not pinned.
     if let Some(local_digest) = digest_of_unknown_origin
         && registry_digest.as_ref() != Some(&local_digest)
     {
@@ -115,8 +116,8 @@ pub async fn pin_digest(
 enum Origin {
     Registry,
     ThisEngine,
-    /// The engine cannot tell. With the containerd store, every image has a digest, even one that was built locally,
-    /// and older engines do not record whether they have pulled it.
+    /// The engine cannot tell whether it has pulled or built the image. This happens with the containerd image store,
+    /// which gives even locally built images a digest, if the engine is too old to record an image's origin.
     Unknown {
         digest: String,
     },
@@ -129,7 +130,8 @@ impl Origin {
         let Some(digest) = inspection.repo_digests.iter().find_map(|digest| digest.strip_prefix(&prefix)) else {
             return Self::ThisEngine;
         };
-        // The containerd store uses the digest as the id. In the classic store, only a registry gives a digest.
+        // Docker has two image stores. The containerd store uses the digest as the image's id, so a different id means
+        // the classic store. There, an image has a digest only if it is from a registry.
         let is_in_classic_store = inspection.id != digest;
         if is_in_classic_store || inspection.identity.pull.is_some() {
             Self::Registry
@@ -162,8 +164,8 @@ async fn query_registry(engine: &Engine, image: &str, headers: Headers) -> Resul
 /// Whether an error shows that the registry does not have an image.
 fn is_missing(error: &RegistryError, image: &str) -> bool {
     let RegistryError::Engine(error) = error else { return false };
-    // Docker Hub denies access to unknown images as it does to private ones. But a name without an owner cannot be that
-    // of a private image.
+    // For an image that does not exist, Docker Hub answers "access denied", just as for a private image. But a private
+    // image has an owner in its name, as in `acme/web`. Without one, a denial means that the image is missing.
     let is_denied = matches!(error.status(), Some(401 | 403));
     let could_be_private = repository(image).contains('/');
     error.is_not_found() || error.mentions("manifest unknown") || (is_denied && !could_be_private)

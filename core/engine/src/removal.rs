@@ -1,5 +1,5 @@
-//! Waits until the engine has removed a container. That is the only way to learn the exit code of a container that the
-//! engine removes by itself.
+//! Waits until the Docker Engine has removed a container. For a container that is removed automatically when it exits,
+//! as with `docker run --rm`, this is how to learn its exit code.
 
 use hyper::body::Incoming;
 use hyper::{Method, Response};

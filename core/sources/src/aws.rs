@@ -17,14 +17,14 @@ use crate::instance_role::{self, AwsCredentials};
 use crate::{Definition, Key, Kind, LISTED_MAX, SourceError, SourceRequest, sanitize};
 
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
-/// The name of a secret that does not exist. A test of the credentials requests it, because the error shows whether AWS
-/// has accepted them.
+/// The name of a secret that is not expected to exist. To test a source's credentials, wardroom requests this secret,
+/// and the kind of error that AWS returns shows whether the credentials were accepted.
 const MISSING_NAME: &str = "wardroom/is-the-login-good";
 /// The errors that AWS returns only after it has accepted the credentials.
 const ERRORS_AFTER_AUTHENTICATION: [&str; 3] =
     ["ResourceNotFoundException", "ParameterNotFound", "AccessDeniedException"];
 
-/// The names in which the APIs of Secrets Manager and the Parameter Store differ.
+/// The API names for one of the two AWS services that store secrets: Secrets Manager or the Parameter Store.
 struct AwsService {
     /// The service's name in host names and in signatures.
     name: &'static str,
@@ -60,8 +60,8 @@ impl AwsService {
     }
 }
 
-/// Returns the credentials that sign requests: those of the machine's role if the source uses one, or else the keys
-/// that are stored in the source.
+/// Returns the AWS credentials with which to sign a request. If the source is set up to use this machine's role, they
+/// are the role's temporary credentials. Otherwise they are the keys that are stored in the source's definition.
 async fn credentials(request: &SourceRequest<'_>) -> Result<AwsCredentials, SourceError> {
     let definition = request.definition;
     if let Some(role) = definition.get(Key::Role) {
@@ -225,8 +225,8 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
     }
 }
 
-/// The error for a response that is not in the format of AWS. If the source uses the default address of AWS, only a
-/// proxy can have sent such a response.
+/// The error for a response that does not look like one from AWS. If the source has a custom endpoint, the error says
+/// that the endpoint is wrong. If it uses the default address of AWS, the error points to a proxy instead.
 fn not_aws_error(status: u16, definition: &Definition) -> SourceError {
     match definition.get(Key::Endpoint) {
         Some(_) => SourceError::wrong_endpoint(status, "AWS"),
@@ -303,7 +303,8 @@ impl Signer<'_> {
         let request_digest = hex(&Sha256::digest(canonical_request.as_bytes()));
         let string_to_sign = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{request_digest}", self.time);
 
-        // The signing key is a chain of HMACs over the parts of the scope, which starts with the secret key.
+        // Derive the signing key as AWS specifies: start with the secret key, and apply HMAC with the date, the region,
+        // the service and `aws4_request` in turn.
         let secret_key = Zeroizing::new(format!("AWS4{}", self.credentials.secret_access_key.as_str()));
         let mut signing_key = hmac_sha256(secret_key.as_bytes(), date);
         for part in [self.region, self.service, "aws4_request"] {

@@ -30,14 +30,15 @@ const CLOUDS: [Cloud; 3] = [
     Cloud { vault_domain: "vault.usgovcloudapi.net", authority: "https://login.microsoftonline.us" },
 ];
 const API_VERSION: &str = "7.4";
-/// The name of a secret that does not exist. A test of the credentials requests it, because the error shows whether the
-/// vault has accepted the token.
+/// The name of a secret that is not expected to exist. To test a source's credentials, wardroom requests this secret,
+/// and the kind of error that the vault returns shows whether the token was accepted.
 const MISSING_NAME: &str = "wardroom-is-the-login-good";
 
 #[derive(Deserialize)]
 struct TokenResponse {
     access_token: Zeroizing<String>,
-    /// The token's lifetime in seconds. Azure sends a number to an application, and a string to an instance.
+    /// The token's lifetime in seconds. It is a JSON number if the token was requested with a client secret, and a
+    /// string if it comes from the metadata service of a virtual machine.
     expires_in: serde_json::Value,
 }
 
@@ -137,7 +138,8 @@ async fn test_credentials(request: &SourceRequest<'_>, endpoint: &str) -> Result
     let response = get(request, &secret_url(endpoint, MISSING_NAME)).await?;
     match (response.status, VaultError::parse(&response).inner_code()) {
         (403, "ForbiddenByFirewall" | "ForbiddenByConnection") => Err(describe_error(&response, "the vault")),
-        // Any other 403 passes the test, because the credentials may have permissions for single secrets only.
+        // Any other 403 counts as success. The token was accepted, and may simply be allowed to read only certain
+        // secrets.
         (200 | 403 | 404, _) => Ok(()),
         _ => Err(describe_error(&response, "the vault")),
     }
@@ -147,7 +149,8 @@ fn secret_url(endpoint: &str, name: &str) -> String {
     format!("{endpoint}/secrets/{name}?api-version={API_VERSION}")
 }
 
-/// Sends a GET request with the source's token. If the vault rejects the token, the next request gets a new one.
+/// Sends a GET request with the source's access token. If the vault rejects the token, it is removed from the cache, so
+/// that the next request logs in again.
 async fn get(request: &SourceRequest<'_>, url: &str) -> Result<HttpResponse, SourceError> {
     let token = log_in(request).await?;
     let http_request = Request::get(url).header("authorization", format!("Bearer {}", token.as_str()));
@@ -190,7 +193,8 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
         if url.is_empty() || names.len() > LISTED_MAX {
             return Ok(names);
         }
-        // The request for the next page carries the token, which only the vault may receive.
+        // The URL of the next page comes from the response, and requesting it sends the access token along. Make sure
+        // that the token goes only to the vault itself.
         if !is_same_host(&url, endpoint) {
             return Err(
                 "the next page of the list is on another host, and wardroom does not send the credentials there".into(),
@@ -214,7 +218,10 @@ struct Origin {
 }
 
 impl Origin {
-    /// Converts the host to lower case and adds the default port of HTTPS, because Azure's own links include that port.
+    /// Extracts the scheme, host and port of a URL, or returns `None` if the URL is invalid.
+    ///
+    /// The host is converted to lower case, and HTTPS without a port gets port 443. Azure's links to further pages
+    /// spell out that port, and must still match the configured endpoint.
     fn parse(url: &str) -> Option<Self> {
         let uri: Uri = url.parse().ok()?;
         let scheme = uri.scheme_str()?;

@@ -1,4 +1,6 @@
-//! Defines a source: its kind, its address and its credentials. The cluster stores the definition as a secret.
+//! Defines a source, which is an external system that secret values come from, such as Vault or a database.
+//!
+//! A definition consists of the source's kind, address and credentials. The cluster stores it as a secret.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +27,8 @@ pub enum Kind {
     Exec,
     Postgres,
     Mariadb,
-    /// A CA that issues certificates to services. These certificates never admit a node to the cluster.
+    /// A CA that issues TLS certificates to services. It is separate from the cluster's own CA, so its certificates
+    /// cannot be used to join the cluster.
     Certificate,
 }
 
@@ -48,7 +51,8 @@ pub enum Key {
     Token,
     RoleId,
     SecretId,
-    /// A certificate with its private key, in PEM. It is the client certificate for Vault, or the CA for services.
+    /// A certificate with its private key, in PEM. For Vault, this is the client certificate to log in with. For a
+    /// source of the kind `Certificate`, it is the CA that signs the services' certificates.
     Certificate,
     Region,
     AccessKey,
@@ -60,7 +64,8 @@ pub enum Key {
     /// The server that issues Azure's tokens.
     Authority,
     Program,
-    /// Set if the source uses the cloud role of the instance or the container in which a manager runs.
+    /// Set if the source has no stored credentials, and instead uses the cloud identity (such as an AWS IAM role) of
+    /// the virtual machine or container in which a manager runs.
     Role,
     /// The address of the service that issues the role's credentials, if it is not the cloud's default address.
     RoleEndpoint,
@@ -69,12 +74,13 @@ pub enum Key {
     Database,
     /// Set if the connection to a database does not use TLS.
     Plain,
-    /// Set if the database must refuse each password after twice the maximum age of its secret.
+    /// Set if database passwords should expire. The database then refuses each password once it is twice as old as its
+    /// secret's maximum age.
     ExpireAccounts,
 }
 
-/// Whether an address has the form `USER:PASSWORD@HOST`. A source must not have such an address, because every viewer
-/// can see it.
+/// Whether an address contains credentials, as in `USER:PASSWORD@HOST`. A source must not have such an address, because
+/// its address is shown even to users with read-only access.
 pub fn has_credentials(address: &str) -> bool {
     // The whole address is searched, and not only its host part, because an unescaped password may contain a slash.
     address.contains('@')

@@ -39,8 +39,10 @@ impl SourceError {
         Self::from_another_server(status, store, "check the address after --endpoint")
     }
 
-    /// The error for a response that is not in the format of the expected store. A rate limit or a server error is
-    /// reported as such, because a load balancer in front of the right store sends these in its own format.
+    /// The error for an HTTP response that does not look like one from `store`, such as Vault. `hint` suggests why.
+    ///
+    /// Status 429 and 5xx are reported as a temporary failure instead. A load balancer in front of the right store may
+    /// send those in a format of its own.
     pub(crate) fn from_another_server(status: u16, store: &str, hint: &str) -> Self {
         match status {
             429 | 500.. => Self::from_status(status),

@@ -17,7 +17,8 @@ fn find_field(fields: &Fields, path: &str) -> Option<Box<RawValue>> {
     if let Some(value) = fields.get(path) {
         return Some(value.clone());
     }
-    // A name may contain dots itself, so each dot is tried as the end of the outer name.
+    // A field's name may itself contain dots, so `a.b.c` could be `b.c` inside `a`, or `c` inside `a.b`. Try splitting
+    // at each dot.
     for (dot, _) in path.match_indices('.') {
         if let Some(outer) = fields.get(&path[..dot])
             && let Ok(inner_fields) = serde_json::from_str::<Fields>(outer.get())

@@ -39,7 +39,7 @@ pub(crate) struct HttpClient {
     tls: TlsConnector,
     /// The advice that an error gives if the CA of a server's certificate is not trusted.
     untrusted_ca_hint: &'static str,
-    /// The credentials that are masked if an error response repeats them.
+    /// The source's credentials. If an error response echoes one of them, it is replaced with `***`.
     secrets: Vec<Zeroizing<String>>,
 }
 
@@ -90,7 +90,8 @@ impl HttpClient {
         Self { untrusted_ca_hint, ..self }
     }
 
-    /// Sends the result of a request builder, with a time limit. Credentials are masked in an error response.
+    /// Sends a request with a timeout, and reads the whole response. `request` is what `http::request::Builder::body`
+    /// returns. If the response is an error that echoes credentials, they are replaced with `***`.
     pub(crate) async fn send(&self, request: http::Result<Request<Bytes>>) -> Result<HttpResponse, SourceError> {
         let request = request.map_err(|error| error.to_string())?;
         let host = host_of(request.uri())?.to_owned();
@@ -205,7 +206,8 @@ pub(crate) fn port_of(uri: &Uri, default: u16) -> Result<u16, SourceError> {
     if let Some(port) = uri.port_u16() {
         return Ok(port);
     }
-    // `Uri` also reports an invalid port as missing. Such a request must not go to the default port.
+    // `Uri` returns no port both if there is none and if it is invalid, as in `host:99999`. Tell the two apart, so that
+    // a mistyped port does not send the request to the default port.
     let has_no_port = authority_of(uri).trim_end_matches(':').ends_with(host);
     if has_no_port { Ok(default) } else { Err(format!("the port of {host} is not a number up to 65535").into()) }
 }
@@ -246,7 +248,7 @@ async fn exchange(
         Ok(HttpResponse { status, headers, body: SecretBytes::new(body.to_bytes().into()) })
     };
 
-    // hyper transfers data only while the connection is polled too.
+    // hyper transfers data only while `connection` is being polled, so poll it alongside the response.
     tokio::pin!(response);
     tokio::select! {
         result = &mut response => result,

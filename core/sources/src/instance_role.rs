@@ -1,5 +1,7 @@
-//! Gets cloud credentials through the role of the instance or container in which a manager runs. This happens only if
-//! the source is defined with a role: wardroom never contacts a metadata service on its own initiative.
+//! Gets AWS or Azure credentials from the metadata service of the virtual machine or container in which a manager runs.
+//!
+//! This happens only for a source that the operator has set up to use the machine's role. wardroom does not contact a
+//! metadata service otherwise.
 
 use std::time::Duration;
 
@@ -13,8 +15,8 @@ use crate::http_client::HttpResponse;
 use crate::token_cache::Token;
 use crate::{Key, SourceError, SourceRequest};
 
-/// The time limit for a request to a metadata service. It is short because these services respond at once, unless they
-/// are unreachable, as an instance's service can be from inside a container.
+/// The timeout for a request to a metadata service. It is short, because such a service either responds at once or not
+/// at all. For example, a virtual machine's service may be unreachable from inside a container.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The address of the metadata service on AWS and Azure instances.
 const INSTANCE_ENDPOINT: &str = "http://169.254.169.254";

@@ -32,8 +32,8 @@ const KEY_CACHE_LIFETIME: Duration = Duration::from_secs(600);
 /// The shortest time between two attempts to fetch the keys of an issuer.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const UNTRUSTED_CA_HINT: &str = "an admin can specify that CA with --ca-file when adding the runner";
-/// The signature algorithms that a token may use. Each of them works with only one kind of public key, so a token
-/// cannot choose a weaker algorithm for the same key.
+/// The signature algorithms that a token may use: one for RSA keys, and one for elliptic-curve keys. Since each kind of
+/// key has only one algorithm, a forged token cannot pick a weaker algorithm for the same key.
 const ALGORITHMS: [Algorithm; 2] = [Algorithm::RS256, Algorithm::ES256];
 /// The environment variables that GitHub sets in a job that may request its identity token.
 const REQUEST_URL_VARIABLE: &str = "ACTIONS_ID_TOKEN_REQUEST_URL";
@@ -114,8 +114,10 @@ pub fn request_job_token<'a>(
     })
 }
 
-/// Verifies identity tokens. Anybody can send a token to a manager, so the keys of each issuer are cached. Otherwise
-/// every token would cause a request to the issuer.
+/// Verifies the identity tokens of CI jobs, and caches the public keys of the CI systems that issue them.
+///
+/// Anybody can send a token to a manager. Without the cache, each such token would make the manager send requests to
+/// the issuer.
 #[derive(Default)]
 pub struct Issuers(Mutex<BTreeMap<Issuer, SharedKeyCache>>);
 
@@ -142,8 +144,9 @@ impl Issuers {
         Box::pin(async move {
             let key_id = decode_header(token)?.kid.unwrap_or_default();
             let cache = self.key_cache(&issuer);
-            // The keys are fetched in a separate task, which continues if the caller disconnects. Otherwise a caller
-            // could cause any number of requests to the issuer, by cancelling each one before it is recorded.
+            // Fetch the keys in a task of their own, which keeps running if the client disconnects. Otherwise a client
+            // could cancel each fetch before the cache has recorded the attempt, and so get around the limit on how
+            // often the issuer is contacted.
             let keys = tokio::spawn(cached_or_fetched_keys(cache, issuer.clone(), key_id)).await;
             let keys = keys.map_err(|error| error.to_string())??;
             Ok(verify(&issuer.url, audience, token, &keys, now_ms / 1_000)?)
@@ -163,7 +166,8 @@ async fn cached_or_fetched_keys(
     issuer: Issuer,
     key_id: String,
 ) -> Result<Arc<Keys>, SourceError> {
-    // The lock is held during the request, so that concurrent callers wait for its result and send none of their own.
+    // Hold the lock while fetching. Concurrent callers then wait and use this result, instead of sending requests of
+    // their own.
     let mut cache = cache.lock().await;
     if let Some((fetched_at, keys)) = &cache.last_success
         && fetched_at.elapsed() < KEY_CACHE_LIFETIME
@@ -229,7 +233,7 @@ async fn get_json<T: DeserializeOwned>(http: &HttpClient, url: &str) -> Result<T
         .map_err(|_| format!("{} sent an unexpected response", sanitize(url)).into())
 }
 
-/// Why an identity token is refused. The errors of the parser are left out, because they may quote the token.
+/// Why an identity token is refused. The JWT parser's own errors are not included, because they may quote the token.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum TokenError {
     #[error("it is not a signed identity token")]
@@ -273,8 +277,8 @@ fn verify_signature(issuer: &str, token: &SecretBytes, keys: &Keys) -> Result<Va
         return Err(TokenError::NotSigned { issuer: issuer.to_owned() });
     }
 
-    // The library's checks of the claims are turned off. The caller checks them with the manager's clock, and its
-    // errors show the values that the token has.
+    // Have the library check only the signature. `verify` checks the claims itself, so that it can use the manager's
+    // clock, and can say in its errors which values the token has.
     let mut validation = Validation::new(algorithm);
     validation.required_spec_claims.clear();
     validation.validate_exp = false;
@@ -327,8 +331,10 @@ fn verify(
     Ok(claims.into_iter().map(|(name, claim)| (name, claim_values(claim))).collect())
 }
 
-/// Returns the texts that a pattern may match for a claim. For a list, these are its elements, and then the whole list
-/// as JSON, which a pattern such as `*"org/team"*` matches.
+/// Returns the texts against which an operator's patterns for this claim are matched.
+///
+/// For a list, these are its elements, followed by the whole list as JSON. The latter is what a pattern such as
+/// `*"org/team"*` matches.
 fn claim_values(claim: Value) -> Vec<String> {
     let mut values = Vec::new();
     if let Value::Array(elements) = &claim {

@@ -39,10 +39,12 @@ pub use service_ca::create_service_ca;
 use token_cache::TokenCache;
 pub use webhook::{Webhook, WebhookError};
 
-/// A source stops listing soon after it has found more than this many paths.
+/// The limit for listing the paths in an external store. Listing stops after the page or directory that takes it past
+/// this number, so the result can be somewhat longer.
 pub const LISTED_MAX: usize = 1_000;
 
-/// A suffix for the path of a value. It asks for the value without a byte order mark and without a final newline.
+/// A suffix that an operator can add to a value's path in a source, as in `app/db|trim`. It asks for the value without
+/// a byte order mark and without a final newline.
 pub const TRIM_SUFFIX: &str = "|trim";
 
 /// Removes what editors add to a value: a byte order mark and one newline at the end. UTF-16 is converted to UTF-8.
@@ -71,15 +73,18 @@ pub struct SourceValue {
 impl Sources {
     /// Prepares a request to a source, with an HTTP client that trusts the source's CAs and masks its credentials.
     fn request<'a>(&'a self, definition: &'a Definition) -> Result<SourceRequest<'a>, SourceError> {
-        // Only Vault uses this setting as a client certificate. In a CA for services, it holds the CA's own key.
+        // `Key::Certificate` is a TLS client certificate only for Vault. In a source that issues certificates, the same
+        // setting holds the CA's certificate and key, which must not be used for connections.
         let client_certificate = if definition.kind == Kind::Vault { definition.get(Key::Certificate) } else { None };
         let http = HttpClient::new(definition.get(Key::Roots), client_certificate)?;
         let http = http.with_masked_secrets(definition.secrets());
         Ok(SourceRequest { definition, http, token_cache: &self.token_cache, is_test: false })
     }
 
-    /// Reads the value at `path`, or one of its fields with `path#field`. An empty path only tests the credentials. For
-    /// a source that creates values, this only checks that it could create one, and returns an empty value.
+    /// Reads the value at `path`, or one of its fields with `path#field`. An empty path only tests the credentials.
+    ///
+    /// Databases and CAs have no values to read, because they create them. For those, this only checks that a value
+    /// could be created, and returns an empty value.
     pub fn read<'a>(
         &'a self,
         definition: &'a Definition,
@@ -88,7 +93,7 @@ impl Sources {
         Box::pin(async move {
             let request = SourceRequest { is_test: path.is_empty(), ..self.request(definition)? };
             if request.is_test {
-                // With a cached token, the request would not test the credentials.
+                // Drop any cached token. Otherwise the test would use that token, and never try the credentials.
                 self.token_cache.remove(definition);
             }
 
@@ -129,8 +134,10 @@ impl Sources {
         })
     }
 
-    /// When the source's credentials expire, in Unix milliseconds. This is known only if their last use has shown that
-    /// they cannot be renewed indefinitely.
+    /// Returns when the source's credentials expire, in Unix milliseconds.
+    ///
+    /// This is known only for a Vault token that, when it was last used, turned out not to be renewable indefinitely.
+    /// In all other cases the result is `None`.
     pub fn credentials_expire_at_ms(&self, definition: &Definition) -> Option<i64> {
         self.token_cache.expires_at(definition).map(jiff::Timestamp::as_millisecond)
     }

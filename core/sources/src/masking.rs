@@ -8,8 +8,10 @@ use zeroize::Zeroizing;
 
 use crate::http_client::percent_encode_path;
 
-/// The request headers that can carry a token. A token that the source has issued is not part of its definition, so it
-/// can be found only here.
+/// The request headers that can carry a token.
+///
+/// A token that wardroom got by logging in is not part of the source's definition. To mask such a token in an error
+/// response, it has to be taken from the request's headers.
 const TOKEN_HEADERS: [&str; 3] = ["x-vault-token", "authorization", "x-amz-security-token"];
 /// A secret with fewer bytes is not masked, because it would also match parts of ordinary words.
 const MASKED_BYTES_MIN: usize = 4;
@@ -29,8 +31,8 @@ pub(crate) fn tokens_in_headers(headers: &HeaderMap) -> Vec<Zeroizing<String>> {
     tokens
 }
 
-/// Masks the secrets in all strings of a JSON response, also where they are percent-encoded. A response in another
-/// format is returned unchanged, because the errors of a source never quote it.
+/// Replaces each of `secrets` with `***` in all strings of a JSON response, also where it is percent-encoded. A
+/// response that is not JSON is returned unchanged, because a source's error messages do not quote such a response.
 pub(crate) fn mask_secrets(body: SecretBytes, secrets: &[Zeroizing<String>]) -> SecretBytes {
     let Ok(mut response) = serde_json::from_slice::<Value>(body.expose()) else { return body };
     for secret in secrets.iter().filter(|secret| secret.len() >= MASKED_BYTES_MIN) {

@@ -13,9 +13,10 @@ use tower::{ServiceExt, service_fn};
 use crate::SourceError;
 use crate::http_client::{self, is_local};
 
-/// Returns the proxy for an address, or `None` if the request goes directly to the server. The environment is read as
-/// curl reads it, which accepts `http_proxy` only in lower case. A proxy that cannot be used is an error, so that no
-/// request bypasses it.
+/// Returns the proxy for an address, or `None` if the request goes directly to the server.
+///
+/// The environment variables are read as curl reads them, so `http_proxy` counts only in lower case. If the configured
+/// proxy cannot be used, this fails rather than letting the request bypass the proxy.
 pub(crate) fn find(
     address: &Uri,
     read_variable: &dyn Fn(&str) -> Option<String>,
@@ -44,10 +45,11 @@ fn is_excluded(address: &Uri, no_proxy: &str) -> bool {
     // Unlike curl, hyper's matcher accepts neither spaces as separators nor brackets around IPv6 addresses.
     let mut exclusions = no_proxy.replace(' ', ",").replace(['[', ']'], "");
     if exclusions.split(',').any(|entry| entry == "*") {
-        // For hyper's matcher, `*` covers only host names, so all IP addresses are added.
+        // In curl, `*` excludes every host from the proxy. In hyper's matcher it covers only host names, so add ranges
+        // for all IPv4 and IPv6 addresses.
         "*,0.0.0.0/0,::/0".clone_into(&mut exclusions);
     }
-    // The matcher needs a valid proxy to test its exclusions, but it does not matter which one.
+    // Only the matcher's handling of `no_proxy` is wanted here. It needs some proxy for that, so give it a dummy.
     Matcher::builder().all("http://proxy").no(exclusions).build().intercept(address).is_none()
 }
 

@@ -1,4 +1,5 @@
-//! Issues certificates to services. Their CA is separate from the cluster's CA, so they never admit a node.
+//! Issues TLS certificates to services. The CA that signs them is separate from the cluster's own CA, so they cannot be
+//! used to join the cluster.
 
 use std::fmt::Display;
 use std::net::IpAddr;

@@ -17,11 +17,12 @@ struct CachedToken {
     token: Token,
     /// When the cache stops returning the token.
     cached_until: Instant,
-    /// When the token expires for good. This is set only for a token that cannot be renewed indefinitely.
+    /// When the token will expire even if it keeps being renewed. `None` if no such limit is known.
     expires_at: Option<Timestamp>,
 }
 
-/// The digest of a source's definition. A source whose credentials have changed therefore never gets its old token.
+/// The key of a cached token: a hash of the source's whole definition. If the source's credentials change, so does the
+/// key, and the old token is no longer used.
 type CacheKey = [u8; 32];
 
 fn cache_key(definition: &Definition) -> CacheKey {
@@ -50,7 +51,7 @@ impl TokenCache {
         Some(entry.cached_until.saturating_duration_since(Instant::now()))
     }
 
-    /// When the source's token expires for good, if it cannot be renewed indefinitely.
+    /// Returns when the source's cached token will expire even if it keeps being renewed, if such a limit is known.
     pub(crate) fn expires_at(&self, definition: &Definition) -> Option<Timestamp> {
         self.lock().get(&cache_key(definition))?.expires_at
     }
@@ -67,7 +68,7 @@ impl TokenCache {
         self.lock().insert(cache_key(definition), entry);
     }
 
-    /// Makes the source's token leave the cache after `time_left` at the latest.
+    /// Shortens the time for which the source's token stays in the cache to at most `time_left`.
     pub(crate) fn limit_time_left(&self, definition: &Definition, time_left: Duration) {
         if let Some(entry) = self.lock().get_mut(&cache_key(definition)) {
             entry.cached_until = entry.cached_until.min(Instant::now() + time_left);

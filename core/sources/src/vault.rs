@@ -18,13 +18,15 @@ use crate::http_client::{HttpResponse, percent_encode_path};
 use crate::token_cache::Token;
 use crate::{Key, LISTED_MAX, SourceError, SourceRequest, sanitize};
 
-/// The longest time for which a token that is stored in the source is used without being checked and renewed. Reads
-/// alone would not keep it alive, because the next read may come a day later.
+/// How often a Vault token from the source's definition is checked and renewed, at the least. Renewing it only when a
+/// value is read would let it expire, because the next read may come a day later.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(300);
-/// How much longer a token stays cached after Vault has denied it access to a path. If an admin gives the missing
-/// permission to the token's role, only a new token may get it.
+/// The longest time that a token stays cached after Vault has denied it access to a path.
+///
+/// An admin may fix that by adding a policy to the role, but existing tokens do not get new policies. Dropping the
+/// token makes wardroom log in again and get one that has the policy.
 const DENIED_TOKEN_LIFETIME: Duration = Duration::from_secs(3_600);
-/// The operator is warned this long before a token expires that cannot be renewed.
+/// If a token cannot be renewed, the operator is warned this long before it expires.
 const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(7 * 86_400);
 
 /// The envelope around the payload of most responses.
@@ -138,7 +140,7 @@ struct TokenInfo {
 struct TokenLifetime {
     /// The time until the token expires unless it is renewed. It is zero for a token that never expires.
     remaining: Duration,
-    /// When the token expires for good. This is set only for a token that cannot be renewed indefinitely.
+    /// When the token will expire even if it keeps being renewed. `None` if no such limit is known.
     expires_at: Option<Timestamp>,
 }
 
@@ -160,7 +162,8 @@ pub(crate) async fn read(
         result => return result,
     };
     if can_look_up_itself(request, &token).await {
-        // The token is valid, but has only the policies with which it was issued. A later token may have more.
+        // The token is still valid, so it really lacks the permission. Logging in again now would probably not help.
+        // But a later token may get more policies, so do not keep this one for too long.
         request.token_cache.limit_time_left(request.definition, DENIED_TOKEN_LIFETIME);
         return Err(denial);
     }
@@ -171,8 +174,10 @@ pub(crate) async fn read(
     read_value(request, &new_token, path, field).await
 }
 
-/// Logs in a second time if the source uses an AppRole. With a secret ID that works only once, the source would pass
-/// its test, and then fail as soon as its first token expires.
+/// Checks that a source with an AppRole can log in more than once, by logging in a second time.
+///
+/// A secret ID that works only once would otherwise pass the source's test, and then fail as soon as the first token
+/// expires.
 async fn check_secret_id_is_reusable(request: &SourceRequest<'_>) -> Result<(), SourceError> {
     if request.definition.get(Key::RoleId).is_none() {
         return Ok(());
@@ -314,6 +319,7 @@ async fn find_store<'p>(request: &SourceRequest<'_>, token: &Token, path: &'p st
     Ok(Store { mount_path, kv_version })
 }
 
+/// Asks Vault which secrets engine serves a path. Returns `None` if the request fails for any reason.
 async fn look_up_mount(request: &SourceRequest<'_>, token: &Token, path: &str) -> Option<Mount> {
     let api_path = format!("sys/internal/ui/mounts/{path}");
     let response = call_api(request, Some(token), Method::GET, &api_path, None).await.ok()?;
@@ -375,12 +381,14 @@ fn describe_login_error(request: &SourceRequest<'_>, response: &HttpResponse) ->
     } else {
         ""
     };
-    // The error of a sealed or overloaded server keeps its kind, because that server has not checked the credentials.
+    // Report the failure as rejected credentials, unless the server is sealed or overloaded. Such a server has not
+    // checked the credentials at all, so its error keeps its "temporarily unavailable" kind.
     let kind = if error.kind == ErrorKind::Other { ErrorKind::PermissionDenied } else { error.kind };
     SourceError { kind, text: format!("the credentials were rejected: {error}{hint}") }
 }
 
-/// Whether Vault returns the token's own details. If it does, the token is still valid.
+/// Whether the token can look up its own details in Vault, which proves that it is still valid. False does not prove
+/// the opposite, since a valid token may lack that permission.
 async fn can_look_up_itself(request: &SourceRequest<'_>, token: &Token) -> bool {
     let response = call_api(request, Some(token), Method::GET, "auth/token/lookup-self", None).await;
     response.is_ok_and(|response| response.status == 200)
@@ -394,7 +402,8 @@ async fn use_stored_token(request: &SourceRequest<'_>) -> Result<Token, SourceEr
     let lifetime = if let Ok(info) = parse_data::<TokenInfo>(&response) {
         renew_if_allowed(request, &token, &info).await?
     } else if response.status == 403 {
-        // A valid token may lack the permission to look itself up. It is used without renewal, and may fail later.
+        // The lookup was denied, either because the token is invalid or because it may not look itself up. In the
+        // second case, use the token without renewing it, although it may expire at some point.
         reject_invalid_token(request, &token, &response).await?;
         TokenLifetime { remaining: TOKEN_CHECK_INTERVAL, expires_at: None }
     } else {
@@ -420,7 +429,8 @@ async fn renew_if_allowed(
         let response = call_api(request, Some(token), Method::POST, "auth/token/renew-self", None).await?;
         if let Ok(AuthResponse { auth }) = parse(&response) {
             remaining = Duration::from_secs(auth.lease_duration);
-            // Close to a token's maximum lifetime, a renewal still succeeds, but grants less than the initial time.
+            // Near the end of a token's maximum lifetime, a renewal still succeeds but grants less time than at first.
+            // That is the sign that the token is going to expire.
             will_expire = auth.lease_duration < info.creation_ttl;
         }
     }
@@ -429,8 +439,10 @@ async fn renew_if_allowed(
     Ok(TokenLifetime { remaining, expires_at })
 }
 
-/// Fails if Vault has refused the lookup of a token because the token is invalid. If that cannot be determined, only a
-/// test of the credentials fails, because the token may still be able to read values.
+/// Fails if the reason why Vault has refused to look up a token is that the token is invalid.
+///
+/// If the reason cannot be determined, this fails only while the source is being tested. Otherwise the token is given a
+/// chance, because it may still be able to read values.
 async fn reject_invalid_token(
     request: &SourceRequest<'_>,
     token: &Token,
@@ -456,12 +468,13 @@ async fn is_token_valid(
     if parse_error_message(lookup_refusal).is_ok_and(|message| message.contains("invalid token")) {
         return Ok(false);
     }
-    // Unlike Vault, OpenBao sends the same refusal for an invalid token as for a missing permission. But it lists the
-    // mounts for every valid token.
+    // Unlike Vault, OpenBao gives the same error for an invalid token as for a missing permission. To tell them apart,
+    // request the list of mounts, which any valid token may read.
     let response = call_api(request, Some(token), Method::GET, "sys/internal/ui/mounts", None).await?;
     match response.status {
         200 => Ok(true),
-        // A 403 in another format says nothing about the token, because it comes from a proxy that blocks this path.
+        // Only a 403 in Vault's own format shows that the token is invalid. Any other 403 may come from a proxy that
+        // blocks this path.
         403 if parse::<ErrorResponse>(&response).is_ok() => Ok(false),
         _ => Err(describe_error(&response)),
     }

@@ -31,8 +31,8 @@ const KEY_BASE64: GeneralPurpose = GeneralPurpose::new(
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(900);
 /// The longest response body that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 200;
-/// An error message does not quote a response that repeats this many consecutive bytes of the URL's path or of the
-/// credentials, because both can be secret.
+/// How many consecutive bytes of a secret count as a leak. If a receiver's response contains this many bytes of the
+/// webhook's URL path or credentials, the response is not quoted in the error message.
 const REPEATED_BYTES_MIN: usize = 5;
 
 pub struct Webhook {
@@ -58,7 +58,8 @@ pub struct WebhookError {
 }
 
 impl Webhook {
-    /// `key` signs the messages. `roots` are the CAs that may issue the server's certificate, in PEM.
+    /// Creates a client for the webhook at `url`, which may contain `USER:PASSWORD@`. `key` signs the messages. `roots`
+    /// are the CAs that may issue the server's certificate, in PEM.
     pub fn new(url: &str, key: Option<&str>, roots: Option<&str>) -> Result<Self, SourceError> {
         let signing_keys = match key {
             Some(key) => parse_signing_keys(key)?,

@@ -36,7 +36,9 @@ pub fn encode(bytes: &[u8]) -> Cow<'_, str> {
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
             if unescape(character).is_some() {
-                // The input itself contains an escape character. Its bytes are escaped, so that decoding restores it.
+                // The input happens to contain one of the characters that are used as escapes, which `decode` would
+                // turn into a single byte. Escape each of its UTF-8 bytes instead, so that decoding gives the character
+                // back.
                 text.extend(character.encode_utf8(&mut [0; 4]).bytes().map(escape));
             } else {
                 text.push(character);

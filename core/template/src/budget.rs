@@ -1,23 +1,28 @@
-//! Counts the steps and bytes that templates may still use.
+//! Limits how much work templates may do, so that a bad template cannot use up CPU or memory.
+//!
+//! Work is counted in two units: steps, such as executing a node or calling a function, and bytes of text that are
+//! processed. A budget holds an amount of each, and a template fails when either runs out.
 
 use std::sync::Arc;
 
 use gotmpl::{TemplateError, Value};
 use parking_lot::Mutex;
 
-/// The steps in a full budget.
+/// How many steps, such as executed nodes and function calls, the templates that share a default budget may take.
 const STEPS_MAX: usize = 1_000_000;
-/// The bytes in a full budget. They pay for the template's source, for all arguments and results of its functions, and
-/// for its output.
+/// How many bytes the templates that share a default budget may process. This counts their source, all arguments and
+/// results of their functions, and their output.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The steps in a small budget, which a worker uses while it has temporarily done too much work for templates.
+/// How many steps a small budget allows. A worker gives templates a small budget for a while after expensive templates
+/// have cost it too much work.
 const SMALL_STEPS: usize = 10_000;
-/// The bytes in a small budget.
+/// How many bytes a small budget allows.
 const SMALL_BYTES: usize = 4 * 1024 * 1024;
-/// The bytes that every value costs in addition to its content, so that a long list of empty strings is not free.
+/// The fixed number of bytes that is charged for every value, on top of its content. Without it, a huge list of empty
+/// strings would cost nothing.
 pub const VALUE_BYTES: usize = 32;
-/// How many bytes are added to the budget for each byte of a row. That is enough to pass the whole row through several
-/// functions.
+/// `--format` runs a template once for each row of a list, and the budget is topped up for each row. This is how many
+/// bytes are added per byte of the row, which is enough to pass the whole row through several functions.
 const BYTES_PER_ROW_BYTE: usize = 16;
 
 const TOO_MANY_STEPS: &str = "it takes more than 1,000,000 steps; use fewer loops and template calls";
@@ -49,8 +54,11 @@ impl Budget {
         Self(Arc::new(Mutex::new(Balance { steps: SMALL_STEPS, bytes: SMALL_BYTES, is_small: true })))
     }
 
-    /// Returns the percentage of a full budget that was used, in steps or in bytes, whichever is higher. Returns `None`
-    /// if this is a small budget, or if a small one would have been enough.
+    /// Returns how much of a default budget has been used, in percent of its steps or of its bytes, whichever is
+    /// higher.
+    ///
+    /// Returns `None` if the templates were cheap, that is, if they would have fit into a small budget. Also returns
+    /// `None` if this is itself a small budget.
     pub fn percent_used_beyond_small(&self) -> Option<u32> {
         let balance = self.0.lock();
         let used_steps = STEPS_MAX.saturating_sub(balance.steps);
@@ -65,8 +73,11 @@ impl Budget {
         u32::try_from(percent_of_steps.max(percent_of_bytes)).ok()
     }
 
-    /// Refills the budget in proportion to the size of one row of a list, so that `--format` works for a list of any
-    /// length. The budget grows beyond its full size only for a row that needs more bytes than that by itself.
+    /// Tops up the budget before `--format` expands a template for one row of a list, so that a list of any length can
+    /// be formatted.
+    ///
+    /// The amount is proportional to the row's size. The budget does not grow beyond its initial size, unless this
+    /// single row needs more bytes than that.
     pub fn add_for_row(&self, row: &Value) {
         let row_size = value_size(row);
         let added_bytes = row_size * BYTES_PER_ROW_BYTE;
@@ -77,8 +88,8 @@ impl Budget {
         balance.bytes = (balance.bytes + added_bytes).min(bytes_limit);
     }
 
-    /// Fails if the budget could not pay for `count` times `bytes_each` bytes, but charges nothing. A function calls
-    /// this before it computes a result that may be huge.
+    /// Fails if fewer than `count` times `bytes_each` bytes are left in the budget, but takes nothing from it. A
+    /// template function calls this before it allocates a result that may be huge.
     pub fn check_can_afford(&self, count: usize, bytes_each: usize) -> Result<(), TemplateError> {
         let balance = self.0.lock();
         if count.saturating_mul(bytes_each) > balance.bytes {
@@ -118,7 +129,7 @@ impl Balance {
     }
 }
 
-/// The bytes that a value costs, including all values inside it.
+/// Returns how many bytes are charged to the budget for a value, including all values inside it.
 pub(super) fn value_size(value: &Value) -> usize {
     let content = match value {
         Value::String(text) => text.len(),

@@ -28,15 +28,17 @@ pub const SOURCE_BYTES_MAX: usize = 1024 * 1024;
 /// The internal name of the top-level template, as opposed to those that it declares with `define` or `block`.
 const MAIN_TEMPLATE: &str = "\0";
 
-/// A parsed template that charges all its work to a budget.
+/// A parsed Go template with a limit on its work. Running it uses up a `Budget`, and fails once that is exhausted.
 pub struct LimitedTemplate {
     template: Template,
     budget: Budget,
 }
 
 impl LimitedTemplate {
-    /// Parses a template. `functions` is an empty template that holds the caller's functions and options. A function
-    /// whose result can be many times as large as its arguments must first check that the budget can pay for it.
+    /// Parses a template. `functions` is an otherwise empty template that holds the caller's functions and options.
+    ///
+    /// Function results are charged to `budget` only after they have been computed. So a function whose result can be
+    /// much larger than its arguments must call `Budget::check_can_afford` first.
     pub fn parse(functions: Template, source: &[u8], budget: &Budget) -> Result<Self, TemplateError> {
         budget.charge_bytes(source.len())?;
         let source = binary::encode(source);
@@ -66,7 +68,8 @@ impl LimitedTemplate {
     }
 }
 
-/// Charges everything that a template writes to a budget.
+/// A writer that passes a template's output on, and subtracts its size from the budget. It fails once the budget is
+/// used up.
 struct ChargingWriter<'a> {
     output: &'a mut dyn fmt::Write,
     budget: &'a Budget,
@@ -76,7 +79,8 @@ struct ChargingWriter<'a> {
 
 impl fmt::Write for ChargingWriter<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        // Each write has a minimum price, because a list is written in many short pieces, which each take time.
+        // Charge a minimum for each write. A list is printed in many tiny writes, which take more time than their
+        // length suggests.
         if let Err(error) = self.budget.charge_bytes(text.len().max(VALUE_BYTES)) {
             self.budget_error = Some(error);
             return Err(fmt::Error);

@@ -1,4 +1,7 @@
-//! Makes a parsed template charge its work to a budget. gotmpl has no hook for that, so calls are added to the tree.
+//! Rewrites a parsed template so that it counts its own work against a `Budget` while it runs.
+//!
+//! The template engine, gotmpl, has no hook for that, so calls of counting functions are inserted into the syntax tree.
+//! To "charge" something here means to subtract it from the budget.
 //!
 //! Each list of nodes begins with a call that charges the steps of those nodes. Each argument and each result of a
 //! function passes through a call that charges its bytes. The names of the added functions begin with `#`, so no
@@ -10,20 +13,22 @@ use gotmpl::{Template, TemplateError, Value};
 use super::binary::is_binary;
 use super::budget::{Budget, value_size};
 
-/// The template function that charges a number of steps.
+/// The name of the inserted function that subtracts a number of steps from the budget.
 const CHARGE_STEPS: &str = "#steps";
-/// The template function that charges the size of any value, and returns the value.
+/// The name of the inserted function that subtracts the size of a value from the budget, and returns the value.
 const CHARGE_BYTES: &str = "#bytes";
-/// The template function that charges the size of any value, and returns the value unless it is a binary string.
+/// The name of the inserted function that works like `CHARGE_BYTES`, but fails if the value is a binary string.
 const CHARGE_TEXT: &str = "#text";
-/// The template function that works like [`CHARGE_TEXT`] for a string, and returns any other value without a charge.
+/// The name of the inserted function that works like [`CHARGE_TEXT`] for a string. Any other value is passed through
+/// and costs nothing.
 const CHARGE_IF_TEXT: &str = "#if text";
 
-/// The steps that it costs to enter a list of nodes, or to call a function.
+/// How many steps are charged for entering a list of nodes, such as the body of a loop, and for calling a function.
 const CALL_STEPS: usize = 4;
-/// Looking up a name costs one step, and one more each time its length reaches a multiple of this many bytes.
+/// Looking up a name costs one step, plus one step for each time that this many bytes fit into the name.
 const NAME_BYTES_PER_STEP: usize = 64;
-/// The functions that return a correct result for a binary value, although its bytes are escaped.
+/// The template functions that may be given a binary value. Inside a template, the bytes of such a value are escaped
+/// (see `binary`), which would make other functions, such as `len`, return wrong results.
 const BINARY_SAFE_FUNCTIONS: [&str; 10] =
     ["base64Encode", "eq", "ne", "print", "println", "printf", "shell", "trimSpace", "replaceAll", "indent"];
 
@@ -38,7 +43,8 @@ pub(super) fn register_charge_functions(mut template: Template, budget: &Budget)
     template
 }
 
-/// Charges the number of steps in the first argument. Anything but a valid number uses up the whole budget.
+/// Implements the inserted function `#steps`: subtracts its argument from the budget's steps. If the argument is not a
+/// valid number, the whole budget is used up.
 fn charge_steps(budget: &Budget, args: &[Value]) -> Result<Value, TemplateError> {
     let steps = match args.first().and_then(Value::as_int) {
         Some(steps) => usize::try_from(steps).unwrap_or(usize::MAX),
@@ -48,8 +54,9 @@ fn charge_steps(budget: &Budget, args: &[Value]) -> Result<Value, TemplateError>
     Ok(Value::Nil)
 }
 
-/// Charges the size of the first argument, and returns that argument. `function` is [`CHARGE_BYTES`], [`CHARGE_TEXT`]
-/// or [`CHARGE_IF_TEXT`], and determines which values are free and which are refused.
+/// Implements the inserted functions that subtract the size of their argument from the budget, and return the argument.
+///
+/// `function` says which of them was called: [`CHARGE_BYTES`], [`CHARGE_TEXT`] or [`CHARGE_IF_TEXT`].
 fn charge_value(budget: &Budget, function: &str, args: &[Value]) -> Result<Value, TemplateError> {
     let value = args.first().cloned().unwrap_or(Value::Nil);
     let is_free = function == CHARGE_IF_TEXT && value.as_str().is_none();
@@ -70,8 +77,9 @@ pub(super) fn not_text_error() -> TemplateError {
     )
 }
 
-/// Rewrites a list of nodes, and all lists inside it, so that executing it charges its steps and bytes. The steps are
-/// also charged once right now, which limits the size of the tree.
+/// Rewrites a list of template nodes, and all lists inside it, so that each execution counts against the budget.
+///
+/// The steps of the nodes are also subtracted once right now, so that a huge template is refused even before it runs.
 pub(super) fn add_charges(list: &mut ListNode, budget: &Budget) -> Result<(), TemplateError> {
     let mut list_steps = CALL_STEPS;
     for node in &mut list.nodes {
@@ -83,8 +91,10 @@ pub(super) fn add_charges(list: &mut ListNode, budget: &Budget) -> Result<(), Te
     Ok(())
 }
 
-/// Adds charges to the contents of a node, and returns the steps of its pipeline. The steps of nested lists are not
-/// included, because each list charges its own whenever it is executed.
+/// Inserts the counting calls into one node, and returns how many steps it costs to evaluate the node's pipeline.
+///
+/// Nested lists, such as the body of a `range`, are not included in that number. Each list counts its own steps every
+/// time it is executed.
 fn meter_node(node: &mut Node, budget: &Budget) -> Result<usize, TemplateError> {
     match node {
         Node::Action(action) => Ok(meter_pipe(&mut action.pipe)),
@@ -114,7 +124,7 @@ fn meter_node(node: &mut Node, budget: &Budget) -> Result<usize, TemplateError> 
 fn charge_steps_action(steps: usize, pos: Pos) -> Node {
     let argument = Expr::Number(pos, Number::Int(i64::try_from(steps).unwrap_or(i64::MAX)));
     let mut pipe = pipe_of(function_call(CHARGE_STEPS, pos, [argument]));
-    // The result is assigned to an unused variable, because the action would otherwise print it.
+    // A template action prints its result, unless it is an assignment. So assign the result to an unused variable.
     pipe.decl.push(SmolStr::new_static(CHARGE_STEPS));
     Node::Action(ActionNode { pos, pipe })
 }
@@ -133,7 +143,8 @@ fn meter_pipe(pipe: &mut PipeNode) -> usize {
         let pos = command.pos;
         charge_arguments(&mut command, &function);
         if !pipe.commands.is_empty() {
-            // The result of the previous command becomes the function's last argument.
+            // In `a | f`, the result of `a` becomes the last argument of `f`. Insert a call between the two that
+            // charges for that argument too.
             let piped_position = command.args.len() - 1;
             pipe.commands.push(function_call(charge_function_for(&function, piped_position), pos, []));
         }
@@ -157,7 +168,8 @@ fn charge_arguments(command: &mut CommandNode, function: &str) {
     }
 }
 
-/// Adds charges to the pipelines inside an expression, and returns the steps of the expression.
+/// Inserts the counting calls into the pipelines inside an expression, and returns how many steps it costs to evaluate
+/// the expression.
 fn meter_expression(expression: &mut Expr) -> usize {
     match expression {
         Expr::Pipe(_, pipe) => 1 + meter_pipe(pipe),
@@ -191,10 +203,10 @@ fn metered_function(command: &CommandNode) -> Option<SmolStr> {
     if is_free { None } else { Some(name.clone()) }
 }
 
-/// Chooses the template function that charges the argument at `position` in a call of `function`.
+/// Returns the name of the counting function to wrap around the argument at `position` in a call of `function`.
 fn charge_function_for(function: &str, position: usize) -> &'static str {
     if position == 0 && matches!(function, "len" | "index") {
-        // These functions do not read a whole list or map, so its size does not matter.
+        // `len` and `index` do not read a whole list or map, so their first argument is charged only if it is a string.
         CHARGE_IF_TEXT
     } else if BINARY_SAFE_FUNCTIONS.contains(&function) {
         CHARGE_BYTES

@@ -10,7 +10,8 @@ const DEPTH_MAX: usize = 200;
 
 /// Fails if blocks are nested more than [`DEPTH_MAX`] levels deep. Each `else if` and `else with` counts as a level.
 pub(super) fn check_depth(source: &str) -> Result<(), TemplateError> {
-    // The depth outside of each open block is remembered, because one `end` closes a block with all its `else if`.
+    // Remember the depth before each open block, so that `end` can return to it. Subtracting 1 would not do, because a
+    // single `end` closes an `if` together with all its `else if` levels.
     let mut outer_depths = Vec::new();
     let mut depth = 0;
     let mut unread = source;
@@ -38,7 +39,8 @@ pub(super) fn check_depth(source: &str) -> Result<(), TemplateError> {
             let message = format!("it is nested more than {DEPTH_MAX} levels deep; each `else if` counts as a level");
             return Err(TemplateError::Parse { name: None, line, col: 1, message });
         }
-        // The check may stop at an action that is never closed, because gotmpl refuses that before it parses anything.
+        // If the action is never closed, there is nothing more to check: gotmpl refuses such a template before it
+        // starts to parse, and so before it recurses.
         unread = skip_action(action).unwrap_or_default();
     }
     Ok(())
@@ -99,7 +101,8 @@ fn skip_string(characters: &mut Chars<'_>) -> Option<()> {
 
 /// Advances past the closing quote of a character constant such as `'a'`. Returns `None` if there is none.
 fn skip_character_constant(characters: &mut Chars<'_>) -> Option<()> {
-    // The first character, or the one after a backslash, is skipped unseen, because it can be a quote itself.
+    // Skip the first character without looking at it, or the escaped one after a backslash. It may be a quote that does
+    // not end the constant, as in `'\''`.
     if characters.next()? == '\\' {
         characters.next();
     }

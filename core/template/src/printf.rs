@@ -31,8 +31,10 @@ pub(super) fn register_limited_printf(template: Template, budget: &Budget) -> Te
     })
 }
 
-/// Charges the steps and the padding of a call of `printf`. Fails if the budget could not pay for the largest possible
-/// result, or if a binary value could be formatted wrongly.
+/// Charges the budget for the steps of a `printf` call and for the padding that its widths can add.
+///
+/// Fails if the largest possible result would not fit into the budget. Also fails if a value is binary and the format
+/// has a verb other than a plain `%s` or `%v`, which could garble that value.
 fn check_and_charge(format: &str, values: &[Value], budget: &Budget) -> Result<(), TemplateError> {
     let verb_count = format.matches('%').count();
     budget.charge_steps(CALL_STEPS * (1 + verb_count))?;
@@ -51,8 +53,9 @@ fn check_and_charge(format: &str, values: &[Value], budget: &Budget) -> Result<(
     }
 
     if format.contains('[') {
-        // With an index such as `%[1]s`, every verb can repeat the largest value. Every verb can also make gotmpl
-        // search the whole format for a closing bracket.
+        // The format may use indexes, as in `%[1]s`. Every verb could then print the largest value again, so assume
+        // that it does. gotmpl may also scan the whole format for a closing bracket once per verb, so charge for that
+        // too.
         let largest_size = values.iter().map(value_size).max().unwrap_or(0);
         budget.charge_bytes(verb_count.saturating_mul(format.len()))?;
         budget.check_can_afford(verb_count, GROWTH_MAX * largest_size)

@@ -12,7 +12,8 @@ pub fn glob(pattern: &str, text: &str) -> bool {
         return unmatched.is_empty();
     };
 
-    // Each literal takes its leftmost match. That leaves the most text for the others, so no backtracking is needed.
+    // Find the parts between the stars in order, each at its leftmost position. That leaves as much text as possible
+    // for the later parts, so no backtracking is needed.
     for literal in literals {
         match unmatched.find(literal) {
             Some(start) => unmatched = &unmatched[start + literal.len()..],

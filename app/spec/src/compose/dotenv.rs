@@ -23,7 +23,8 @@ pub const NO_VALUE_WARNING: &str = "this line has no =, and your environment has
 /// How a dollar sign is treated in a value that is not in single quotes.
 #[derive(Clone, Copy)]
 pub enum DollarMode<'a> {
-    /// A dollar sign is an error, because the user has not said which of the other two modes they mean.
+    /// A dollar sign is an error. This is for when the user has not said whether dollar signs should be kept or
+    /// expanded.
     Refuse,
     /// A dollar sign is an ordinary character.
     Literal,
@@ -112,7 +113,8 @@ fn normalize_text(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
         Some(text) => text.expose(),
         None => bytes,
     };
-    // Old programs end lines with CR alone. If the file also has LF between its lines, a lone CR is part of a value.
+    // Some old programs end lines with a lone CR. Treat CR as a line ending only if the file has no LF between its
+    // lines. Otherwise a lone CR is part of a value.
     let lines_end_with_cr = !bytes.trim_ascii_end().contains(&b'\n');
 
     let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
@@ -135,8 +137,10 @@ struct Assignment<'t> {
 }
 
 impl Assignment<'_> {
-    /// Returns the value if it is unquoted, and only a pair of quotes if it is quoted. The check for wrapped base64
-    /// uses this, because text inside quotes cannot have been cut off by a line break.
+    /// Returns the value as `WrappedBase64Detector` should see it: an unquoted value as it is, and a quoted value as
+    /// just `""`.
+    ///
+    /// A quoted value has a clear end, so it must not look like base64 that continues on the next line.
     fn text_outside_quotes(&self) -> Option<&str> {
         let value = self.value.as_ref()?;
         if value.quoting == Quoting::None { Some(value.text.as_str()) } else { Some("\"\"") }
@@ -430,8 +434,8 @@ fn lines_until_closing_quote(value: &str, later_lines: &[&[u8]]) -> Option<usize
     }
 
     let index = later_lines.iter().position(|line| line.contains(&quote))?;
-    // The line closes the value only if its first quote is also its last character. Otherwise that quote belongs to
-    // another variable, as in `B="x"`.
+    // The later line closes the value only if its first quote is also its last character. Otherwise the quote probably
+    // belongs to another variable, as in `B="x"`.
     let line = later_lines[index].trim_ascii_end();
     let closes_value = line.iter().position(|byte| *byte == quote) == Some(line.len() - 1);
     if closes_value { Some(index + 1) } else { None }

@@ -8,19 +8,21 @@ use super::yaml_tree::SourceLocation;
 
 /// The widths at which the programs `openssl` and `base64` wrap their output.
 const WRAP_WIDTHS: [usize; 2] = [64, 76];
-/// A shorter text is too likely to be an ordinary word, so it is not treated as base64.
+/// The minimum length of a text that is taken for base64. Anything shorter is too likely to be an ordinary word.
 const BASE64_LENGTH_MIN: usize = 16;
 
-/// What a line ends with, as far as that matters for detecting wrapped base64.
+/// Whether a line of a `.env` file ends with base64. That decides whether the next line could be the rest of a value
+/// that was wrapped.
 #[derive(Clone, Copy, Default, PartialEq)]
 enum LineEnd {
     #[default]
     Other,
-    /// Base64 that does not fill a wrapped line.
+    /// The line ends with base64, but not with the 64 or 76 characters after which base64 is usually wrapped.
     Base64,
-    /// Base64 that exactly fills a wrapped line, so the value may continue in the next line.
+    /// The line ends with exactly 64 or 76 characters of base64, so the value may continue on the next line.
     FullBase64Line,
-    /// A full line of base64 that itself continues a value. An error has already been reported for that value.
+    /// Like `FullBase64Line`, but this line is itself the continuation of a wrapped value. An error has already been
+    /// reported for that value.
     ReportedContinuation,
 }
 
@@ -56,7 +58,8 @@ impl WrappedBase64Detector {
             return false;
         }
         match value {
-            // `NAME` or `NAME=` could also be an ordinary variable that follows a key, so more evidence is required.
+            // The line is just `NAME` or `NAME=`, which could also be an ordinary variable without a value. Take it for
+            // base64 only if the previous line was full, its length fits base64, and it does not look like a name.
             None | Some("") => {
                 let follows_full_line =
                     matches!(self.previous_line, LineEnd::FullBase64Line | LineEnd::ReportedContinuation);
@@ -72,12 +75,13 @@ impl WrappedBase64Detector {
     }
 }
 
-/// Classifies a line by its last part: the value, or the name if it has no value.
+/// Determines whether a line ends with base64 that could continue on the next line. `last_part` is the line's value, or
+/// the whole line if it has no `=`.
 fn classify_line_end(last_part: &str, is_continuation: bool) -> LineEnd {
     if last_part.len() < BASE64_LENGTH_MIN || !is_base64(last_part) {
         return LineEnd::Other;
     }
-    // A 256-bit key in hex also has 64 characters, but it is a complete value.
+    // A 256-bit key in hex also has 64 characters and looks like base64. But it is a complete value, not a wrapped one.
     let is_hex = last_part.bytes().all(|byte| byte.is_ascii_hexdigit());
     let fills_line = WRAP_WIDTHS.contains(&last_part.len()) && !is_hex;
     if !fills_line {

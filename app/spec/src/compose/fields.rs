@@ -34,7 +34,7 @@ impl<T> Located<T> {
     }
 }
 
-/// Keys that wardroom ignores or refuses for the same reason.
+/// A group of compose file keys that wardroom ignores or refuses, together with the reason that the user is given.
 #[derive(Clone, Copy)]
 pub struct KeyReason {
     /// One or more keys, separated by spaces.
@@ -45,7 +45,7 @@ pub struct KeyReason {
 
 pub type KeyReasons<'t> = &'t [KeyReason];
 
-/// Splits rows that list several keys, so that each returned row has exactly one key.
+/// Splits each `KeyReason` that lists several keys into one `KeyReason` per key, all with the same reason.
 pub fn one_key_per_row(rows: KeyReasons<'_>) -> impl Iterator<Item = KeyReason> {
     rows.iter().flat_map(|&row| row.keys.split(' ').map(move |key| KeyReason { keys: key, ..row }))
 }
@@ -80,13 +80,14 @@ impl<'a, 'p> Fields<'a, 'p> {
         format!("{}{separator}{key}", self.subject)
     }
 
-    /// Marks a key as valid, and returns its value. Returns `None` if the key is missing or its value is null.
+    /// Returns the value of a key, and records that the key is known, so that `refuse_remaining` does not report it.
+    /// Returns `None` if the key is missing or its value is null.
     pub fn take(&mut self, key: &'static str) -> Option<&'a Node> {
         let node = &self.take_entry(key)?.node;
         if node.is_null() { None } else { Some(node) }
     }
 
-    /// Marks a key as valid, and returns its entry even if its value is null.
+    /// Like `take`, but returns the whole entry, even if its value is null.
     pub fn take_entry(&mut self, key: &'static str) -> Option<&'a Entry> {
         self.taken_keys.insert(key);
         self.entries.iter().find(|entry| entry.key == key)
@@ -111,7 +112,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.take_with(key, read_located_text).flatten()
     }
 
-    /// Takes a boolean. A missing or invalid value counts as false.
+    /// Reads the value of a key as a boolean. A missing or invalid value counts as false.
     pub fn take_bool(&mut self, key: &'static str) -> bool {
         self.take_with(key, read_bool).unwrap_or(false)
     }
@@ -124,7 +125,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.take_with(key, read_list).unwrap_or_default()
     }
 
-    /// Takes a value that must be one of the names in `options`, and returns the number that belongs to that name.
+    /// Reads the value of a key, which must be one of the names in `options`, and returns the number for that name.
+    /// Returns `None` if the key is missing, or after reporting an invalid value.
     pub fn take_choice(&mut self, key: &'static str, options: LabelTable) -> Option<i32> {
         let node = self.take(key)?;
         read_choice(node, &self.key_subject(key), options, self.problems)
@@ -142,8 +144,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         Some(Fields::new(node, self.key_subject(key), self.problems))
     }
 
-    /// Accepts these keys without applying them, as `docker stack` does. Warns about each one that has a value, unless
-    /// its reason is empty.
+    /// Accepts the `ignored` keys without applying them, as `docker stack` does. If one of them is set in the file,
+    /// this warns that it has no effect, unless its `reason` is empty.
     pub fn ignore(&mut self, ignored: KeyReasons<'_>) {
         for KeyReason { keys: key, reason } in one_key_per_row(ignored) {
             let Some(entry) = self.take_entry(key) else { continue };
@@ -154,8 +156,9 @@ impl<'a, 'p> Fields<'a, 'p> {
         }
     }
 
-    /// Reports an error for every key that was not taken, except for the extensions of other programs. `unsupported`
-    /// lists valid Compose keys that wardroom refuses, with advice on what to do instead.
+    /// Reports an error for every key in the map that the caller has not asked for, except other programs' `x-` keys.
+    ///
+    /// `unsupported` lists keys that are valid in Compose but not in wardroom. Their errors say what to do instead.
     pub fn refuse_remaining(self, unsupported: KeyReasons<'_>) {
         for entry in self.entries {
             let key = entry.key.as_str();

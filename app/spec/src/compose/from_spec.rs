@@ -51,7 +51,8 @@ fn is_config(grant: &v1::Grant) -> bool {
     grant.secret_name.starts_with(CONFIG_PREFIX)
 }
 
-/// Builds the top-level `networks:`. A network is external unless the service has the settings to create it.
+/// Builds the top-level `networks:` section. If the service's spec contains the definition of a network, that
+/// definition is written. Any other network is declared as `external`.
 fn network_declarations(run: &v1::RunSpec, options: &v1::ContainerOptions) -> Node {
     let mut declarations = MapBuilder::default();
     for name in &run.networks {
@@ -145,7 +146,8 @@ fn service_networks_node(run: &v1::RunSpec, options: &v1::ContainerOptions) -> N
 /// Builds `x-wardroom.reload`, which says how programs on the host are told that their files have changed.
 fn reload_node(reload: &v1::Reload) -> Node {
     let mut map = MapBuilder::default();
-    // The API stores `restart_unit` as a command, so it must be recognized before other commands.
+    // A spec stores `restart_unit` as an ordinary command that restarts the systemd unit. Check for that first, so that
+    // it is written back as `restart_unit` and not as `command`.
     if let Some(unit) = reload.restarted_unit() {
         map.set_unless_empty("restart_unit", text_node(unit));
         return map.into_node();

@@ -15,6 +15,7 @@ impl InsertionBudget {
     pub const EXCEEDED_MESSAGE: &str =
         "variables and env_file insert more than 16 MiB in total; use long values less often";
 
+    /// Counts this many more bytes as inserted.
     pub fn charge(&self, bytes: usize) {
         self.used_bytes.set(self.used_bytes.get().saturating_add(bytes));
     }
@@ -23,8 +24,10 @@ impl InsertionBudget {
         self.used_bytes.get() > BYTES_MAX
     }
 
-    /// Looks up a variable, and charges the length of its value to the budget. Once the budget is exceeded, every
-    /// variable is returned as empty, so the caller must check [`Self::is_exceeded`] and refuse the file.
+    /// Looks up a variable, and counts the length of its value as inserted bytes.
+    ///
+    /// Once the limit is exceeded, every variable is returned as empty. So the caller must check [`Self::is_exceeded`]
+    /// and refuse the file.
     pub fn lookup_and_charge(&self, name: &str, lookup: &dyn Fn(&str) -> Option<String>) -> Option<String> {
         if self.is_exceeded() {
             return Some(String::new());

@@ -64,7 +64,8 @@ fn interpolate_scalar(
     budget: &InsertionBudget,
     problems: &mut Problems,
 ) -> Scalar {
-    // If the budget is already exceeded, an earlier value has reported that, and the error should not be repeated.
+    // If the limit on inserted text is already exceeded, the error was reported for an earlier value. Do not repeat it
+    // for this one.
     if !scalar.text.contains('$') || budget.is_exceeded() {
         return scalar;
     }
@@ -90,7 +91,8 @@ fn interpolate_scalar(
         }
     };
 
-    // The value of a variable must be used exactly as it is, so the scalar is marked as quoted where that matters.
+    // A variable's value must be used exactly as it is. If it would be changed by being read as unquoted YAML, as
+    // `null` or `1.10` would, mark the scalar as quoted.
     let plain = scalar.plain && !changes_without_quotes(&text);
     Scalar { text, plain }
 }
@@ -154,7 +156,8 @@ impl<'t> Expander<'t, '_> {
     fn expand_text(&mut self, depth: usize) -> Result<String, InterpolationError> {
         let is_operand = depth > 0;
         let mut expanded = String::new();
-        // An operand may contain pairs of braces, for example in JSON. Those do not end it.
+        // The operand, such as the default in `${NAME:-default}`, may contain pairs of braces, for example in JSON.
+        // Count them, so that their `}` is not taken for the end of the operand.
         let mut open_braces = 0_usize;
         loop {
             let ordinary_length = self.remaining.find(['$', '{', '}']).unwrap_or(self.remaining.len());
@@ -253,8 +256,10 @@ impl<'t> Expander<'t, '_> {
         Ok(operand)
     }
 
-    /// Skips an operand that is not needed, and its closing brace. The syntax of the operand is still checked, but
-    /// every variable in it is treated as set, so that it causes no warning or error.
+    /// Skips an operand that is not needed, such as the default of a variable that is set, and its closing brace.
+    ///
+    /// The operand's syntax is still checked. But every variable in it is given a dummy value, so that an unset one
+    /// causes no warning or error.
     fn skip_operand(&mut self, depth: usize) -> Result<(), InterpolationError> {
         let mut discarded_problems = Problems::default();
         let mut expander = Expander {
@@ -291,9 +296,10 @@ impl<'t> Expander<'t, '_> {
     }
 }
 
-/// Returns the operand at the start of `text` if it should be used without expansion. That is the case if a dollar sign
-/// in it cannot start a variable, as in the password hash `$2y$05$...`. Files for `docker stack` rely on this, because
-/// it never expands defaults.
+/// Returns the operand at the start of `text` if it should be used literally, without expanding variables in it.
+///
+/// That is the case if it has a dollar sign that cannot start a variable, as in `${HASH:-$2y$05$abc}`. Files written
+/// for `docker stack` rely on this, because that command does not expand variables in defaults.
 fn literal_operand(text: &str) -> Option<&str> {
     let operand = &text[..find_closing_brace(text)?];
     for after_dollar in operand.split('$').skip(1) {
@@ -305,7 +311,7 @@ fn literal_operand(text: &str) -> Option<&str> {
     None
 }
 
-/// Returns the index of the first `}` that does not close a `{` of the same text.
+/// Returns the index of the `}` that ends the current `${...}`, skipping any balanced pairs of braces before it.
 fn find_closing_brace(text: &str) -> Option<usize> {
     let mut open_braces = 0_usize;
     for (index, character) in text.char_indices() {

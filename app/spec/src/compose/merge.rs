@@ -14,11 +14,13 @@ enum Rule {
     Default,
     /// Only the later value is kept.
     Replace,
-    /// The values are merged by key. Each may be a map or a list of `KEY=value`.
+    /// Both values are sets of key-value pairs, which are merged by key. Each file may write its pairs as a map or as a
+    /// list of `KEY=value`.
     KeyValuePairs,
-    /// The values are merged by name. Each may be a map or a list of names.
+    /// Both values are sets of names, such as a service's networks, which are merged by name. Each file may write them
+    /// as a map or as a list.
     Names,
-    /// The values are appended. Each may be a list or a single text.
+    /// The later list is appended to the earlier one. A single text counts as a list with one element.
     TextOrList,
     /// Lists are appended, but a later element replaces an earlier one if this function returns the same key for both.
     UniqueBy(fn(&Node) -> Option<String>),
@@ -72,8 +74,8 @@ fn merge_nodes(earlier: Node, later: Node, path: &[&str], problems: &mut Problem
         Rule::UniqueBy(_) | Rule::Default => (earlier, later),
     };
 
-    // A later key without a value keeps the earlier value. Environment variables are the exception, because for them a
-    // missing value means that the value is taken from the user's environment.
+    // If the later file has the key without a value, the earlier value stays. Environment variables are the exception:
+    // there, a key without a value means that the value should come from the user's environment.
     let is_environment_variable = matches!(path, ["services", _, "environment", _]);
     if later.is_null() && !is_environment_variable {
         return earlier;
@@ -166,7 +168,7 @@ fn content_key(node: &Node) -> String {
     format!("{:?} {}({})", node.directive, node.type_name(), parts.concat())
 }
 
-/// Finishes a merge: deletes the values that are tagged `!reset`, and clears the directives of all other values.
+/// Finishes a merge: deletes the values that are tagged `!reset`, and removes the `!override` tags from the others.
 fn remove_directives(node: Node) -> Node {
     let value = match node.value {
         Value::Map(entries) => {

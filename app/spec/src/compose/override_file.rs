@@ -1,4 +1,7 @@
-//! Writes an additional compose file that points changed secrets and configs to their new names in a Docker Swarm.
+//! Writes an extra compose file for deploying a stack to a Docker Swarm.
+//!
+//! Docker's secrets and configs are immutable, so a changed one has to be created under a new name, such as `db_v2`.
+//! The extra file overrides the stack's declarations with those names.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,14 +12,16 @@ use super::yaml_tree::{Entry, Node, Value};
 /// The name and the labels that one version of a secret or config has in a Docker Swarm.
 pub struct Version {
     pub name: String,
-    /// The labels for creating the version. `None` means that it already exists, and must be used as it is, whatever
-    /// value the compose file specifies.
+    /// The labels with which Docker should create the version. `None` if the version already exists in the Swarm. It is
+    /// then used as it is, whatever value the compose file specifies.
     pub labels: Option<BTreeMap<String, String>>,
 }
 
-/// Returns the text of a compose file that overrides the declarations in `root` so that they use the given `versions`,
-/// or `None` if there is nothing to override. Each key of `versions` is a section (`secrets` or `configs`) and a key in
-/// that section. `directory` is the directory of the first compose file.
+/// Returns the text of a compose file that makes the secrets and configs in `root` use the given `versions`, or `None`
+/// if there is nothing to override.
+///
+/// The keys of `versions` are pairs such as `("secrets", "db")`: a top-level section, and an entry in it. `directory`
+/// is the directory of the first compose file.
 pub fn write_override_file(
     root: &Node,
     directory: &Path,

@@ -69,8 +69,10 @@ fn location_after(file: &Arc<str>, prefix: &str) -> SourceLocation {
     }
 }
 
-/// Finds a character that only looks like a space or a quote, and returns its description. It checks only where such a
-/// character would change the meaning of YAML: at the start of the text, and after a colon or a dash.
+/// Looks for a Unicode character that resembles a space or a quote, such as a no-break space, and describes it.
+///
+/// Only the places where YAML could expect a real space or quote are checked: the start of the text, and after a colon
+/// or a dash.
 fn find_lookalike_separator(text: &str) -> Option<&'static str> {
     let mut expects_separator = true;
     for character in text.chars().filter(|character| *character != ' ') {
@@ -143,7 +145,8 @@ impl<'t> TreeBuilder<'t, '_> {
             return self.stop(&location, "the indentation contains a tab; YAML only allows spaces");
         }
 
-        // The parser may notice a missing space after a key only in the next line, so check the last two lines.
+        // If the space after `key:` is really a lookalike character, the parser may fail only on the next line. So
+        // check both the line of the error and the non-blank line before it.
         let lines_so_far: Vec<&str> = self.text.lines().take(location.line).collect();
         let non_blank_lines = lines_so_far.iter().enumerate().filter(|(_, line)| !line.trim().is_empty());
         for (index, line) in non_blank_lines.rev().take(2) {
@@ -234,14 +237,16 @@ impl<'t> TreeBuilder<'t, '_> {
         Node::new(location, Value::Scalar(Scalar { text, plain })).with_directive(effect.directive)
     }
 
-    /// Returns a copy of the node that an alias refers to, and adds the contents of the copy to the totals.
+    /// Returns a copy of the node that a YAML alias (`*name`) refers to, and counts the copy towards the file's size
+    /// limits.
     fn resolve_alias(&mut self, anchor: usize, location: &SourceLocation) -> Result<(Node, Size), Stopped> {
-        // The parser refuses undefined anchors. If one is missing here, its node is still being read.
+        // The parser itself refuses undefined anchors. So if the anchor is missing here, its node is still being read,
+        // which means that the alias is inside the value that it refers to.
         let Some((node, size)) = self.anchors.get(&anchor).cloned() else {
             let message = "this alias refers to a value that contains it; replace the alias with the value";
             return Err(self.stop(location, message));
         };
-        // The top node of the copy is left out, because `read_node` counts it.
+        // Count the copy without its root node, because `read_node` counts that one afterwards.
         self.total_nodes += size.nodes - 1;
         self.total_bytes += size.bytes - NODE_OVERHEAD_BYTES;
         Ok((node, size))

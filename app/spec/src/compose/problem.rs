@@ -27,7 +27,8 @@ impl Problem {
 /// The errors and warnings that have been found so far.
 #[derive(Debug, Default)]
 pub struct Problems {
-    /// This is a set because an anchored value is read once for each of its aliases, and would repeat its errors.
+    /// The errors. They are kept in a set to drop duplicates: a value with a YAML anchor is read once for each of its
+    /// aliases, and would report the same error each time.
     errors: BTreeSet<Problem>,
     /// Maps each message from [`Self::warn`] to the first location that has caused it.
     unique_warnings: BTreeMap<String, SourceLocation>,
@@ -49,8 +50,8 @@ impl Problems {
         }
     }
 
-    /// Adds a warning that is reported for every location that causes it. Use this if only the location tells the user
-    /// which value the message is about.
+    /// Adds a warning that, unlike with `warn`, is repeated for every location that causes it. Use this if the message
+    /// does not name the value, so that the user needs the location to find it.
     pub fn warn_at_every_location(&mut self, location: &SourceLocation, message: impl Into<String>) {
         self.repeated_warnings.insert(Problem { location: location.clone(), message: message.into() });
     }

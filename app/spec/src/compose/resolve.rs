@@ -76,7 +76,8 @@ fn resolve_declared_network(
     // Docker's client uses this label to find the networks of a stack.
     add_stack_label(&mut network.labels, stack);
 
-    // The services of a stack address each other by their keys, without the stack's prefix, so the key is an alias.
+    // The services of a stack reach each other by their short names, such as `db` rather than `shop_db`. So add the
+    // service's key in the compose file as a network alias.
     let mut aliases = reference.settings.aliases;
     if !stack.is_empty() {
         aliases.insert(0, service_key.to_owned());
@@ -143,8 +144,10 @@ fn apply_volume_declaration(mount: &mut v1::Mount, volume: &Declaration<v1::Moun
     mount.source = name_in_cluster(&mount.source, volume.name.as_ref(), volume.is_external, stack);
 }
 
-/// Warns if a service mounts the socket of the local container engine. Such a service usually expects to see a Swarm
-/// through it, but only a manager's socket shows the cluster's services.
+/// Warns if a service mounts the socket of the node's own Docker Engine.
+///
+/// Such a service, a reverse proxy for example, usually expects to find a Swarm's services through that socket. But the
+/// engine is not in a Swarm. Only the Docker API socket of a wardroom manager shows the cluster's services.
 fn warn_about_engine_socket(path: &str, service_key: &str, location: &SourceLocation, problems: &mut Problems) {
     if ENGINE_SOCKETS.contains(&path) {
         let warning = format!(

@@ -39,7 +39,8 @@ impl<O> KeyTable<O> {
         for (path, setting) in &self.settings {
             let Some(key) = path.strip_prefix(prefix) else { continue };
             if let Some((map_key, _)) = key.split_once('.') {
-                // The recursive call reads all settings of the nested map, so it is needed only for the first of them.
+                // The key is in a nested map, such as `deploy`. One recursive call reads all settings in that map, so
+                // make the call only for the first such key.
                 let is_first_visit = visited_maps.insert(map_key);
                 if is_first_visit && let Some(mut nested_fields) = fields.take_map(map_key) {
                     let nested_prefix = format!("{prefix}{map_key}.");
@@ -52,7 +53,8 @@ impl<O> KeyTable<O> {
         }
     }
 
-    /// Warns about the ignored keys in the map whose path is `prefix`, and refuses all other keys that were not taken.
+    /// Finishes reading the YAML map at the path `prefix`. Warns about the keys that wardroom ignores, and reports an
+    /// error for any other key that has not been read.
     pub fn check_remaining(&self, prefix: &str, mut fields: Fields<'_, '_>) {
         fields.ignore(&keys_directly_below(prefix, self.ignored));
         fields.refuse_remaining(&keys_directly_below(prefix, self.refused));
@@ -83,7 +85,8 @@ fn keys_directly_below(prefix: &str, rows: KeyReasons<'static>) -> Vec<KeyReason
 /// access to its field.
 pub fn read_setting<O>(form: &Form<O>, node: &Node, subject: &str, object: &mut O, problems: &mut Problems) {
     match (form, &node.value) {
-        // The `schema` module reads these itself, because they depend on the environment or on other parts of the file.
+        // Environment variables and lists such as mounts are read by the `schema` module instead, because they depend
+        // on the user's environment or on other parts of the file.
         (Form::Environment(_) | Form::Part(_), _) => {}
         (Form::Command(field), Value::List(_)) => *field(object) = read_arguments(node, subject, problems),
         (Form::HealthCommand(field), Value::List(_)) => *field(object) = read_health_test(node, subject, problems),

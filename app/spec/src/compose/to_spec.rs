@@ -41,8 +41,10 @@ pub enum EnvFileError {
     NoDirectory { path: String },
 }
 
-/// Returns the name that an object of the compose file has in the cluster. An explicit `name:` is used as it is.
-/// Otherwise the name is `STACK_KEY`, or only the key if the object is external or there is no stack.
+/// Returns the name that a secret, config, network or volume of the compose file has in the cluster.
+///
+/// An explicit `name:` is used as it is. Otherwise the stack's name is put before the key, so `db` in the stack `shop`
+/// becomes `shop_db`. There is no such prefix if the object is `external`, or if `stack` is empty.
 pub fn name_in_cluster(key: &str, explicit_name: Option<&String>, is_external: bool, stack: &str) -> String {
     match explicit_name {
         Some(name) => name.clone(),
@@ -116,7 +118,8 @@ fn convert_secrets(
             );
             problems.refuse(&declaration.location, message);
         }
-        // If the origin is missing, an error has already been reported for this declaration.
+        // The origin says where the value comes from. If it is missing, parsing has already reported an error for this
+        // declaration, so the declaration is skipped silently.
         let Some(origin) = declaration.origin.clone() else { continue };
 
         let mut labels = declaration.labels.clone();
@@ -255,7 +258,8 @@ fn resolve_environment(service: &Service, context: &DeployContext<'_>, problems:
                 format!("service {key}: {name} has no value in the file or in your environment; it stays unset");
             problems.warn(&variable.location, warning);
         } else {
-            // This name comes from an env file. It must not be shown, because it may be one line of a private key.
+            // This variable without a value comes from an env file. Its "name" may really be one line of a private key
+            // that spans several lines, so the warning does not show it.
             problems.warn_at_every_location(&variable.location, format!("service {key}: {}", dotenv::NO_VALUE_WARNING));
         }
     }
@@ -299,8 +303,10 @@ fn resolve_grants(service: &Service, compose: &Compose, stack: &str, problems: &
     grants
 }
 
-/// Warns about services that share a network but may not find each other by name. Names resolve only within one
-/// machine. The cluster therefore places such services together, unless their placement settings prevent that.
+/// Warns about services that share a network but may end up on different machines.
+///
+/// A container can look up another service by name only if both run on the same machine. The cluster therefore places
+/// such services together, but their own placement settings, such as constraints, can prevent that.
 fn warn_about_separated_services(services: &[Located<v1::ServiceSpec>], problems: &mut Problems) {
     for (network, members) in services_by_stack_network(services) {
         if members.len() < 2 {

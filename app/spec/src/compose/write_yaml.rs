@@ -1,4 +1,4 @@
-//! Builds the trees of files that wardroom writes, and formats a tree as YAML text.
+//! Writes YAML files: provides functions to build a tree of nodes in code, and to format such a tree as text.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -21,8 +21,8 @@ fn strip_sign(text: &str) -> &str {
     text.strip_prefix(['+', '-']).unwrap_or(text)
 }
 
-/// Parses a YAML integer in any base. Like Docker's parser, it requires the number to fit into an `i64` if it has a
-/// sign, and into a `u64` otherwise.
+/// Parses a binary, octal, decimal or hexadecimal YAML integer. Like Docker's parser, this returns `None` unless the
+/// number fits into an `i64` if it has a sign, or into a `u64` if it has none.
 fn parse_integer(text: &str) -> Option<i128> {
     let unsigned_text = strip_sign(text).to_ascii_lowercase();
     let (digits, radix) = split_radix_prefix(&unsigned_text);

@@ -26,7 +26,8 @@ impl fmt::Display for SourceLocation {
     }
 }
 
-/// How a value is merged with the value that earlier files have for the same key. A YAML tag selects it.
+/// What happens when several compose files set the same key. By default the values are merged, but a later file can
+/// choose otherwise with a YAML tag on its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Directive {
     #[default]

@@ -1,7 +1,8 @@
 //! Returns a service's spec to Docker's clients in the form in which it was sent.
 //!
-//! wardroom's own spec has no field for some settings of Docker's API, such as the names of ports, and normalizes
-//! others, such as constraints. Those parts are stored in a label, because changing a label restarts no task.
+//! Converting Docker's spec to wardroom's loses information: wardroom has no field for some settings, such as the names
+//! of ports, and it rewrites others, such as constraints. Whatever would be lost is saved as JSON in a label of the
+//! service, and put back when a client reads the spec. A label is used because changing one restarts no task.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +13,15 @@ use wardroom_engine::settings::POLICIES;
 use super::request::{is_unset, parse_spec};
 use crate::service_spec::{AS_SENT_LABEL, to_docker, to_docker_without_defaults};
 
-/// The managers' limit for the total size of a service's labels. If the parts exceed it, they are not stored.
+/// The managers' limit for the total size of a service's labels. If the label with the saved parts of the client's spec
+/// would exceed this limit, that label is left out.
 const LABELS_BYTES: usize = 64 * 1024;
 
-/// Parts of a spec in Docker's format, by their JSON path.
+/// Fragments of a service spec in Docker's JSON format. The key is the fragment's path, such as `/EndpointSpec/Ports`.
 type Parts = BTreeMap<String, Value>;
 
-/// Stores in a label of `spec` the parts of the client's JSON that were lost or changed in the conversion to `spec`.
+/// Saves whatever was lost or changed when the client's JSON, `sent`, was converted to `spec`. The lost parts go into a
+/// label of `spec`, so that they can be restored when a client reads the service.
 pub(super) fn store_differences(spec: &mut ServiceSpec, sent: &Value) {
     spec.labels.remove(AS_SENT_LABEL);
     let converted = to_docker_without_defaults(spec);
@@ -36,7 +39,8 @@ pub(super) fn store_differences(spec: &mut ServiceSpec, sent: &Value) {
 /// Returns the spec in Docker's format, as the client has sent it.
 pub(super) fn spec_as_sent(spec: &ServiceSpec) -> Value {
     let mut docker = with_stored_parts(spec);
-    // An earlier release may have stored an invalid address, which would make Docker's client reject the whole list.
+    // An earlier release of wardroom may have stored a DNS server that is not an IP address. Docker's client would fail
+    // to parse the whole response because of it, so such entries are dropped.
     if let Some(Value::Array(servers)) = docker.pointer_mut("/TaskTemplate/ContainerSpec/DNSConfig/Nameservers") {
         servers.retain(|server| server.as_str().is_some_and(wardroom_api::spec::mistakes::is_address));
     }
@@ -66,8 +70,11 @@ pub(super) fn spec_with_defaults(spec: &ServiceSpec) -> Value {
     docker
 }
 
-/// Converts the spec into Docker's format, and puts the parts from its label back in. A part is skipped if it would
-/// change the meaning of the spec, which happens if the service was changed after the part was stored.
+/// Converts the spec into Docker's format, and restores the parts of the client's JSON that `store_differences` has
+/// saved in a label.
+///
+/// A saved part is out of date if somebody has changed that setting since. Each part is therefore restored only if it
+/// does not change the meaning of the spec.
 fn with_stored_parts(spec: &ServiceSpec) -> Value {
     let converted = to_docker_without_defaults(spec);
     let Some(label) = spec.labels.get(AS_SENT_LABEL) else { return converted };
@@ -110,7 +117,8 @@ fn set_field(spec: &mut Value, path: &str, value: Value) {
 fn collect_differences(sent: &Value, converted: &Value, path: &str, parts: &mut Parts) {
     if let (Value::Object(sent_fields), Value::Object(converted_fields)) = (sent, converted) {
         for (name, sent_value) in sent_fields {
-            // Networks are always returned by id, as in Docker. A name with a slash cannot be part of a path.
+            // Two fields are not saved. `Networks` may hold names, but Docker always returns networks by id. And a key
+            // that contains a slash cannot be written in a slash-separated path.
             if name == "Networks" || name.contains('/') {
                 continue;
             }
@@ -122,6 +130,7 @@ fn collect_differences(sent: &Value, converted: &Value, path: &str, parts: &mut 
     }
 }
 
+/// Returns a copy of the JSON without the fields that are null, false, zero or empty, at any depth.
 fn without_unset_fields(value: &Value) -> Value {
     match value {
         Value::Object(fields) => fields

@@ -142,7 +142,8 @@ fn attachment_json(network_name: &str, endpoint: &Endpoint) -> Option<Value> {
     Some(json!({ "Network": network, "Addresses": addresses }))
 }
 
-/// Returns the containers of the tasks on this machine, by task id. Returns none if the engine does not respond.
+/// Returns the containers of the tasks on this machine, by task id. The map is empty if this machine has no Docker
+/// Engine, or if the engine fails or does not respond in time.
 pub(super) async fn by_task_id(engine: Option<&Engine>) -> BTreeMap<String, Container> {
     let Some(engine) = engine else { return BTreeMap::new() };
     let path = format!("/containers/json?{}", filters_query(&[("label", &[TASK_ID_LABEL])]));
@@ -164,8 +165,10 @@ impl From<EngineError> for ErrorResponse {
     }
 }
 
-/// Checks that the route is allowed, and that its container belongs to a task that the caller can access. Then forwards
-/// the request to the engine. Lists and logs are answered here instead.
+/// Handles a request below `/containers`, `/exec` or `/images`, mostly by forwarding it to this node's Docker Engine.
+///
+/// Only a few routes are allowed, and the container must belong to a task that the caller can access. The list of
+/// containers is filtered, and logs come from the cluster instead of the engine.
 pub(super) async fn handle(
     request: &ApiRequest,
     upgrade: Option<OnUpgrade>,
@@ -189,9 +192,10 @@ pub(super) async fn handle(
         (&Method::POST, ["containers", id, "exec"]) => {
             let task_id = require_task(id, client, engine).await?;
             let exec = WithRaw::<ExecRequest>::new(parse_body(request)?);
-            // Only the program is recorded, because its arguments may contain a password.
+            // The audit log gets only the name of the program, because the arguments may contain a password.
             let program = exec.cmd.first().cloned().unwrap_or_default();
-            // The parsed body is forwarded. The original could hide another command in a field `cmd` beside `Cmd`.
+            // Forward the JSON as it was parsed here, not the original bytes. Docker ignores the case of field names,
+            // so a body with both `Cmd` and `cmd` could otherwise run a different command than the audit log shows.
             body = exec.raw.to_string().into_bytes();
             client.call(v1::EnterTaskRequest { task_id, program }).await?;
         }
@@ -243,7 +247,8 @@ async fn forward(request: &ApiRequest, body: Vec<u8>, upgrade: Option<OnUpgrade>
     Ok(response)
 }
 
-/// Waits until both connections are upgraded, and then copies bytes between them in both directions.
+/// Waits until the HTTP connections to the client and to the Docker Engine have both been upgraded to raw streams, as
+/// for `docker exec`. Then copies bytes between the two in both directions.
 async fn relay(client_upgrade: OnUpgrade, engine_upgrade: OnUpgrade) {
     if let (Ok(client_side), Ok(engine_side)) = tokio::join!(client_upgrade, engine_upgrade) {
         let mut client_side = TokioIo::new(client_side);
@@ -258,7 +263,8 @@ fn stream_body(body: Incoming) -> Body {
     StreamBody::new(frames).boxed_unsync()
 }
 
-/// Returns the ids of all tasks except those of other teams, whose commands and variables the engine would reveal.
+/// Returns the ids of the tasks whose containers the caller may look at. Tasks of other teams are left out, because the
+/// Docker Engine would reveal their commands and environment variables.
 async fn accessible_task_ids(client: &Client) -> Result<Vec<String>, ErrorResponse> {
     let tasks = list_all::<v1::Task>(client).await?;
     Ok(tasks.into_iter().filter(|task| !task.hidden).map(|task| task.id).collect())

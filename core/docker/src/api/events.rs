@@ -20,19 +20,22 @@ use super::routes::ApiResult;
 use super::{ApiRequest, ErrorResponse};
 use crate::names::{CONFIG_PREFIX, display_name, id_from_name};
 
-/// The types of objects that have events. Each is also the name of a filter.
+/// The types of objects for which events are sent. A client can also use each type as a filter, as in `service=web`.
 const TYPES: [&str; 5] = ["service", "secret", "config", "node", NETWORK];
 const NETWORK: &str = "network";
 /// The names of the other filters that Docker accepts.
 const OTHER_FILTERS: [&str; 9] =
     ["container", "daemon", "event", "image", "label", "plugin", "scope", "type", "volume"];
 
+/// Handles `GET /events`. The response streams one line of JSON for each event, until the time in the `until` parameter
+/// or, without one, until the client disconnects.
 pub(super) async fn handle(request: &ApiRequest, client: &Client) -> ApiResult {
     let filters = parse_filters(request.query("filters"))?;
     let time_left = time_until(request.query("until"), Timestamp::now().as_millisecond());
     let deadline = time_left.map(|time_left| Instant::now() + time_left);
 
-    // The response starts only after the first snapshot, so that the client misses no change that it makes afterwards.
+    // Events are found by comparing with the cluster's previous state, so wait for the initial state before responding.
+    // Otherwise a change that the client makes right after the response starts could produce no event.
     let mut feed = WatchFeed::new(client.clone(), &[Kind::Service, Kind::Secret, Kind::Node, Kind::Cluster], false);
     let mut objects = Objects::default();
     while !objects.has_snapshot {
@@ -111,7 +114,10 @@ struct Actor {
     settings: BTreeMap<&'static str, String>,
 }
 
-/// Returns the actors that Docker's clients see for an object, by id. The cluster object has one for each network.
+/// Converts one of wardroom's objects into the objects ("actors") that Docker's events are about, keyed by id.
+///
+/// A service, secret or node gives one actor, or none if it is hidden from Docker's clients. The cluster object gives
+/// one actor for each of its networks.
 fn actors_of(object: &Object) -> BTreeMap<String, Actor> {
     let mut actors = BTreeMap::new();
     match &object.kind {
@@ -137,7 +143,8 @@ fn actors_of(object: &Object) -> BTreeMap<String, Actor> {
     actors
 }
 
-/// Returns `None` for a one-off service, which Docker's clients do not see.
+/// Returns what events report about a service. Returns `None` for a one-off service, because Docker's clients do not
+/// see those.
 fn service_actor(service: &Service) -> Option<Actor> {
     let spec = service.spec.as_ref()?;
     if spec.one_off {
@@ -174,7 +181,8 @@ fn node_actor(node: &Node) -> Actor {
     Actor { kind: "node", name: node.hostname.clone(), version: node.version_index, settings }
 }
 
-/// The last known state of the objects that clients see. Events are the differences from this state.
+/// The last known state of the services, secrets, nodes and networks. Each update from the cluster is compared with
+/// this state, and every difference becomes an event.
 #[derive(Default)]
 struct Objects {
     /// The actor of each object, by the object's id.
@@ -189,6 +197,7 @@ impl Objects {
             Some(watch_message::Body::Snapshot(snapshot)) => {
                 let is_first_snapshot = !self.has_snapshot;
                 self.has_snapshot = true;
+                // A snapshot contains the whole cluster, so it replaces every known actor.
                 let events = self.replace(|_, _| true, snapshot.objects.iter().flat_map(actors_of).collect());
                 if is_first_snapshot { Vec::new() } else { events }
             }
@@ -206,7 +215,8 @@ impl Objects {
             change::Action::Put(object) => {
                 let key = object.key().unwrap_or_default();
                 if key.kind() == Kind::Cluster {
-                    // The cluster object contains all networks.
+                    // Networks are not separate objects, but a list in the cluster object. So a new cluster object
+                    // replaces all known networks.
                     self.replace(|_, actor| actor.kind == NETWORK, actors_of(&object))
                 } else {
                     self.replace(|id, _| id == key.id, actors_of(&object))
@@ -275,9 +285,11 @@ impl Event {
         event
     }
 
+    /// Whether the event passes all of the client's filters.
     fn matches(&self, filters: &Filters) -> bool {
         let name = &self.attributes["name"];
-        // Docker applies a filter such as `service=web` to the events of all types of objects.
+        // In Docker, a filter such as `service=web` is compared with the name and id of every event's object, even if
+        // that object is not a service. The same is done here.
         let mut object_filters = TYPES.into_iter().chain(["container", "daemon", "image", "plugin", "volume"]);
         let is_selected_object = object_filters
             .all(|filter| filters.passes(filter, |prefix| self.id.starts_with(prefix) || name.starts_with(prefix)));

@@ -61,7 +61,7 @@ async fn stream_logs(
         loop {
             let line = match feed.next_line().await? {
                 Ok(line) => line,
-                // The stream ends with an error, because a normal end would mean that there are no more lines.
+                // Abort the response with an error. If it ended normally, the client would think it had all lines.
                 Err(error) => return Some((Err(std::io::Error::other(error)), None)),
             };
             if line.ended {
@@ -86,7 +86,10 @@ fn has_terminal(service: &v1::Service) -> bool {
     run.options.as_ref().is_some_and(|options| options.tty)
 }
 
-/// Returns the content type of a log. Before API 1.42, Docker also used the raw type for output that comes in frames.
+/// Returns the `Content-Type` of a log response.
+///
+/// Without a terminal, stdout and stderr are multiplexed into one stream. Docker has had a separate content type for
+/// that only since API 1.42, so older clients get the "raw" type in either case.
 fn content_type(is_terminal: bool, minor_version: u32) -> &'static str {
     if is_terminal || minor_version < 42 {
         "application/vnd.docker.raw-stream"
@@ -103,8 +106,8 @@ struct LineFormat {
 }
 
 impl LineFormat {
-    /// Encodes a line as Docker does: as plain text for a terminal, and otherwise as a frame, whose header has the
-    /// stream (1 for stdout, 2 for stderr) and the length.
+    /// Encodes a line of output as Docker does. If the container has a terminal, the result is plain text. Otherwise
+    /// the text follows an 8-byte header, which holds the stream (1 for stdout, 2 for stderr) and the text's length.
     fn encode(&self, line: &v1::LogLine) -> Bytes {
         let mut text = Vec::new();
         if self.has_timestamps {

@@ -46,8 +46,8 @@ const API_VERSION_MIN: &str = "1.24";
 const REGISTRY_AUTH_HEADER: &str = "x-registry-auth";
 /// The limit for a request body. It fits Docker's largest config of 1,000 KiB, to which base64 adds a third.
 const BODY_BYTES_MAX: usize = 1_536 * 1024;
-/// How long a connection may wait for the headers of its next request, and then again for the body. Responses have no
-/// time limit, because logs and events are streamed.
+/// How long a client may take to send the headers of its next request. It gets the same time again for the body.
+/// Responses have no time limit, because logs and events are streamed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The body of a response. A stream that breaks off ends with an error, so that the client knows it is incomplete.
@@ -106,7 +106,7 @@ impl From<CallError> for ErrorResponse {
                 Self::new(StatusCode::CONFLICT, format!("rpc error: code = AlreadyExists desc = {text}"))
             }
             CallKind::PermissionDenied => Self::new(StatusCode::FORBIDDEN, text),
-            // Ansible retries a request that fails with this message.
+            // Keep Docker's exact wording: Ansible looks for it, and retries the request when it finds it.
             CallKind::Conflict => {
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, "rpc error: code = Unknown desc = update out of sequence")
             }
@@ -151,7 +151,10 @@ impl ApiRequest {
         matches!(self.query(name), "1" | "t" | "T" | "true" | "True" | "TRUE")
     }
 
-    /// Refuses a change unless the query parameter `version` shows that the client has read the object's current spec.
+    /// Refuses a change if somebody else has changed the object since the client read it.
+    ///
+    /// The client sends the version that it has read in the query parameter `version`, which must be in
+    /// `current_versions`.
     pub(crate) fn check_version(
         &self,
         noun: &str,
@@ -175,6 +178,8 @@ pub fn serve_connection(
     Box::pin(serve(stream, client, engine.map(Engine::with_container_api), access, REQUEST_TIMEOUT))
 }
 
+/// Serves HTTP requests on one connection until it is closed. `timeout` limits how long the client may take to send a
+/// request's headers, and again its body.
 async fn serve(stream: BoxStream, client: Client, engine: Option<Engine>, access: Access, timeout: Duration) {
     let service = service_fn(|request| {
         let client = client.clone();
@@ -221,7 +226,8 @@ async fn respond(
     }
     let headers = response.headers_mut();
     if carries_secret {
-        // Closing the connection frees the buffers that contain the secret's bytes.
+        // The request or response may contain a secret, which would linger in the connection's buffers. Close the
+        // connection, so that those buffers are freed.
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     for (name, value) in

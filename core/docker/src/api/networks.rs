@@ -1,7 +1,8 @@
 //! Handles the routes for networks.
 //!
-//! There are networks that clients have created, which the cluster stores, and networks that are defined in the spec of
-//! a service. A worker creates a network for the first task that needs it, and removes it after the last one.
+//! A network can come from two places. Either a client has created it through this API, and the cluster stores it, or
+//! it is defined inside the spec of a service. In both cases, a worker creates the actual Docker network when the first
+//! task on that machine needs it, and removes the network after the last such task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,13 +23,15 @@ use crate::objects;
 
 const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
 
-/// The ids of the networks that clients have been shown in a list. Removing one of them succeeds even if it is gone.
+/// The ids of the networks that were returned to clients in a list. A request to remove one of these networks succeeds
+/// even if the network no longer exists.
 ///
-/// To remove a stack, a client lists its networks, removes its services, and then removes each network. A network that
-/// was defined in those services has already disappeared with them.
+/// `docker stack rm` needs this. It lists the stack's networks, removes the services, and then removes each network. A
+/// network that was defined inside those services has vanished with them by then, and the command would fail.
 static LISTED_IDS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// All networks by name. The value is `None` for a network that belongs to the engines, and not to the cluster.
+/// All networks by name. The value is `None` if the cluster has no definition of the network, because it is local to
+/// each node's Docker Engine, like `bridge` or `host`.
 type Networks = BTreeMap<String, Option<ClusterNetwork>>;
 
 /// The request that creates a network. Its other fields are read with the table [`NETWORK`].
@@ -110,7 +113,8 @@ fn resolve_name(request: &ApiRequest, networks: &Networks, reference: &str) -> R
     Ok(name)
 }
 
-/// Responds with the networks that pass the request's filters, and remembers the ids of those that the cluster manages.
+/// Responds with the networks that pass the request's filters. Also adds the ids of the cluster's own networks among
+/// them to `LISTED_IDS`, so that a later request to remove one succeeds even if it is gone by then.
 fn list(request: &ApiRequest, networks: &Networks) -> ApiResult {
     let filters = Filters::parse(request.query("filters"), &["id", "name", "label", "driver", "scope", "type"])?;
     let mut objects = Vec::new();
@@ -151,7 +155,8 @@ async fn remove(
     let name = match resolve_name(request, networks, reference) {
         Ok(name) => name,
         Err(error) => {
-            // A network that was listed earlier has disappeared with its services, so it counts as removed.
+            // The network does not exist. If a client was shown it earlier, it has probably vanished with the services
+            // that defined it, as happens during `docker stack rm`. Report that as a successful removal.
             let was_listed = listed_ids().remove(reference);
             return if was_listed { Ok(()) } else { Err(error) };
         }
@@ -183,7 +188,8 @@ fn driver<'a>(name: &str, network: Option<&'a ClusterNetwork>) -> &'a str {
     }
 }
 
-/// Returns `swarm` for a network that the cluster manages, and `local` for one that belongs to the engines.
+/// Returns Docker's `Scope` of a network: `swarm` if the cluster defines the network, and `local` if it exists only in
+/// the nodes' Docker Engines.
 fn scope(network: Option<&ClusterNetwork>) -> &'static str {
     if network.is_some() { "swarm" } else { "local" }
 }
@@ -204,8 +210,8 @@ fn parse_network(body: &Value) -> ClusterNetwork {
     let CreateRequest { name, driver, attachable, ipam } = json::read(body);
     let mut network = v1::Network::default();
     settings::read(NETWORK, body, &mut network);
-    // wardroom's networks do not span machines. Workers create a default bridge, which acts like an overlay on one
-    // host.
+    // wardroom's networks do not span machines, so there is no overlay driver. With an empty driver, each worker
+    // creates an ordinary bridge network, which behaves like an overlay network within one machine.
     if matches!(driver.as_str(), "overlay" | "bridge") {
         network.driver.clear();
     }
@@ -219,11 +225,12 @@ fn parse_subnet(raw: &Value) -> Subnet {
     subnet
 }
 
-/// Returns Docker's JSON for a network. `cluster_network` is `None` for a network that belongs to the engines.
+/// Returns Docker's JSON for a network. `cluster_network` is `None` for a network that the cluster does not define,
+/// such as Docker's predefined `bridge`.
 fn network_json(name: &str, cluster_network: Option<&ClusterNetwork>) -> Value {
     let ClusterNetwork { network, attachable, created_at_ms, .. } = cluster_network.cloned().unwrap_or_default();
     let network = network.unwrap_or_default();
-    // An invalid subnet is left out, because it would make Docker's client reject the whole list.
+    // An invalid subnet is left out, because Docker's client would fail to parse the whole response.
     let valid_subnets = network.subnets.iter().filter(|subnet| spec::mistakes::find_in_subnet(subnet).is_empty());
     let subnets: Vec<Value> = valid_subnets.map(|subnet| settings::to_json_object(SUBNET, subnet)).collect();
 

@@ -1,6 +1,7 @@
 //! Handles the requests on the read-only socket, which shows only what proxies and monitoring need to find tasks.
 //!
-//! Routes and task settings are allowed by lists, so a new route or setting stays hidden until it is added here.
+//! Both the routes and the visible task settings are allowlists, so a new route or setting stays hidden until it is
+//! added here.
 
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
@@ -16,8 +17,10 @@ use super::{ApiRequest, ErrorResponse};
 const CONTAINER_FIELDS: [&str; 2] = ["Image", "Labels"];
 /// The visible fields of a task's spec.
 const TEMPLATE_FIELDS: [&str; 5] = ["ContainerSpec", "Networks", "Placement", "Resources", "ForceUpdate"];
-/// Further fields to remove, each as the JSON path of its parent and its name. The previous spec contains variables,
-/// and the messages can contain the output of a program.
+/// More fields to remove from services and tasks, each as the JSON path of its parent and its name.
+///
+/// All of them could leak a password: a service's previous spec contains environment variables, and status messages can
+/// quote a program's output.
 const HIDDEN_FIELDS: [(&str, &str); 4] =
     [("", "PreviousSpec"), ("/UpdateStatus", "Message"), ("/Status", "Err"), ("/Status", "Message")];
 

@@ -12,15 +12,18 @@ use crate::names::CONFIG_PREFIX;
 use crate::objects::Reference;
 use crate::service_spec;
 
-/// The names of the supported fields that the tables of settings do not list, separated by spaces.
+/// The names of the JSON fields that clients may send, separated by spaces. Fields that the tables in
+/// `wardroom_engine::settings` describe are supported too, and need not be repeated here.
 const FIELDS: &str = "Name Labels Data Templating Cmd Mounts Consistency Secrets Configs SecretID SecretName ConfigID \
     ConfigName File UID GID Mode ForceUpdate Replicated Replicas Global GlobalJob ReplicatedJob TotalCompletions \
     MaxConcurrent EndpointSpec Ports Protocol TargetPort PublishedPort PublishMode Role Availability Soft Hard Runtime \
     Isolation Networks Target";
-/// Inside these fields, the user chooses the keys, so they are neither checked nor normalized.
+/// The JSON fields that are maps with keys of the user's choice, such as the names of labels. Those keys are not field
+/// names, so they are not checked for support, and their case is left alone.
 const FREE_FORM_FIELDS: [&str; 4] = ["Labels", "Sysctls", "Options", "DriverOpts"];
 
-/// A field that is supported elsewhere in a spec, but not below `parent`.
+/// A JSON field that is refused in one place only, namely inside the field `parent`. For example, `NanoCPUs` is
+/// supported in `Limits`, but not in `Reservations`.
 struct RefusedField {
     parent: &'static str,
     name: &'static str,
@@ -161,7 +164,8 @@ impl Filters {
     }
 }
 
-/// Converts a client's reference into a grant. The client refers to one of wardroom's secrets, not to a version.
+/// Converts an entry of `Secrets` or `Configs` in a client's service spec into a grant. The id in the entry is that of
+/// a wardroom secret as a whole, not that of one version.
 fn parse_grant(reference: &Reference) -> Grant {
     let file = service_spec::file_from_reference(reference);
     let is_config = file.secret_name.starts_with(CONFIG_PREFIX);
@@ -194,7 +198,8 @@ pub(super) fn parse_spec(sent: &Value, old_spec: Option<&ServiceSpec>) -> Servic
     spec
 }
 
-/// Restores the settings of existing grants that Docker's API cannot express. A client sets only the owner and mode.
+/// Copies the settings that Docker's API cannot express, such as `on-change`, from each old grant to the new grant with
+/// the same secret and target. Only the file's owner and mode are taken from the client's request.
 fn keep_grant_settings(grants: &mut [Grant], old_grants: &[Grant]) {
     for grant in grants {
         let old_grant =
@@ -218,7 +223,8 @@ fn keep_run_settings(run: &mut RunSpec, old_run: &RunSpec) {
             .iter()
             .find(|old| old.published == port.published && old.target == port.target && old.protocol == port.protocol);
         port.address = old_port.map(|old| old.address.clone()).unwrap_or_default();
-        // Earlier releases did not store `on_host`. The old value is kept, so that an unchanged stack restarts nothing.
+        // Earlier releases did not store `on_host`, so the stored value may differ from what the client has always
+        // sent. Keep the stored value, or else deploying an unchanged stack would restart its tasks.
         if let Some(old_port) = old_port {
             port.on_host = old_port.on_host;
         }

@@ -32,14 +32,16 @@ pub(super) fn host_of(address: &str) -> &str {
 
 /// Returns the values of `Version.Index` that a client may send with a change of the service.
 pub(super) fn service_versions(service: &Service) -> RangeInclusive<u64> {
-    // The previous spec is included, so that a change is noticed even if a second change has undone it.
+    // Include the previous spec in the comparison. If somebody changes the service and then changes it back, the
+    // current spec looks the same as before, but the previous spec reveals the change.
     let specs = [service.spec.as_ref().map(spec_as_sent), service.previous_spec.as_ref().map(spec_as_sent)];
     spec_version::accepted_indexes(&service.id, &json!([specs, service.generation]), service.version_index)
 }
 
 /// Returns the values of `Version.Index` that a client may send with a change of the secret.
 pub(super) fn secret_versions(secret: &Secret) -> RangeInclusive<u64> {
-    // A client can also change the value. The number of the current version represents the value here.
+    // A client can change both the labels and the value, so a change to either must cause a conflict. The value is not
+    // available here, so its version number stands in for it.
     spec_version::accepted_indexes(&secret.id, &json!([visible_labels(secret), secret.current]), secret.version_index)
 }
 
@@ -84,7 +86,8 @@ pub(super) fn node(node: &Node, status: Option<&ManagerStatus>) -> Value {
         metadata(node.created_at_ms, node.created_at_ms, node.version_index),
         json!({
             "ID": node.id,
-            // The spec has the desired role, because a client that sends it back would otherwise undo a promotion.
+            // Report the role that the node should have, not the one it has now. Clients send the whole spec back with
+            // an update, and the current role would cancel a promotion that is still in progress.
             "Spec": {
                 "Role": node.desired_role().label(), "Availability": node.availability().label(), "Labels": node.labels,
             },
@@ -107,7 +110,8 @@ pub(super) fn node(node: &Node, status: Option<&ManagerStatus>) -> Value {
     object
 }
 
-/// Returns the JSON that identifies one run of a job. Each generation of the service is another run.
+/// Returns Docker's `JobIteration`, which identifies one run of a job. wardroom uses the service's generation for it, a
+/// counter that increases whenever the tasks have to be replaced.
 fn job_iteration(generation: u64) -> Value {
     json!({ "Index": generation })
 }
@@ -156,8 +160,10 @@ pub(super) fn service(service: &Service, insert_defaults: bool, task_counts: Opt
     object
 }
 
-/// Returns the desired state that Docker would show for the task, which is `shutdown` once the task has ended. The task
-/// of a job keeps its desired state, because Docker's command line relies on that while it waits for the job.
+/// Returns the `DesiredState` that Docker would show for the task, which is `shutdown` once the task has ended.
+///
+/// The tasks of a job are an exception and keep their desired state after they end, because the `docker` command relies
+/// on that when it waits for a job.
 pub(super) fn desired_state(task: &Task, service: Option<&ServiceSpec>) -> &'static str {
     let has_ended = task.state() > TaskState::Running;
     if has_ended && !service.is_some_and(ServiceSpec::is_job) {
@@ -194,7 +200,8 @@ pub(super) fn task(task: &Task, service: Option<&ServiceSpec>, container: Option
         object["JobIteration"] = job_iteration(task.generation);
     }
     if task.slot > 0 {
-        // Docker's command line expects the slots of a job to start at 0.
+        // A slot is the number of a replica. wardroom counts from 1, but the `docker` command expects a job's slots to
+        // start at 0.
         let slot = if is_job { task.slot - 1 } else { task.slot };
         object["Slot"] = json!(slot);
     }
@@ -215,7 +222,8 @@ fn task_status(task: &Task, container: Option<&Container>) -> Value {
         "PortStatus": port_status,
     });
 
-    // Docker's command line shows only `Err`, so the message that says why a task is waiting is repeated there.
+    // The `docker` command shows a task's `Err`, but not its `Message`. If the task is still waiting to be scheduled,
+    // copy the message into `Err` so that the user sees why.
     let is_waiting = task.error.is_empty() && task.state() <= TaskState::Pending;
     let error = if is_waiting { &task.message } else { &task.error };
     if !error.is_empty() {

@@ -14,11 +14,14 @@ use super::{
 
 pub(super) type ApiResult = Result<Response<Body>, ErrorResponse>;
 
+/// Returns a `200 OK` response with this JSON body.
 #[expect(clippy::unnecessary_wraps, reason = "every route ends in it, and a route may refuse")]
 pub(super) fn ok(body: &Value) -> ApiResult {
     Ok(json_response(StatusCode::OK, body))
 }
 
+/// Passes a request to the handler for the first segment of its path. `engine` is this node's Docker Engine, if it has
+/// one.
 pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option<&Engine>) -> ApiResult {
     let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
     let method = &request.method;
@@ -45,7 +48,8 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option
         ["events"] if method == Method::GET => events::handle(request, client).await,
         ["distribution", ..] => Err(ErrorResponse::new(StatusCode::NOT_FOUND, "images are resolved by the nodes")),
         ["containers" | "images" | "exec" | "volumes" | "build", ..] => {
-            // `docker inspect` first looks for a container, image or volume, and continues only after "not found".
+            // A GET must get a 404. `docker inspect NAME` tries containers, images and volumes in turn, and goes on to
+            // other kinds of objects, such as services, only after "not found".
             let status = if method == Method::GET { StatusCode::NOT_FOUND } else { StatusCode::NOT_IMPLEMENTED };
             let text =
                 format!("{} belong to the engine of a node; connect to /var/run/docker.sock on that node", path[0]);
@@ -74,8 +78,8 @@ pub(super) async fn get_one<T: ClusterObject>(client: &Client, reference: &str) 
     list(client, selection).await?.pop().ok_or_else(|| ErrorResponse::not_found("object", reference))
 }
 
-/// Finds one of `objects` by its id, by its name, or by a unique prefix of its id. This is for objects that the cluster
-/// cannot look up itself.
+/// Finds one of `objects` by its id, by its name, or by a unique prefix of its id. Use this where `get_one` cannot ask
+/// the cluster to do the lookup, as for networks. `noun` names the kind of object in errors.
 pub(super) fn find<T>(
     objects: Vec<T>,
     reference: &str,
@@ -100,7 +104,8 @@ pub(super) fn find<T>(
     matches.pop().ok_or_else(|| ErrorResponse::not_found(noun, reference))
 }
 
-/// Refuses to change an object that was found by a very short prefix of its id, because that may be a mistyped name.
+/// Refuses a request that would change an object, if `reference` is only a very short prefix of the object's id. Such a
+/// reference may be a mistyped name that matches an unrelated object by accident. GET requests always pass.
 pub(super) fn check_reference(
     request: &ApiRequest,
     reference: &str,

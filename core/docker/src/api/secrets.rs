@@ -40,7 +40,8 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, subpath: &[&st
 
     let noun = if is_config { "config" } else { "secret" };
     let mut secrets = list_all::<v1::Secret>(client).await?;
-    // Docker's clients see neither the credentials of sources, nor secrets without a current version.
+    // Two kinds of secrets are hidden from Docker's clients: the credentials with which the managers log in to external
+    // stores, and secrets that have no current version.
     secrets.retain(|secret| {
         secret.name.starts_with(CONFIG_PREFIX) == is_config && !secret.name.starts_with(SOURCE) && secret.current > 0
     });
@@ -87,7 +88,8 @@ async fn list(request: &ApiRequest, mut secrets: Vec<v1::Secret>, is_config: boo
 
     let team_patterns = if is_config { caller_team_patterns(client).await? } else { None };
     let objects = secrets.iter().map(|secret| {
-        // The cluster would refuse a request for the data of another team's config, and record it in the audit log.
+        // Do not even ask for the content of another team's config. The cluster would refuse, and would record a denied
+        // access in the audit log.
         let includes_data = is_config && team_patterns.as_ref().is_none_or(|patterns| owns(patterns, &secret.name));
         secret_json(secret, includes_data, client)
     });
@@ -105,14 +107,16 @@ async fn update(request: &ApiRequest, secret: &v1::Secret, noun: &str, client: &
         let removed_labels = old_labels.into_keys().filter(|label| !spec.labels.contains_key(label)).collect();
         update_labels(secret, spec.labels, removed_labels, client).await?;
     }
-    // `docker stack deploy` sends the value every time. Docker refuses a different value, but wardroom rotates to it.
+    // `docker stack deploy` sends the value with every deployment. Docker would refuse a changed value, because its
+    // secrets are immutable. wardroom makes it a new version of the secret instead.
     if !spec.data.is_empty() {
         deploy(secret, SecretBytes::new(decode_base64(&spec.data)?).expose(), client).await?;
     }
     ok(&Value::Null)
 }
 
-/// Returns the name patterns of the caller's team, or `None` if the caller is not a member of a team.
+/// Returns the patterns that say which names of secrets and services the caller's team may access. Returns `None` if
+/// the caller is not in a team.
 async fn caller_team_patterns(client: &Client) -> Result<Option<Vec<String>>, ErrorResponse> {
     let request =
         v1::WatchRequest { kinds: vec![v1::Kind::Operator.into(), v1::Kind::Teams.into()], ..Default::default() };
@@ -140,12 +144,14 @@ async fn update_labels(
     Ok(())
 }
 
-/// Makes the value from a stack's file the current value. A file that is unchanged since the last deployment changes
-/// nothing, even if the secret was rotated in the meantime, because the file's value may have leaked.
+/// Makes `value`, which `docker stack deploy` has read from a file, the secret's current value.
+///
+/// Nothing happens if the file is unchanged since the last deployment, even if the secret has another value by now.
+/// Somebody may have rotated the secret because the file's value leaked, and a deployment must not undo that.
 async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<(), ErrorResponse> {
     let plan_request = v1::RotateSecretRequest { plan_only: true, ..rotate_if_changed(secret, value) };
     let deployed_version = match client.call(plan_request).await?.plan {
-        // Without a plan, the current version already has the value.
+        // The cluster returns no plan if there is nothing to do, because the value is already the current one.
         None => secret.current,
         Some(plan) if check_replaced(secret, &plan).is_some() => return Ok(()),
         Some(plan) => {
@@ -154,7 +160,8 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
         }
     };
 
-    // The next deployment uses this label to find out whether the file has changed.
+    // Record in a label which version holds the file's value. The next deployment needs that to tell whether the file
+    // has changed.
     if deployed_version > 1 && last_deployed_version(secret) != deployed_version {
         let label = [(DEPLOYED_LABEL.to_owned(), deployed_version.to_string())].into();
         update_labels(secret, label, Vec::new(), client).await?;
@@ -172,8 +179,9 @@ fn rotate_if_changed(secret: &v1::Secret, value: &[u8]) -> v1::RotateSecretReque
     }
 }
 
-/// Fails if the planned rotation would return a secret to a value that was replaced. A warning would not do, because
-/// Docker's client shows none for this request. A config may return to an earlier value.
+/// Fails if the planned rotation would bring back an old value of the secret. Configs are exempt.
+///
+/// This is an error rather than a warning, because the `docker` command shows no warnings for this request.
 fn refuse_earlier_value(secret: &v1::Secret, plan: &v1::Plan) -> Result<(), ErrorResponse> {
     let name = &secret.name;
     if !name.starts_with(CONFIG_PREFIX)

@@ -20,7 +20,8 @@ use crate::objects;
 const UPDATE_ATTEMPTS_MAX: u32 = 10;
 
 pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Client) -> ApiResult {
-    // Credentials get their own connection, whose buffers are freed afterwards.
+    // A request with registry credentials goes to the cluster over a connection of its own. That connection is closed
+    // afterwards, so the credentials do not linger in the buffers of the shared one.
     let credentials = registry_credentials(request);
     let separate_client = if credentials.is_some() { Some(client.with_own_connection()) } else { None };
     let client = separate_client.as_ref().unwrap_or(client);
@@ -92,7 +93,8 @@ async fn update(
         };
         match client.call(message).await {
             Ok(_) => return ok(&json!({ "Warnings": null })),
-            // The service has changed since it was read. If only its update status has, the next attempt can succeed.
+            // The service has changed since it was read, but perhaps only in its update status. Read it again and
+            // retry. If the spec itself has changed, `check_version` ends the loop with an error.
             Err(CallError::Conflict(_)) if attempts < UPDATE_ATTEMPTS_MAX => {
                 attempts += 1;
                 service = get_one(client, &service.id).await?;
@@ -126,7 +128,8 @@ fn check_job_concurrency(spec: &objects::ServiceSpec, old_spec: Option<&v1::Serv
     let Some(job) = &spec.mode.replicated_job else { return Ok(()) };
     let completions = job.total_completions.unwrap_or(1);
     let has_limit = job.max_concurrent > 0 && job.max_concurrent < completions;
-    // `docker service scale` sends back the limit that it has read, which is the old number of tasks.
+    // wardroom reports a job's `MaxConcurrent` as its number of tasks, and `docker service scale` sends that old number
+    // back along with the new total. The user has not asked for a limit then, so this is accepted.
     let is_unchanged = old_spec.is_some_and(|old_spec| u64::from(old_spec.replicas) == job.max_concurrent);
     if has_limit && !is_unchanged {
         return Err(ErrorResponse::bad_request(

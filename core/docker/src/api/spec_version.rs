@@ -1,8 +1,12 @@
-//! Computes the `Version.Index` of services and secrets, which clients send back with a change.
+//! Computes the `Version.Index` of services and secrets.
 //!
-//! The cluster's own index also increases while an update or a rotation is running. Using it would refuse the change of
-//! a client that has read the current spec. This process therefore remembers the index at which it first saw each spec.
-//! If it has forgotten a spec, the client gets Docker's usual conflict error, and reads the object again.
+//! Docker's clients use it for optimistic locking: they send back the index that they have read, and their change is
+//! refused if the object has changed since.
+//!
+//! The cluster's own index of an object will not do, because it also increases when only the status changes, as during
+//! an update. Clients would get conflicts although the spec is the same. This process therefore remembers the index at
+//! which it first saw each spec, and accepts any index since then. If it has forgotten a spec, the client gets Docker's
+//! usual conflict error, and reads the object again.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,7 +18,8 @@ use sha2::{Digest, Sha256};
 /// The maximum number of objects whose specs are remembered.
 const OBJECTS_MAX: usize = 20_000;
 
-/// The latest spec of each object, by the object's id. Ids are unique, so several clusters can share this map.
+/// The most recently seen spec of each service and secret, by the object's id. One process may serve several clusters,
+/// but their ids do not collide, so one map is enough.
 static SEEN_SPECS: Mutex<BTreeMap<String, SeenSpec>> = Mutex::new(BTreeMap::new());
 
 struct SeenSpec {
@@ -23,8 +28,10 @@ struct SeenSpec {
     first_index: u64,
 }
 
-/// Returns the range of indexes at which the object is known to have had this spec. `index` is the index of the
-/// object's last change. Clients are shown the first index of the range, and may send back any index in it.
+/// Returns the values of `Version.Index` that a client may send with a change of the object `id`.
+///
+/// The range starts at the index at which this process first saw `spec`, which is also what clients are shown. It ends
+/// at `index`, the cluster's index of the object's last change. If `spec` is new, it is remembered for later calls.
 pub(super) fn accepted_indexes(id: &str, spec: &Value, index: u64) -> RangeInclusive<u64> {
     let digest = Sha256::digest(spec.to_string()).into();
     let mut seen_specs = SEEN_SPECS.lock().unwrap_or_else(PoisonError::into_inner);

@@ -15,13 +15,15 @@ use super::routes::{ApiResult, list, list_all, ok, parse_body};
 use super::{ApiRequest, ErrorResponse, StatusCode};
 use crate::objects::SwarmSpec;
 
-/// The timeout for slow calls. It is long enough to join a cluster, or to unlock a manager with a long log.
+/// The timeout for slow calls to the cluster. It is long enough to join a cluster, or to unlock a manager that has a
+/// long Raft log to replay.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings of overlay networks, which this cluster does not have.
 const OVERLAY_FIELDS: [&str; 3] = ["/DataPathAddr", "/DataPathPort", "/DefaultAddrPool"];
 
-/// The error for init, join and leave in an embedded cluster. It starts with Docker's text, which scripts search for.
+/// The error for init, join and leave if the whole cluster runs inside one `wardroom` process, as the demo does. The
+/// message starts with Docker's own wording, because scripts search for that.
 const EMBEDDED: &str = "This node is already part of a swarm. The whole swarm runs inside the `wardroom` process that \
                         started it: to leave, stop that process.";
 
@@ -55,7 +57,8 @@ struct UnlockRequest {
 }
 
 pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Client) -> ApiResult {
-    // Keys and tokens pass through these calls, so they get their own connection, whose buffers are freed afterwards.
+    // These calls carry unlock keys and join tokens, so they go to the cluster over a connection of their own. It is
+    // closed afterwards, so the secrets do not linger in the buffers of the shared connection.
     let client = &client.with_own_connection();
     match (request.method.as_str(), subpath) {
         ("GET", []) => inspect(client).await,
@@ -112,7 +115,8 @@ async fn leave(request: &ApiRequest, client: &Client) -> ApiResult {
     ok(&Value::Null)
 }
 
-/// Passes an unlock key, or one share of it, to the manager. Succeeds only if the manager is unlocked afterwards.
+/// Passes the unlock key to the locked manager. If the key was split into shares, the request carries one share, and
+/// gets an error response until enough shares have been entered.
 async fn unlock(request: &ApiRequest, client: &Client) -> ApiResult {
     let UnlockRequest { unlock_key } = json::read_and_wipe(parse_body(request)?);
     let key = Some(v1::Confidential::new(unlock_key.expose().to_vec()));
@@ -129,11 +133,14 @@ async fn unlock(request: &ApiRequest, client: &Client) -> ApiResult {
     }
 }
 
-/// Converts the error of an init, join or leave. Docker responds with 503 if the node is already in a swarm, or is in
-/// none, and scripts that only want to ensure that state ignore this status.
+/// Converts the error of an init, join or leave into the response that Docker would give.
+///
+/// Docker responds with 503 if the node is already in a swarm (init, join) or is not in one (leave). Scripts rely on
+/// that status to tell "nothing to do" from a real failure.
 fn membership_error(error: CallError) -> ErrorResponse {
     match error.kind() {
-        // Only a daemon has these calls. Any other cluster is embedded in `wardroom` or `wardroom demo`.
+        // Only a wardroom daemon implements init, join and leave. If the call is unknown, the cluster must be one that
+        // runs inside a single `wardroom` process, such as the demo.
         CallKind::Invalid if matches!(error, CallError::UnknownCall(_)) => {
             ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, EMBEDDED)
         }
@@ -162,7 +169,9 @@ async fn inspect(client: &Client) -> ApiResult {
     ok(&response::swarm(&cluster, &tokens))
 }
 
-/// Responds with the unlock key, and activates the key if it is new. Docker's API has no separate call to confirm one.
+/// Responds with the unlock key. If the key is new, this also confirms to the cluster that the operator has saved it.
+///
+/// A new key takes effect only after that confirmation, and Docker's API has no separate request for it.
 async fn unlock_key(client: &Client) -> ApiResult {
     let response = client.call(v1::GetUnlockKeyRequest::default()).await?;
     let key = response.key.map(|key| String::from_utf8_lossy(&key.bytes).into_owned()).unwrap_or_default();
@@ -174,7 +183,8 @@ async fn unlock_key(client: &Client) -> ApiResult {
     ok(&json!({ "UnlockKey": key }))
 }
 
-/// Applies the changed settings, and then rotates the join tokens, unlock key and root that the client has requested.
+/// Handles `POST /swarm/update`. Applies the changed settings, and then rotates the join tokens, the unlock key and the
+/// root certificate, each only if the client has asked for it.
 async fn update(request: &ApiRequest, client: &Client) -> ApiResult {
     let sent = parse_body(request)?;
     let cluster = get_cluster(client).await?;
@@ -196,7 +206,8 @@ async fn update(request: &ApiRequest, client: &Client) -> ApiResult {
     if request.is_set("rotateManagerUnlockKey") {
         client.call(v1::RotateUnlockKeyRequest::default()).await?;
     }
-    // A client requests a new root by increasing this counter, which wardroom always reports as 0.
+    // A client asks for a new root certificate by increasing `ForceRotate`. wardroom always reports that counter as 0,
+    // so any higher value is such a request.
     if spec.ca_config.force_rotate > 0 {
         client.call(v1::RotateRootRequest::default()).await?;
     }
@@ -225,7 +236,8 @@ fn changed_settings(cluster: &v1::Cluster, spec: &SwarmSpec) -> v1::UpdateCluste
     request
 }
 
-/// Returns the value that a client has sent for a setting, unless it is the current value, or 0 for "not set".
+/// Returns `sent` if the client wants to change a setting to it. Returns `None` if it equals the current value, or if
+/// it is 0, which means that the client has not set it.
 fn if_changed(current: u64, sent: u64) -> Option<u64> {
     if sent == 0 || sent == current { None } else { Some(sent) }
 }
@@ -290,7 +302,7 @@ async fn manager_info(node_id: &str, client: &Client) -> Result<(String, Value),
 async fn non_manager_info(status_error: &CallError, client: &Client) -> (String, Value) {
     let info = match client.call(v1::InfoRequest {}).await {
         Ok(info) => info,
-        // Without a daemon, nothing but the error is known.
+        // No wardroom daemon answers either, so all that can be reported is the error of the status request.
         Err(_) => v1::InfoResponse { error: status_error.to_string(), ..Default::default() },
     };
     let state = match info.state() {

@@ -13,6 +13,7 @@ use super::{ApiRequest, ErrorResponse, logs, response};
 
 const FILTERS: [&str; 8] = ["id", "name", "service", "node", "label", "desired-state", "runtime", "_up-to-date"];
 
+/// Handles the GET requests below `/tasks`: the list of tasks, one task, or a task's logs.
 pub(super) async fn handle(
     request: &ApiRequest,
     subpath: &[&str],
@@ -51,6 +52,8 @@ fn task_json(task: &v1::Task, services: &[v1::Service], local_containers: &BTree
     response::task(task, spec, local_containers.get(&task.id))
 }
 
+/// Whether the task passes all of the client's filters. `services` and `nodes` are needed because filters may refer to
+/// the task's service or node by name.
 fn passes_filters(task: &v1::Task, services: &[v1::Service], nodes: &[v1::Node], filters: &Filters) -> bool {
     let service = service_of(task, services);
     let is_up_to_date = service.is_some_and(|service| service.generation == task.generation);

@@ -18,7 +18,8 @@ pub(crate) struct Secret {
 }
 
 impl Secret {
-    /// Whether Docker has deleted this object, and wardroom lists it only because containers still have it.
+    /// Whether this is only a placeholder for a secret that Docker has deleted. wardroom keeps listing such a secret
+    /// for as long as running containers have it.
     pub(crate) fn is_removed(&self) -> bool {
         self.spec.labels.contains_key(REMOVED_LABEL)
     }

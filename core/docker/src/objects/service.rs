@@ -29,8 +29,8 @@ impl Service {
         self.previous_spec.as_ref().is_some_and(|spec| spec.has_version(id))
     }
 
-    /// Whether Docker itself is rolling back a failed update, or has done so. Docker then clears the previous spec,
-    /// whereas a rollback by an operator leaves one.
+    /// Whether Docker itself is rolling back a failed update, or has done so. An automatic rollback can be told from an
+    /// operator's `docker service rollback`, because only the automatic one clears the previous spec.
     pub(crate) fn was_rolled_back_by_docker(&self) -> bool {
         self.update_status.is_rollback() && self.previous_spec.is_none()
     }
@@ -78,7 +78,8 @@ pub(crate) struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// Returns the files that use one of these Docker secrets or configs, by file name, each with its version.
+    /// Returns the files that the service mounts from one of the Docker secrets or configs in `ids`. Each file name
+    /// maps to the secret or config behind it.
     pub(crate) fn files_using(&self, ids: &[String]) -> BTreeMap<String, VersionName> {
         let references = self.task_template.container_spec.references();
         let files = references.map(|reference| (reference.file.name.clone(), reference.version()));
@@ -99,7 +100,9 @@ impl ServiceSpec {
         self.task_template.container_spec.version_ids()
     }
 
-    /// Returns the longest time for which a healthy update or rollback of the service may start no new task.
+    /// Returns how long a healthy update or rollback of the service may go without starting a new task. This adds up
+    /// the waits that the spec asks for: the update's delay and monitor time, the stop grace period, and the start
+    /// period of the health check.
     pub(crate) fn longest_pause_ms(&self) -> u64 {
         let update_ms = self.update_config.as_ref().map(UpdateConfig::longest_pause_ms).unwrap_or_default();
         let rollback_ms = self.rollback_config.as_ref().map(UpdateConfig::longest_pause_ms).unwrap_or_default();
@@ -167,8 +170,8 @@ pub(crate) struct UpdateConfig {
 }
 
 impl UpdateConfig {
-    /// Returns the longest time that Docker waits because of these settings. After the last task, it waits for the
-    /// delay twice.
+    /// Returns the longest time that Docker may wait during an update because of `delay` and `monitor`. The delay
+    /// counts twice, because Docker waits for it twice after the last task.
     fn longest_pause_ms(&self) -> u64 {
         self.delay.as_ms().saturating_mul(2).saturating_add(self.monitor.as_ms())
     }
@@ -207,8 +210,8 @@ pub(crate) struct TaskSpec {
 }
 
 impl TaskSpec {
-    /// Whether both specs run the same container, so that an update from one to the other replaces no task. Docker has
-    /// no generation number for this, and compares the same fields.
+    /// Whether both specs run the same container, so that an update from one to the other replaces no task. Docker does
+    /// not record which spec a task was created from, so this compares the same fields as Docker's updater.
     pub(crate) fn runs_same_container(&self, other: &Self) -> bool {
         self.container_spec.raw == other.container_spec.raw && self.force_update == other.force_update
     }

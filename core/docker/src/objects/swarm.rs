@@ -44,7 +44,7 @@ pub(crate) struct Orchestration {
 }
 
 impl Orchestration {
-    /// Returns how many ended tasks Docker keeps for each slot, or 0 if there is no limit.
+    /// Returns how many ended tasks Docker keeps for each replica of a service, or 0 if there is no limit.
     pub(crate) fn task_history(&self) -> u32 {
         u32::try_from(self.task_history_retention_limit.unwrap_or(0)).unwrap_or(u32::MAX)
     }

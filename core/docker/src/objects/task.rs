@@ -17,7 +17,8 @@ pub(crate) struct Task {
     pub(crate) service_id: String,
     #[serde(rename = "NodeID")]
     pub(crate) node_id: String,
-    /// `None` for a task of a global service, and for the first task of a job.
+    /// The number of the replica that this task runs. `None` for a task of a global service, and for the first task of
+    /// a job, because Docker omits a slot of 0.
     pub(crate) slot: Option<u32>,
     pub(crate) spec: TaskSpec,
     pub(crate) status: TaskStatus,

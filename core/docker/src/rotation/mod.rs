@@ -1,8 +1,9 @@
 //! Moves the services that use a secret to its new version, and moves all of them back if one fails.
 //!
-//! A rotation runs in rounds, and handles each service independently. From one read of the Swarm, [`step`] decides
-//! whether to update the service, watch its update, or wait. [`advance`] carries that out and stores the result in the
-//! journal, so that any process can run the next round. Waiting is not a failure, and never causes a rollback.
+//! A rotation runs in rounds, and handles each service independently. Each round reads the Swarm once, and [`step`]
+//! decides for each service whether to update it, watch its update, or wait. [`advance`] carries that out and saves the
+//! progress in the journal, a label on the new version, so that any process can run the next round. Waiting is not a
+//! failure, and never causes a rollback.
 
 pub(crate) mod step;
 #[cfg(test)]
@@ -31,7 +32,8 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(600);
 /// Why this process has stopped running a rotation that is not finished.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RotationError {
-    /// Another client or an operator has changed the journal.
+    /// Another client or an operator has changed the rotation's saved progress (its journal), or deleted the new
+    /// version.
     #[error("another client has taken over this rotation")]
     TakenOver,
     #[error("{0}; afterwards, resume the rotation")]
@@ -53,9 +55,9 @@ pub(crate) enum MoveError {
     Refused { service: String, source: EngineError },
 }
 
-/// The result of one round.
+/// The result of one round of a rotation, in which the Swarm is read once and each service is advanced by one step.
 pub(crate) enum Round {
-    /// The round has written to the Swarm, which therefore has to be read again.
+    /// The round has changed something in the Swarm. The next round can start at once, with a fresh read.
     Changed,
     Waiting(Progress),
 }
@@ -71,7 +73,8 @@ pub(crate) struct Timers {
 }
 
 struct UpdateTimer {
-    /// When the update began. A different time means that another update has started.
+    /// When the service update that is being timed began. If the service shows a different start time, another update
+    /// has begun, and the timer starts again.
     update_began_ms: i64,
     /// The highest number of this update's tasks that were running at the same time.
     most_running_tasks: usize,
@@ -107,8 +110,10 @@ fn time_limit(service: &Service) -> Duration {
     PROGRESS_TIMEOUT.saturating_add(Duration::from_millis(service.spec.longest_pause_ms()))
 }
 
-/// Runs the rotation until it is over, and returns its final journal. Gives up if the rotation has needed an operator,
-/// or could not reach Docker, for [`PROGRESS_TIMEOUT`].
+/// Runs the rotation until it is over, and returns its final journal.
+///
+/// Gives up with an error if, for all of [`PROGRESS_TIMEOUT`], the rotation has been waiting for an operator or
+/// requests to Docker have failed.
 pub(crate) async fn run(
     poller: &Poller,
     new_version: &VersionName,
@@ -160,8 +165,11 @@ async fn read_and_advance(
     Ok(round)
 }
 
-/// Finds out whether no other process is running the rotation. A recent heartbeat may come from a process that has just
-/// been killed, so this waits until either another heartbeat arrives or the last one has timed out.
+/// Whether no other process is running the rotation.
+///
+/// A process that runs a rotation writes a heartbeat to Docker every few seconds. A recent heartbeat proves nothing,
+/// since that process may just have been killed. So this waits until either a new heartbeat arrives (false) or the last
+/// one has timed out (true).
 pub(crate) async fn is_abandoned(poller: &Poller, rotation_id: &str) -> Result<bool, EngineError> {
     let first_heartbeat_ms = poller.read().await?.docker.last_heartbeat_ms(rotation_id);
     loop {
@@ -205,7 +213,8 @@ pub(crate) async fn advance(
             return Err(stuck_error);
         }
         (PhaseOutcome::Failed(error), Phase::Back) => {
-            // Every service has its earlier version again, and there is no other version to try.
+            // The rollback has failed too, although every service has its earlier version again. There is no other
+            // version left to try, so record the error and end the rotation.
             journal.why = format!("{}; after the return to the earlier version: {error}", journal.why);
             journal.phase = Phase::RolledBack;
         }
@@ -262,7 +271,8 @@ impl PhaseOutcome {
     }
 }
 
-/// Takes the next step for each service, and updates the service's entry in `journal_entries`.
+/// Takes the next step for each service of the rotation, which may update the service in Docker, and records the step
+/// in `journal_entries`. Returns whether the current phase has finished, has failed, or needs more rounds.
 async fn move_services(
     engine: &Engine,
     rotation: Rotation<'_>,
@@ -280,7 +290,8 @@ async fn move_services(
         match rotation.next_step(service, &entry) {
             Step::Done if is_rollback => {}
             Step::Done => entry.has_settled = true,
-            // The rotation is about to be rolled back, so updating more services would only restart their tasks.
+            // Another service has failed, so the rotation is about to be rolled back. Updating this service now would
+            // restart its tasks for nothing.
             Step::Move if failure.is_some() && !is_rollback => {}
             Step::Move => match move_service(engine, rotation, new_version, service, &mut entry).await {
                 Ok(()) => has_changed = true,
@@ -295,8 +306,8 @@ async fn move_services(
                 let was_overwritten =
                     !service.spec.has_version(&new_version.id) && !service.was_rolled_back_by_docker();
                 if was_overwritten && !is_rollback {
-                    // Another client has replaced the rotation's update. If Docker rolls the service back later, the
-                    // new version is not the cause.
+                    // Another client has overwritten the rotation's update of this service. Forget that update, so that
+                    // the new version is not blamed if Docker rolls the service back later.
                     entry.updates = 0;
                 }
                 waits.push(obstacle_progress(docker, service, &obstacle, timers));
@@ -325,14 +336,16 @@ async fn move_services(
     if has_changed {
         return PhaseOutcome::Unfinished(Round::Changed);
     }
-    // The rotation needs an operator only if no service can make progress without one.
+    // Report a wait that will end by itself if there is one (`false` sorts first). The rotation as a whole needs an
+    // operator only if all waiting services do.
     match waits.into_iter().min_by_key(|progress| progress.needs_operator) {
         Some(progress) => PhaseOutcome::waiting(progress),
         None => PhaseOutcome::Finished,
     }
 }
 
-/// Describes the wait for a service that has an obstacle. The service's timer does not run while it needs an operator.
+/// Describes why the rotation is waiting for a service. If only an operator can remove the obstacle, this also resets
+/// the service's timer, so that the wait does not count as a stalled update.
 fn obstacle_progress(docker: &EngineObjects, service: &Service, obstacle: &Obstacle, timers: &mut Timers) -> Progress {
     let text = format!("{} {obstacle}", service.spec.name);
     if obstacle.needs_operator() {
@@ -342,7 +355,8 @@ fn obstacle_progress(docker: &EngineObjects, service: &Service, obstacle: &Obsta
     wait_progress(text, timers.check_stalled(docker, service))
 }
 
-/// Describes a wait that normally ends by itself. If it has stalled for `stalled_minutes`, it needs an operator.
+/// Describes a wait that normally ends by itself. `stalled_minutes` is set if there has been no progress for too long;
+/// the wait is then marked as needing an operator.
 fn wait_progress(text: String, stalled_minutes: Option<u64>) -> Progress {
     match stalled_minutes {
         Some(minutes) => {
@@ -379,7 +393,8 @@ async fn move_service(
     }
 
     if !journal.is_rollback() {
-        // A retry of an update that the spec already has keeps what was known before the first attempt.
+        // If Docker stopped an earlier attempt and this one only repeats it, the service may be failing because of that
+        // attempt. So keep what was recorded about the service before the first attempt.
         let is_retry = entry.updates > 0 && files_to_move.is_empty();
         if !is_retry {
             entry.was_failing = deployments::is_failing(rotation.docker, service);
@@ -411,8 +426,9 @@ async fn erase_old_version(
     }
 
     for service in docker.services.iter().filter(|service| service.previous_spec_has_version(&old_version.id)) {
-        // A write would run a finished service again. It would not help if the current spec has the version too,
-        // because Docker then refuses the deletion.
+        // The previous spec is dropped by writing the service again, and that is skipped in two cases. A service that
+        // runs only once, such as a job, would run again. And if the current spec uses the old version too, Docker
+        // refuses to delete that version anyway.
         if runs_once(docker, service) || service.spec.has_version(&old_version.id) {
             continue;
         }

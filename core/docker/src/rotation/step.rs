@@ -16,8 +16,8 @@ use crate::snapshot::{EngineObjects, runs_once};
 
 /// How many tasks may fail with the new version before the rotation fails.
 const FAILURES_MAX: usize = 3;
-/// How many times a service is updated if Docker keeps stopping the update although no task has failed. That can
-/// happen when a node is drained.
+/// How many times a rotation tries to update a service if Docker keeps stopping the update although no task has failed.
+/// That can happen when a node is drained.
 const UPDATES_MAX: u32 = 3;
 
 /// What a rotation does next for one service. The *target version* is the new one, or the old one during a rollback.
@@ -50,7 +50,7 @@ pub(super) fn colon_suffix(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!(": {text}") }
 }
 
-/// An unfinished rotation, together with one read of its Swarm.
+/// A rotation in progress, together with the state of the Swarm as it was last read.
 #[derive(Clone, Copy)]
 pub(crate) struct Rotation<'a> {
     pub(crate) docker: &'a EngineObjects,
@@ -61,8 +61,8 @@ pub(crate) struct Rotation<'a> {
 }
 
 impl<'a> Rotation<'a> {
-    /// Returns the services that the rotation has to handle, each with its entry for the journal. That includes
-    /// services that are not in the journal yet, because they were deployed with the secret after the rotation began.
+    /// Returns the services that the rotation has to handle, each with the record of its progress from the rotation's
+    /// journal. A service that was deployed with the secret after the rotation began gets a new record.
     pub(crate) fn services(self) -> Vec<(&'a Service, RotatedService)> {
         let mut services = Vec::new();
         for service in self.docker.services.iter().filter(|service| !runs_once(self.docker, service)) {
@@ -87,7 +87,8 @@ impl<'a> Rotation<'a> {
         !self.files_to_move(spec).is_empty()
     }
 
-    /// Whether another client's deployment of the service is unfinished, and its rollback would undo the rotation.
+    /// Whether another client is still deploying the service, and a rollback of that deployment would give the service
+    /// a version of the secret that this rotation is replacing.
     fn may_be_undone(self, service: &Service) -> bool {
         let Some(previous_spec) = &service.previous_spec else { return false };
         self.needs_update(previous_spec)
@@ -114,7 +115,8 @@ impl<'a> Rotation<'a> {
             return move_or_wait(deployments::find_obstacle(self.docker, service));
         }
 
-        // Once the service has run with the new version, later restarts and failures have other causes.
+        // Watch the tasks only until they have run stably with the new version once (`has_settled`). After that,
+        // restarts and failures are not blamed on the rotation.
         let must_verify_tasks = !entry.has_settled && service.spec.has_version(self.new_id);
         if must_verify_tasks || self.has_tasks_to_replace(service) || self.may_be_undone(service) {
             return self.watch_update(service, entry);
@@ -131,7 +133,8 @@ impl<'a> Rotation<'a> {
             return move_or_wait(deployments::find_obstacle(self.docker, service));
         }
 
-        // A service has to recover only if it worked until the rotation updated it.
+        // Wait for the service to become healthy again only if it was healthy until the rotation updated it. A service
+        // that was already failing would hold up the rollback forever.
         let must_recover = entry.updates > 0 && !entry.was_failing;
         if must_recover || self.has_tasks_to_replace(service) || self.may_be_undone(service) {
             return self.watch_update(service, entry);
@@ -139,14 +142,18 @@ impl<'a> Rotation<'a> {
         Step::Done
     }
 
-    /// Decides the next step after Docker has paused or rolled back the rotation's update, or its tasks keep failing.
-    /// The version is blamed if a task has failed with it, or if the update has stopped too often for no known reason.
+    /// Decides the next step when the rotation's update of a service has gone wrong: Docker has paused it or rolled it
+    /// back, or the new tasks keep failing.
+    ///
+    /// The rotation fails if a task has failed with the version, or if the update has stopped too often for no known
+    /// reason. Otherwise it tries again or waits.
     fn step_after_stopped_update(self, service: &Service, entry: &RotatedService) -> Step {
         if entry.was_failing {
             return Step::Wait(Obstacle::FailedBefore);
         }
 
-        // A rejected task never ran its program, so it says nothing about the version.
+        // A rejected task never ran its program, for example because its image is missing. So it does not show whether
+        // the secret's version works.
         let (rejected_tasks, failed_tasks): (Vec<&Task>, Vec<&Task>) =
             self.failed_tasks(service).into_iter().partition(|task| task.status.state == "rejected");
         if failed_tasks.is_empty() {
@@ -162,7 +169,8 @@ impl<'a> Rotation<'a> {
         Step::Fail(MoveError::TasksFail { service: service.spec.name.clone(), task_error: last_error(&failed_tasks) })
     }
 
-    /// Updates the service again as soon as that is possible. The rotation's own stopped update is no obstacle.
+    /// Decides whether a stopped update of the service can be retried now, or has to wait. A paused update normally
+    /// makes a rotation wait, but not if the rotation has started that update itself.
     fn retry_update(self, service: &Service) -> Step {
         if self.is_own_update(service) {
             return move_or_wait(deployments::placement_obstacle(self.docker, self.docker.tasks_of(&service.id)));
@@ -191,6 +199,7 @@ impl<'a> Rotation<'a> {
         }
     }
 
+    /// Counts the service's tasks that run stably, and finds a reason to show if the update is slow.
     fn update_progress(self, service: &Service) -> UpdateProgress {
         let required_version = if self.journal.is_rollback() { None } else { Some(self.new_id) };
         let counts = self.docker.task_counts(&service.id, required_version);
@@ -230,7 +239,8 @@ impl<'a> Rotation<'a> {
         failed_tasks
     }
 
-    /// Whether the task has the new version, or during a rollback, whether it does not.
+    /// Whether the task has the version that the rotation is moving services to. That is the new version, or during a
+    /// rollback, anything but the new version.
     fn has_target_version(self, task: &Task) -> bool {
         let has_new_version = task.has_version(self.new_id);
         if self.journal.is_rollback() { !has_new_version } else { has_new_version }

@@ -24,7 +24,8 @@ use crate::service_spec;
 /// The placeholder for the fingerprint of a new root certificate, which Docker does not show until the rotation ends.
 pub(crate) const NEW_ROOT: &str = "new";
 
-/// The secret and the version number of each Docker secret or config, by Docker's id.
+/// Maps the id of each Docker secret or config to the wardroom secret that it is a version of, and to its version
+/// number.
 pub(super) type VersionIndex<'a> = BTreeMap<&'a str, (&'a VersionedSecret, u32)>;
 
 /// Converts all of Docker's objects. `is_being_run` says whether some process is running the rotation with a given id.
@@ -43,7 +44,9 @@ pub(crate) fn objects(docker: &EngineObjects, is_being_run: &dyn Fn(&str) -> boo
     for secret in secrets.values() {
         for version in &secret.versions {
             let Some(journal) = &version.journal else { continue };
-            // A synced secret's rotation is never shown as paused. It has no heartbeats, because it may wait for days.
+            // An unfinished rotation counts as paused if no process is sending heartbeats for it. Secrets that a
+            // wardroom cluster syncs into this Swarm are exempt: their rotations may wait for days, and send no
+            // heartbeats.
             let paused = !journal.is_over() && secret.owner().is_none() && !is_being_run(&journal.id);
             objects.push(Rotation { paused, ..convert_rotation(docker, secret, version, journal) }.into());
         }
@@ -68,7 +71,8 @@ fn convert_tasks(docker: &EngineObjects, services: &BTreeMap<String, Service>, i
         docker.services.iter().map(|service| (&service.id, &service.spec.task_template)).collect();
     let mut tasks = Vec::new();
     for task in &docker.tasks {
-        // Docker has no generations. Every service gets generation 1, so a task with generation 0 is outdated.
+        // In wardroom, a task is outdated if its generation is lower than its service's. Docker has no such counter, so
+        // every service gets generation 1, and a task gets 1 if it matches the service's spec and 0 otherwise.
         let is_current =
             templates.get(&task.service_id).is_some_and(|template| template.runs_same_container(&task.spec));
         tasks.push(Task { generation: is_current.into(), ..convert_task(task, services, index) });
@@ -77,7 +81,8 @@ fn convert_tasks(docker: &EngineObjects, services: &BTreeMap<String, Service>, i
     tasks
 }
 
-/// Converts the journal of the rotation to the version `to`, and counts the tasks that each service has moved.
+/// Converts a rotation's stored progress (its journal) into wardroom's `Rotation`. `to` is the new version. For each
+/// service, this counts the tasks that already run with the version they should have.
 fn convert_rotation(
     docker: &EngineObjects,
     secret: &VersionedSecret,
@@ -191,9 +196,10 @@ fn sha256(bytes: &[u8]) -> String {
     wardroom_keys::hex(&Sha256::digest(bytes))
 }
 
-/// Returns a fingerprint that identifies the root which has issued the node's certificate.
+/// Returns a fingerprint that identifies the root CA which has issued the node's certificate.
 ///
-/// During a root rotation, Docker shows the certificate of the old root together with the public key of the new root.
+/// While the root CA is being rotated, Docker reports the old root's certificate but the new root's public key. So the
+/// issuer is recognized by its public key, and the new root gets the placeholder `NEW_ROOT`.
 fn issuer(node: &objects::Node, swarm: &objects::Swarm) -> String {
     let key = &node.description.tls_info.cert_issuer_public_key;
     if *key != swarm.tls_info.cert_issuer_public_key {
@@ -209,7 +215,8 @@ fn convert_cluster(docker: &EngineObjects) -> Cluster {
     let swarm = &docker.swarm;
     let trusted_root = fingerprint(&swarm.tls_info.trust_root);
     let (root_fingerprint, retiring) = if swarm.root_rotation_in_progress {
-        // Docker shows the old root until the rotation has ended.
+        // Until the rotation of the root CA has ended, `trusted_root` is still the old root. Count the nodes whose
+        // certificates do not come from the new root yet.
         let remaining = count(docker.nodes.iter().filter(|node| issuer(node, swarm) != NEW_ROOT));
         let old_root = RetiringRoot { fingerprint: trusted_root, since_ms: swarm.updated_at.unix_ms, remaining };
         (NEW_ROOT.to_owned(), vec![old_root])

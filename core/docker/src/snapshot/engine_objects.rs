@@ -10,7 +10,8 @@ use crate::names::CONFIG_PREFIX;
 use crate::objects::{Node, Secret, Service, Swarm, Task};
 use crate::rotation_journal::{HEARTBEAT_TIMEOUT_MS, Journal};
 
-/// How long a new task must run before it counts as settled, unless its service sets a monitor time.
+/// How long a new task must keep running before it counts as stable ("settled"), unless its service sets its own time
+/// with `--update-monitor`.
 const DEFAULT_MONITOR_MS: i64 = 5_000;
 
 #[derive(Default)]
@@ -24,7 +25,7 @@ pub(crate) struct EngineObjects {
     /// The changes that wardroom has made, oldest first.
     pub(crate) audit_records: Vec<AuditRecord>,
     pub(crate) lost_copies: Vec<LostCopy>,
-    /// The engine's time, which may differ from the local one.
+    /// The current time on the Docker Engine's machine, in Unix milliseconds. It may differ from this machine's clock.
     pub(crate) now_ms: i64,
 }
 
@@ -49,7 +50,7 @@ impl EngineObjects {
         self.secrets.iter().chain(&self.configs)
     }
 
-    /// Returns the journals of all rotations that are not over.
+    /// Returns the stored progress (the journal) of every rotation that is not over.
     pub(crate) fn unfinished_journals(&self) -> impl Iterator<Item = Journal> {
         let journals = self.versions().filter_map(|version| Journal::from_labels(&version.spec.labels));
         journals.filter(|journal| !journal.is_over())
@@ -84,8 +85,8 @@ impl EngineObjects {
         Some(self.hostname_of(task).unwrap_or("a node that was removed"))
     }
 
-    /// Counts the tasks of a service. If `version_id` is given, only tasks with that version count as running or
-    /// settled.
+    /// Counts how many tasks a service should have, how many are running, and how many have run for the service's
+    /// monitor time. If `version_id` is given, the last two counts include only tasks that have that secret version.
     pub(crate) fn task_counts(&self, service_id: &str, version_id: Option<&str>) -> TaskCounts {
         let running_tasks = self
             .tasks_of(service_id)
@@ -103,7 +104,8 @@ impl EngineObjects {
         let tasks = self.tasks_of(service_id);
         if let Some(service) = self.service(service_id) {
             if service.spec.mode.global.is_some() {
-                // Nodes are counted, because a node can have two wanted tasks while one replaces the other.
+                // A global service should have one task per node. Count the nodes rather than the tasks, because a node
+                // briefly has two tasks while one replaces the other.
                 let node_ids: BTreeSet<&str> =
                     tasks.filter(|task| task.is_wanted()).map(|task| task.node_id.as_str()).collect();
                 return count(node_ids.iter());
@@ -115,7 +117,8 @@ impl EngineObjects {
         count(tasks.filter(|task| task.should_run()))
     }
 
-    /// Whether the task should run, and has been running for its service's monitor time.
+    /// Whether the task is stable: Docker wants it to run, and it has been running for at least its service's monitor
+    /// time (`--update-monitor`).
     pub(crate) fn is_settled(&self, task: &Task) -> bool {
         if !task.should_run() || !task.is_running() {
             return false;
@@ -124,7 +127,7 @@ impl EngineObjects {
         running_ms >= self.monitor_ms(&task.service_id)
     }
 
-    /// Returns how long a new task of the service must run before it counts as settled.
+    /// Returns the service's monitor time: how long a new task must keep running before it counts as stable.
     fn monitor_ms(&self, service_id: &str) -> i64 {
         if let Some(service) = self.service(service_id)
             && let Some(config) = &service.spec.update_config

@@ -28,7 +28,8 @@ pub(super) fn removed_secrets(docker: &EngineObjects) -> Vec<objects::Secret> {
     placeholders.into_values().collect()
 }
 
-/// Marks each file record that has a revoked version as pending erasure, and adds why its container is still running.
+/// Finds the secret files in `objects` that hold a revoked version, and marks each as still waiting to be erased. Its
+/// message is set to the reason why the container is still running.
 pub(super) fn mark_pending_erasures(objects: &mut [Object], docker: &EngineObjects) {
     let revoked_versions = docker.versions().filter(|version| version.spec.labels.contains_key(REVOKED_LABEL));
     let revoked_ids: BTreeSet<&str> = revoked_versions.map(|version| version.id.as_str()).collect();
@@ -88,7 +89,8 @@ pub(crate) struct RemainingTasks {
     pub(crate) first_service: String,
 }
 
-/// Finds the tasks whose containers have one of these versions, and are not being stopped.
+/// Finds the tasks whose containers have one of these secret versions, and are not being stopped. Returns `None` if
+/// there are no such tasks.
 pub(crate) fn remaining_tasks(docker: &EngineObjects, version_ids: &[String]) -> Option<RemainingTasks> {
     let mut descriptions = Vec::new();
     let mut first_service = None;

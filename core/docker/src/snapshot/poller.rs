@@ -25,7 +25,8 @@ use crate::{active_rotations, audit_log, lost_copies};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before the next request, after a request to the engine has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// How long to wait after an event before the Swarm is read. Events come in bursts, and one read covers a whole burst.
+/// How long to wait after an event from Docker before the Swarm is read again. Events often come in quick succession,
+/// and after this wait one read covers all of them.
 pub(crate) const EVENT_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
@@ -71,8 +72,10 @@ impl Poller {
         }
     }
 
-    /// Wakes up the polling loop after each of Docker's events. Their content is not used, because events are lost
-    /// while the stream is disconnected.
+    /// Listens to Docker's events, and wakes up the polling loop after each one.
+    ///
+    /// What an event says is ignored. Events get lost while the stream is disconnected, so only a full read of the
+    /// Swarm gives a reliable state.
     async fn listen(self) {
         loop {
             if self.latest.receiver_count() > 0
@@ -89,6 +92,8 @@ impl Poller {
         }
     }
 
+    /// Reads all objects of the Swarm from the Docker Engine. Also adds a placeholder for each deleted secret that a
+    /// container still has.
     async fn read_objects(&self) -> Result<EngineObjects, EngineError> {
         let engine = &self.engine;
         let (swarm, nodes, services, tasks, configs) = tokio::try_join!(
@@ -98,11 +103,12 @@ impl Poller {
             engine.get("/tasks"),
             engine.get("/configs"),
         )?;
-        // Secrets are read after the tasks. If a task uses a secret that is missing here, the secret was deleted, and
-        // not just created between the two requests.
+        // Read the secrets only after the tasks. Then a secret that a task uses but that is missing here must have been
+        // deleted. In the other order, it could also have been created between the two requests.
         let secrets = engine.read("/secrets").await?;
 
-        // Two configs hold wardroom's own records, and are hidden from users.
+        // wardroom stores its audit log, and its list of secret files on removed nodes, in the labels of two special
+        // configs. Take those two out of the list, so that users do not see them as configs.
         let configs: Vec<Secret> = json::read(&configs);
         let (audit_configs, configs): (Vec<_>, Vec<_>) =
             configs.into_iter().partition(|config| config.spec.name == audit_log::NAME);
@@ -133,7 +139,8 @@ impl Poller {
     pub(crate) async fn read(&self) -> Result<Arc<SwarmSnapshot>, EngineError> {
         let _read_guard = self.read_lock.lock().await;
         let previous = self.latest.borrow().clone();
-        // The ids are taken before the read, so that a rotation that ends during the read is not shown as abandoned.
+        // Note before the read which rotations this process is running. One of them may end during the read, and would
+        // then look unfinished in the snapshot, with nobody running it.
         let active_rotation_ids = active_rotations::ids();
         let snapshot = Arc::new(match Box::pin(self.read_objects()).await {
             Ok(docker) => next_snapshot(&previous, docker, &active_rotation_ids),

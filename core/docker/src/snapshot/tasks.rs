@@ -24,7 +24,8 @@ pub(super) fn convert_task(
         Some(spec) => &spec.name,
         None => &docker.service_id,
     };
-    // A global task is named after its node. Slot 0 alone does not identify one, because a job's first task has it too.
+    // A task of a global service is named `SERVICE.NODE_ID`, and any other `SERVICE.SLOT`. Global tasks have slot 0,
+    // but so does the first task of a job, so the service's mode has to be checked too.
     let is_global = slot == 0 && spec.is_none_or(|spec| spec.global);
     let name = if is_global { format!("{service_name}.{}", docker.node_id) } else { format!("{service_name}.{slot}") };
 
@@ -86,7 +87,8 @@ struct DockerSlot {
     node_id: String,
 }
 
-/// Adapts the slot numbers and desired states of Docker's tasks to wardroom's rules.
+/// Adapts the slots and desired states of Docker's tasks to wardroom's rules. A slot is the number of a replica, such
+/// as the 2 in `web.2`.
 ///
 /// Docker's slot numbers have gaps, and start at 0 for jobs. wardroom's go from 1 to the number of replicas.
 pub(super) fn normalize_slots(tasks: &mut [Task], services: &BTreeMap<String, Service>) {
@@ -102,7 +104,8 @@ pub(super) fn normalize_slots(tasks: &mut [Task], services: &BTreeMap<String, Se
     }
 
     for mut slots in slots_by_service.into_values() {
-        // Slots in which every task has ended get the highest numbers, because they are probably no longer needed.
+        // Sort the slots in which every task has ended to the end, so that they get the highest numbers. They are
+        // probably no longer needed, and the live replicas should be numbered from 1.
         slots.sort_by_cached_key(|task_indexes| {
             task_indexes.iter().all(|index| tasks[*index].state() > TaskState::Running)
         });
@@ -127,8 +130,10 @@ fn group_by_slot(tasks: &[Task], services: &BTreeMap<String, Service>) -> BTreeM
     slots
 }
 
-/// Sets the desired state of a slot's newest task to running, if the task has ended by itself or belongs to a job.
-/// Docker uses `shutdown` and `complete` for those, but wardroom changes the desired state only to stop a task.
+/// Sets the task's desired state to running, if the task has ended by itself or belongs to a job.
+///
+/// Docker gives such tasks the desired state `shutdown` or `complete`. In wardroom, that would mean that the task was
+/// stopped on purpose.
 fn correct_desired_state(task: &mut Task) {
     let has_ended = matches!(task.state(), TaskState::Complete | TaskState::Failed | TaskState::Rejected);
     if has_ended || task.desired() == TaskState::Complete {

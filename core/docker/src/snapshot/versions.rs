@@ -1,6 +1,7 @@
-//! Groups Docker's secrets into the versions of one secret. Only wardroom's labels decide which objects belong
-//! together, because secrets with similar names may belong to different programs. A secret without these labels has one
-//! version.
+//! Presents several Docker secrets, such as `db` and `db_v2`, as the versions of one wardroom secret.
+//!
+//! Only wardroom's labels decide which Docker secrets belong together, because secrets with similar names may belong to
+//! different programs. A Docker secret without these labels counts as a secret of its own, with one version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +21,10 @@ use crate::rotation_journal::{Journal, ROTATION_LABEL};
 pub(crate) struct Version {
     pub(crate) docker: Secret,
     pub(crate) number: u32,
-    /// The journal of the rotation that created this version, if a rotation did.
+    /// The stored progress of the rotation that created this version. `None` if no rotation has created it.
     pub(crate) journal: Option<Journal>,
-    /// Whether the version is revoked, or has a journal in a format that this release cannot read.
+    /// Whether the version must not be given to services. That is the case if it is revoked, or if the stored progress
+    /// of its rotation is in a format that this release cannot read.
     pub(crate) is_unusable: bool,
 }
 
@@ -52,8 +54,10 @@ impl Version {
         !self.docker.spec.driver.name.is_empty()
     }
 
-    /// Whether the version has replaced its predecessor. That is not the case if its rotation was rolled back, and is
-    /// not assumed if its journal cannot be read, unless the version is revoked.
+    /// Whether this version has replaced the one before it.
+    ///
+    /// It has not if its rotation was rolled back. If the rotation's journal cannot be read, the outcome is unknown,
+    /// and the answer is no unless the version is revoked. A version without a journal has always taken effect.
     pub(crate) fn has_taken_effect(&self) -> bool {
         match &self.journal {
             Some(journal) => !journal.is_rollback(),
@@ -71,8 +75,10 @@ pub(crate) struct VersionedSecret {
 }
 
 impl VersionedSecret {
-    /// Returns the version that new grants get. If the latest version is revoked, there is none: an earlier version
-    /// must not take its place, because that one was replaced for a reason.
+    /// Returns the current version, which a service gets when it is given this secret.
+    ///
+    /// Returns `None` if the latest version is revoked. An earlier version must not take its place, because that one
+    /// was replaced for a reason.
     pub(crate) fn current(&self) -> Option<&Version> {
         let latest = self.latest()?;
         if latest.is_unusable { None } else { Some(latest) }
@@ -129,11 +135,13 @@ impl VersionedSecret {
         None
     }
 
-    /// Returns the files in a service's spec that a rotation replaces, by file name, each with its present version.
+    /// Returns the service's secret files that a rotation has to switch to the new version. Each file name maps to the
+    /// version that the file has now.
     ///
-    /// The rotation goes from the version `from_number` to the Docker object `new_id`, which is `None` before that is
-    /// created. A service that uses one of these two keeps any earlier version, for example to check older signatures.
-    /// In a service that uses neither, every version of the secret is replaced.
+    /// The rotation goes from the version `from_number` to the Docker object `new_id`, which is `None` until that
+    /// object has been created. If the service uses one of these two, only its files with `from_number` are switched.
+    /// Any even older version that it also mounts is left alone, since the service may need it, for example to check
+    /// old signatures. If the service uses neither of the two, all its files with this secret are switched.
     pub(crate) fn files_to_rotate(
         &self,
         spec: &ServiceSpec,
@@ -154,7 +162,8 @@ impl VersionedSecret {
         format!("{}/{}", collection(&self.name), version.docker.id)
     }
 
-    /// Returns the service of a wardroom cluster that syncs this secret, if there is one.
+    /// Returns the service of a wardroom cluster that copies this secret into the Swarm and keeps it up to date.
+    /// Returns `None` for a secret that is managed in the Swarm itself.
     pub(crate) fn owner(&self) -> Option<Owner> {
         let label = self.stored_versions().find_map(|version| OwnerLabel::from_labels(version.labels()))?;
         Some(label.owner)
@@ -178,8 +187,9 @@ impl VersionedSecret {
     }
 }
 
-/// Labels the versions that the audit records list as revoked. Docker may have lost that label, because
-/// `docker stack deploy` replaces all labels of a secret.
+/// Adds the "revoked" label to each version that the audit log lists as revoked. This changes only the in-memory copy.
+///
+/// The label may be missing in Docker, because `docker stack deploy` replaces all labels of a secret.
 pub(crate) fn restore_revocations(docker: &mut EngineObjects) {
     let mut revoked_ids = BTreeSet::new();
     for record in &docker.audit_records {
@@ -227,8 +237,8 @@ pub(crate) fn group(objects: &[Secret], prefix: &str) -> BTreeMap<String, Versio
     }
 
     for secret in secrets.values_mut() {
-        // A synced secret can have its current version twice. The copy under the base name has no journal, and is
-        // sorted first.
+        // A secret that a wardroom cluster syncs can have its current version twice, for example as both `db_v3` and
+        // `db`. The copy with the plain name has no journal, so it is sorted first.
         secret.versions.sort_by_key(|version| (version.number, version.journal.is_some()));
     }
     secrets

@@ -42,15 +42,17 @@ struct UnlockKey {
     unlock_key: SecretBytes,
 }
 
-/// Returns the address at which other nodes reach this engine's manager. An address from the engine's list of managers
-/// would not do, because that list includes managers that are down.
+/// Returns the address at which other nodes can reach the manager that `engine` belongs to.
+///
+/// Picking an address from Docker's list of managers would not do, because that list includes managers that are down.
 async fn own_address(engine: &Engine) -> Result<String, EngineError> {
     let info = engine.info().await?;
     let node: Node = engine.read(&format!("/nodes/{}", info.swarm.node_id)).await?;
     Ok(node.manager_address().to_owned())
 }
 
-/// Refuses to remove a node if Docker would refuse, and with the same status code. This lets a plan show the refusal.
+/// Fails if Docker would refuse to remove the node, with the status code that Docker would use. Checking this in
+/// advance lets a dry run report the refusal too.
 fn check_removal(node: &Node, force: bool) -> Result<(), Status> {
     let name = &node.description.hostname;
     if node.spec.role == "manager" && node.manager_status.is_some() {
@@ -62,7 +64,8 @@ fn check_removal(node: &Node, force: bool) -> Result<(), Status> {
     Ok(())
 }
 
-/// Refuses to demote the last manager, as Docker would. This lets a plan show the refusal.
+/// Fails if the node is the last manager, which Docker would refuse to demote. Checking this in advance lets a dry run
+/// report the refusal too.
 fn check_demotion(node: &Node, nodes: &[Node]) -> Result<(), Status> {
     if nodes.iter().any(|other| other.id != node.id && other.spec.role == "manager") {
         return Ok(());
@@ -97,7 +100,8 @@ fn requested_settings(request: &v1::UpdateClusterRequest) -> Vec<(&'static str, 
 }
 
 impl Swarm {
-    /// Updates the Swarm with an unchanged spec and the query parameter `flag`, such as `rotateWorkerToken`.
+    /// Triggers the action that Docker ties to the query parameter `flag`, such as `rotateWorkerToken`. Docker offers
+    /// these actions only as part of a Swarm update, so the current spec is sent back unchanged.
     async fn update_with_flag(&self, flag: &str) -> Result<(), Status> {
         let swarm: Editable = json::read_and_wipe(self.engine.get("/swarm").await?);
         let path = format!("/swarm/update?version={}&{flag}=true", swarm.version.index);
@@ -119,6 +123,7 @@ impl Swarm {
         })
     }
 
+    /// Changes a node's availability, role or labels. With `plan_only`, returns what would happen and changes nothing.
     pub(super) async fn update_node(&self, request: v1::UpdateNodeRequest) -> CallResult<v1::UpdateNodeResponse> {
         let snapshot = self.snapshot().await?;
         let node = snapshot.node(&request.reference)?;
@@ -141,6 +146,7 @@ impl Swarm {
 
     /// Applies the requested availability, role and labels to the node, and records the change in the audit log.
     async fn write_node_spec(&self, node: &Node, request: &v1::UpdateNodeRequest) -> Result<(), EngineError> {
+        // 0 is the "unspecified" value of both enums, which leaves the setting as it is.
         let sets_availability = request.availability != 0;
         let sets_role = request.role != 0;
         let mut fields = Vec::new();
@@ -190,7 +196,8 @@ impl Swarm {
         Ok(v1::RemoveNodeResponse { id: node.id.clone(), index: self.read_index().await, plan })
     }
 
-    /// Removes the node from the Swarm, and records the secrets in its containers as lost copies.
+    /// Removes the node from the Swarm. Its containers may keep running, so the secret files in them are recorded as
+    /// "lost copies", which wardroom goes on reporting to the operator.
     async fn delete_node(&self, snapshot: &SwarmSnapshot, node: &Node, force: bool) -> Result<(), EngineError> {
         let hostname = &node.description.hostname;
         let copies: Vec<LostCopy> = snapshot
@@ -204,7 +211,8 @@ impl Swarm {
         lost_copies::add(&self.engine, &copies).await?;
 
         if let Err(error) = self.engine.delete(&format!("/nodes/{}?force={force}", node.id)).await {
-            // If Docker has not responded, it may have removed the node anyway, so the records stay.
+            // Delete the records again only if Docker has refused the removal. If it has not responded, it may have
+            // removed the node anyway.
             let was_refused = error.status().is_some();
             if was_refused {
                 lost_copies::remove(&self.engine, &copies).await?;
@@ -329,7 +337,8 @@ impl Swarm {
         Ok(v1::RotateUnlockKeyResponse { index: self.read_index().await, ..Default::default() })
     }
 
-    /// Changes nothing, because Docker activates a new unlock key without a confirmation.
+    /// Handles the operator's confirmation that a new unlock key has been saved. There is nothing to do, because Docker
+    /// activates a new key at once.
     pub(super) async fn keep_unlock_key(&self, _: v1::KeepUnlockKeyRequest) -> CallResult<v1::KeepUnlockKeyResponse> {
         Ok(v1::KeepUnlockKeyResponse { index: self.read_index().await, order: 0 })
     }

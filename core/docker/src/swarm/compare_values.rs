@@ -48,7 +48,8 @@ async fn has_value(
     }
 }
 
-/// Returns the number of the version that last got its value from a stack's file, or 0 if the secret has no version.
+/// Returns the number of the version whose value was last deployed from a stack's secret file, as opposed to being set
+/// by a rotation. Returns 0 if the secret has no version.
 pub(super) fn last_deployed_number(secret: &VersionedSecret) -> u32 {
     let Some(latest) = secret.latest() else { return 0 };
     if let Some(label) = latest.labels().get(DEPLOYED_LABEL)
@@ -56,7 +57,8 @@ pub(super) fn last_deployed_number(secret: &VersionedSecret) -> u32 {
     {
         return number;
     }
-    // Only a rotation writes a journal, so a version without one was deployed.
+    // There is no label, so the number has to be inferred. Only a rotation gives a version a journal, so if the latest
+    // version has none, it is the one that was deployed.
     let Some(journal) = &latest.journal else { return latest.number };
 
     // An earlier release of wardroom has rotated the secret without writing the label.
@@ -68,8 +70,9 @@ pub(super) fn last_deployed_number(secret: &VersionedSecret) -> u32 {
     }
 }
 
-/// Returns a warning if an earlier or revoked version has this value, or if that cannot be determined because the last
-/// deployed version was deleted.
+/// Returns a warning for a rotation's plan if `value` is not new, because an earlier or revoked version has it too.
+///
+/// Also warns if the version that a stack last deployed has been deleted, so that it cannot be compared with `value`.
 pub(super) async fn reuse_warning(
     engine: &Engine,
     secret: &VersionedSecret,
@@ -89,7 +92,8 @@ pub(super) async fn reuse_warning(
         if version.number >= deployed_number || version.is_revoked() {
             return Ok(Some(warning(ValueCheck::UsedBefore { version: version.number })));
         }
-        // The value is older than the last deployment, so somebody has changed the stack's file back.
+        // This version is older than the one that was last deployed, so somebody has edited the stack's secret file
+        // back to an old value. Keep looking, because a match with a later version takes precedence.
         changed_back_warning = Some(warning(ValueCheck::DeployedBefore { version: version.number }));
     }
 

@@ -7,7 +7,7 @@ use wardroom_api::v1::{self, Kind, object};
 use super::{CallResult, READ_ID_PREFIX_MIN, Swarm, not_found};
 use crate::snapshot::SwarmSnapshot;
 
-/// The filters of a `List` request, with all references resolved to ids.
+/// The filters of a `List` request. The names and id prefixes that the client has sent are resolved to full ids.
 struct Selection<'a> {
     secret_id: Option<String>,
     service_id: Option<String>,
@@ -52,7 +52,7 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// Whether the request refers to this object, or to no object in particular.
+    /// Whether the object is one of those that the request names. If the request names none, every object is requested.
     fn is_requested(&self, object: &v1::Object) -> bool {
         self.ids.is_empty() || object.key().is_some_and(|key| self.ids.contains(&key.id))
     }

@@ -1,7 +1,7 @@
 //! Reads the logs of services and tasks from a Docker Engine, and parses them into lines.
 //!
-//! Docker sends the output of a program with a terminal as plain text. Any other output comes in frames, whose headers
-//! tell stdout from stderr.
+//! If a container has a terminal, Docker sends its output as plain text. Otherwise the output comes in frames, each
+//! with a header that says whether it is from stdout or stderr.
 
 use std::collections::BTreeMap;
 

@@ -39,10 +39,11 @@ use crate::snapshot::versions::VersionedSecret;
 use crate::snapshot::{Poller, SwarmSnapshot};
 use crate::{audit_log, rotation};
 
-/// How long a client waits for a call. The time is long, because one change takes several requests to the engine.
+/// How long a client should wait for the response to an API call. The timeout is generous, because one call can take
+/// several requests to the Docker Engine.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Receives the connections of the clients in this process.
+/// The channel through which clients in this process connect. Each item is the server's end of an in-memory connection.
 type Incoming = mpsc::Receiver<DuplexStream>;
 
 type CallResult<T> = Result<T, Status>;
@@ -78,7 +79,8 @@ fn unsupported_by_docker(what: &str) -> Status {
     Status::failed_precondition(wardroom_api::not_on_docker_swarm(what))
 }
 
-/// A call that only reads accepts any prefix of an id. A call that changes something requires [`ID_PREFIX_MIN`].
+/// The minimum length of an id prefix in calls that only read, where any prefix is accepted. Calls that change
+/// something require the longer [`ID_PREFIX_MIN`], so that a mistyped name cannot match an id by accident.
 const READ_ID_PREFIX_MIN: usize = 1;
 
 /// Finds an object by its id, by a name, or by a unique prefix of its id that has at least `prefix_min` characters.
@@ -112,10 +114,12 @@ where
     }
 }
 
-/// Returns the secret's id, followed by every other reference that finds it.
+/// Returns the secret's id, followed by everything else that a user may type to refer to the secret: its name, and
+/// Docker's ids and names of its versions.
 fn secret_id_and_names(secret: &VersionedSecret) -> Vec<String> {
     let mut names = vec![secret.id.clone(), secret.name.clone()];
-    // A config is not found by the names of its versions, because a Docker secret may have the same name.
+    // A config can be referred to only as `config/NAME` or by its id. Docker's names for its versions lack that prefix,
+    // so they could clash with the names of secrets.
     if !secret.is_config() {
         for version in &secret.versions {
             names.push(version.docker.id.clone());
@@ -174,8 +178,8 @@ impl Swarm {
         Ok(self.poller.read().await?)
     }
 
-    /// Reads the Swarm again after a change, and returns the index at which watchers see that change. Returns 0 if the
-    /// read fails.
+    /// Reads the Swarm again after a change, which also sends the change to all watching clients. Returns the index of
+    /// the new snapshot, or 0 if the read fails.
     async fn read_index(&self) -> u64 {
         match self.poller.read().await {
             Ok(snapshot) => snapshot.index,
@@ -192,7 +196,8 @@ impl Swarm {
         }
     }
 
-    /// Runs a rotation in the background. If it fails, the error message is recorded in `active_rotations`.
+    /// Runs a rotation in a background task, and drops `guard` when the rotation ends. If the rotation fails, the error
+    /// message is recorded in `active_rotations`.
     fn spawn_rotation(&self, guard: ActiveRotation, new_version: VersionName, journal: Journal) {
         let swarm = self.clone();
         tokio::spawn(async move {
@@ -202,7 +207,7 @@ impl Swarm {
                 active_rotations::record_failure(failure);
             }
             drop(guard);
-            // This read shows the end of the rotation to the watchers without delay.
+            // Read the Swarm now, so that watching clients see at once that the rotation has ended.
             swarm.read_index().await;
         });
     }
@@ -217,8 +222,8 @@ impl Swarm {
     }
 }
 
-/// Returns the error message for a rotation to `version_name` that has not ended as requested. A rollback is no failure
-/// if the rotation was cancelled.
+/// Returns an error message if the rotation to `version_name` has not ended as the operator wanted, and `None` if it
+/// has. A rollback is not a failure if the operator has cancelled the rotation.
 fn describe_failure(version_name: &str, result: Result<Journal, RotationError>, was_cancelled: bool) -> Option<String> {
     let journal = match result {
         Ok(journal) => journal,
@@ -234,11 +239,13 @@ fn describe_failure(version_name: &str, result: Result<Journal, RotationError>, 
     None
 }
 
-/// Runs a call in its own task, so that a client's timeout does not interrupt a change of several services.
+/// Runs an API call in a tokio task of its own. The call then runs to its end even if the client times out, so that a
+/// change of several services is not left half done.
 fn in_own_task<T: Send + 'static>(
     call: BoxFuture<'static, Result<T, Status>>,
 ) -> BoxFuture<'static, Result<Response<T>, Status>> {
-    // The result goes through a channel, because tokio's task code would be compiled again for each type of result.
+    // The result is passed through a channel, so that the task itself returns `()`. Otherwise tokio's task code would
+    // be compiled once for each type of response.
     let (sender, result) = oneshot::channel();
     let task = tokio::spawn(call.map(|result| drop(sender.send(result))).boxed());
     Box::pin(async move {
@@ -395,8 +402,11 @@ fn create_service_refusal(request: &v1::CreateServiceRequest) -> Status {
     )
 }
 
-/// Fails if the operator has confirmed a plan, and the objects that it was based on have changed since. An empty
-/// `confirmed_basis` means that no plan was confirmed.
+/// Fails if the Swarm has changed since the operator confirmed a plan.
+///
+/// A plan's "basis" is a hash of the objects from which the plan was computed. `confirmed_basis` comes from the plan
+/// that the operator saw, and `plan` was computed just now. An empty `confirmed_basis` means that no plan was
+/// confirmed.
 fn check_basis(confirmed_basis: &str, plan: &v1::Plan) -> Result<(), Status> {
     if confirmed_basis.is_empty() || confirmed_basis == plan.basis {
         return Ok(());

@@ -61,7 +61,8 @@ pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret)
     services
 }
 
-/// The names of the services, or of their stacks, that each warning of a plan applies to.
+/// Collects the warnings for a plan. Each field is one kind of warning, and lists the services that it applies to. The
+/// last field lists the stacks that the services belong to.
 #[derive(Default)]
 struct Warnings {
     run_once: Vec<String>,
@@ -90,7 +91,8 @@ impl Warnings {
         }
     }
 
-    /// Returns one check for each warning that applies to anything. `stack_warning` is the text for the stacks.
+    /// Returns one warning for each non-empty list, in the form `web, api: TEXT`. `stack_warning` is the text for the
+    /// list of stacks.
     fn into_checks(self, stack_warning: &str) -> Vec<PlanCheck> {
         let mut checks = Vec::new();
         for (names, text) in [
@@ -122,7 +124,8 @@ pub(crate) fn plan_replacement(
     let mut steps = Vec::new();
     let mut services = Vec::new();
     let mut warnings = Warnings::default();
-    // The basis is a hash that changes if one of the versions or services changes.
+    // Hash the versions and services that the plan depends on. If this hash (the "basis") is different by the time the
+    // operator confirms the plan, the plan is out of date.
     let mut basis = Sha256::new();
     basis.update(version_ids.concat());
     for service in &snapshot.docker.services {

@@ -16,6 +16,8 @@ struct OldVersion<'a> {
 }
 
 impl Swarm {
+    /// Deletes the old versions of the requested secrets that are no longer needed, or those of all secrets if none is
+    /// requested. Configs are skipped. With `plan_only`, only reports what would be deleted.
     pub(super) async fn prune_versions(
         &self,
         request: v1::PruneVersionsRequest,
@@ -91,7 +93,8 @@ fn old_versions<'a>(
     old_versions
 }
 
-/// Keeps a revoked latest version as long as a usable version is kept. Otherwise that one would become current again.
+/// Marks the latest version as kept if it is revoked and an older, usable version is being kept. Deleting the revoked
+/// version would make the older one the latest, and therefore current again.
 fn protect_revoked_latest(secret: &VersionedSecret, old_versions: &mut [OldVersion<'_>]) {
     let keeps_usable_version = old_versions.iter().any(|old| old.reason_to_keep.is_some() && !old.version.is_unusable);
     if keeps_usable_version

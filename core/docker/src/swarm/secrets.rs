@@ -28,7 +28,7 @@ use crate::snapshot::{EngineObjects, SwarmSnapshot, held_secrets};
 use crate::{audit_log, deployments};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
-/// Names the missing feature in the error for a rollback of a secret.
+/// What the error says that Docker lacks, when a user tries to roll a secret back to an earlier value.
 const ROLLBACK_FEATURE: &str =
     "secret rollback, because it never returns a secret's value (rotate with a file that contains the earlier value)";
 
@@ -38,7 +38,8 @@ fn resolve_value(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
         Some(value::Source::Bytes(bytes)) => Ok(SecretBytes::new(bytes)),
         Some(value::Source::Generate(generate)) => {
             let length = usize::try_from(generate.length).unwrap_or(usize::MAX);
-            // Docker has the same limit. It is checked here too, so that a huge length allocates no memory.
+            // Docker would refuse such a large secret too. Checking first avoids allocating memory for an absurd
+            // length.
             if length > VALUE_BYTES_MAX {
                 return Err(Status::invalid_argument(format!("a secret is limited to {VALUE_BYTES_MAX} bytes")));
             }
@@ -59,7 +60,8 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) labels: BTreeMap<String, String>,
 }
 
-/// A rotation whose new version and journal are stored in Docker, and that has not changed any service yet.
+/// A rotation that is ready to run: its new version and its journal are stored in Docker, but no service has been
+/// changed yet.
 pub(crate) struct StartedRotation {
     guard: ActiveRotation,
     new_version: VersionName,
@@ -87,7 +89,8 @@ impl Swarm {
 
     pub(super) async fn create_secret(&self, request: v1::CreateSecretRequest) -> CallResult<v1::CreateSecretResponse> {
         let name = request.name;
-        // Docker would not detect every duplicate, because the versions of a rotated secret have other names there.
+        // Check for an existing secret here, because Docker would miss some. After a rotation, `db` may exist in Docker
+        // only as `db_v2`.
         let existing = self.snapshot().await?.secret(&name).ok();
         if existing.as_ref().is_some_and(VersionedSecret::has_stored_version) {
             return Err(Status::already_exists(format!("secret {name} already exists")));
@@ -101,7 +104,8 @@ impl Swarm {
         }
 
         let value = resolve_value(request.value)?;
-        // If containers still have a deleted secret of this name, the numbering continues after it.
+        // A secret of this name may have been deleted while containers still have it. Continue its version numbers
+        // then, so that the old and the new value can be told apart.
         let number = match existing {
             Some(deleted_secret) => deleted_secret.next_number(),
             None => 1,
@@ -195,7 +199,8 @@ impl Swarm {
         labels.insert(ROTATION_LABEL.to_owned(), journal.to_json());
         labels.insert(DEPLOYED_LABEL.to_owned(), compare_values::last_deployed_number(secret).to_string());
 
-        // The rotation is registered before its journal is stored, so that it never appears to be abandoned.
+        // Register the rotation as running in this process before its journal appears in Docker. In the other order, a
+        // read in between could find a rotation that nobody seems to be running.
         let guard = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
         let templating = &latest.docker.spec.templating;
         let id = self.create_docker_secret(&secret.name, &new.name, new.value, labels, templating).await?;
@@ -234,7 +239,8 @@ impl Swarm {
         Ok(v1::RevokeSecretResponse { plan: Some(change.plan), index: self.read_index().await, order: 0 })
     }
 
-    /// Ends the secret's running rotation, if it has one. When all versions are revoked, it has nothing to move to.
+    /// Ends the secret's running rotation, if it has one, by marking it as rolled back. This is for the revocation of
+    /// all versions, which leaves the rotation with no version to move the services to.
     async fn end_rotation_for_revocation(&self, secret: &VersionedSecret) -> CallResult<()> {
         let Some((version, journal)) = secret.running_rotation() else { return Ok(()) };
         let why = "the secret was revoked".to_owned();
@@ -253,7 +259,8 @@ impl Swarm {
                 })
             });
             edit.await?;
-            // Docker rolls back to the spec before the last write. A second write removes the versions from that too.
+            // Docker keeps the spec from before the last write for rollbacks, and that spec still has the revoked
+            // versions. Writing the service once more, unchanged, replaces it.
             self.engine.edit(&path, |_| true).await?;
         }
         Ok(())
@@ -277,8 +284,9 @@ impl Swarm {
 
     /// Deletes all versions of a secret, unless a service or a container still uses one of them.
     ///
-    /// Both are checked first. Docker would refuse to delete a version that a service uses, which would stop the
-    /// removal halfway, and it would not notice a version that only containers have.
+    /// Both services and containers are checked before anything is deleted. Docker itself would refuse only when it
+    /// gets to a version that a service uses, leaving the secret half deleted. And Docker does not check containers at
+    /// all.
     pub(super) async fn remove_secret(&self, request: v1::RemoveSecretRequest) -> CallResult<v1::RemoveSecretResponse> {
         let snapshot = self.snapshot().await?;
         let secret = snapshot.secret(&request.reference)?;
@@ -375,7 +383,8 @@ impl Swarm {
         Ok(v1::SteerRotationResponse { rotation_id, index: self.read_index().await })
     }
 
-    /// Fails if a sync task or another process is responsible for running the rotation to `version`.
+    /// Fails if this process must not resume the rotation to `version`. That is the case if a wardroom cluster syncs
+    /// the secret and runs the rotation itself, or if another process is still running it.
     async fn check_may_resume(&self, secret: &VersionedSecret, version: &Version, rotation_id: &str) -> CallResult<()> {
         if let Some(label) = OwnerLabel::from_labels(version.labels()) {
             return Err(Status::failed_precondition(label.owner.refusal(&secret.name)));
@@ -409,8 +418,9 @@ impl Swarm {
         Ok(())
     }
 
-    /// Starts the rollback of a rotation that this process is still running. The running rotation stops when it sees
-    /// the new phase in the journal, and the rollback waits in the background for that.
+    /// Starts the rollback of a cancelled rotation, once this process has stopped running the rotation itself.
+    ///
+    /// The rotation stops when it sees the new phase in its journal. A background task waits for that.
     fn spawn_rollback_when_stopped(&self, new_version: VersionName, journal: Journal) {
         let swarm = self.clone();
         tokio::spawn(async move {
@@ -471,7 +481,8 @@ fn find_rotation<'a>(
     None
 }
 
-/// Returns an error message if the new value of a secret is a placeholder that the secret's labels do not allow.
+/// Returns an error message if the new value of a secret looks like a placeholder rather than a real value, unless the
+/// secret's labels allow that.
 ///
 /// A wardroom cluster also accepts a placeholder that replaces a similar one. That is not possible here, because Docker
 /// does not return the current value.

@@ -42,7 +42,8 @@ impl Swarm {
         });
         after.replicas = request.replicas.unwrap_or(after.replicas);
         let grant_changes = GrantChanges::between(&snapshot, &before.grants, &after.grants)?;
-        // The changes are tried on a copy first, so that nothing is written if one of them is unsupported.
+        // Try the changes on a copy of the spec first. That fails before anything is written if one of them is
+        // unsupported.
         let changes_settings = apply_spec_changes(&mut service.spec.raw.clone(), &before, &after)?;
         if request.plan_only {
             let is_changed = changes_settings || !grant_changes.removed.is_empty() || !grant_changes.added.is_empty();
@@ -121,8 +122,11 @@ impl Swarm {
     }
 }
 
-/// Refuses a rollback of the service that would undo a rotation or a revocation. That can happen because Docker's
-/// previous spec refers to fixed versions. Returns a warning for every other old version that the service would get.
+/// Checks that rolling the service back would not undo a rotation or a revocation.
+///
+/// Docker's previous spec names fixed versions of secrets, so a rollback can bring old values back. This fails if such
+/// a version was deleted, revoked, or replaced by a rotation. For any other version that is not current, it returns a
+/// warning.
 fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Result<Vec<v1::PlanCheck>, Status> {
     let name = &service.spec.name;
     let Some(previous_spec) = &service.previous_spec else {
@@ -223,7 +227,8 @@ impl GrantChanges {
         has_removed_files || !self.added.is_empty()
     }
 
-    /// Whether one of the removed grants is for this file, and for the secret that the version belongs to.
+    /// Whether the service's file `file_name`, which holds the Docker secret or config `version_id`, belongs to one of
+    /// the removed grants.
     fn removes_file(&self, snapshot: &SwarmSnapshot, file_name: &str, version_id: &str) -> bool {
         self.removed.iter().filter(|grant| grant.target == file_name).any(|grant| {
             let Ok(secret) = snapshot.secret(&grant.secret_name) else { return false };
@@ -260,13 +265,15 @@ fn usable_version<'a>(secret: &'a VersionedSecret, grant: &Grant) -> Result<&'a 
     Ok(version)
 }
 
-/// Returns the version that a grant refers to: by a pinned number, by Docker's name for it, or else the latest one.
+/// Returns the version that a grant asks for. A grant can pin a version number, or use Docker's name of one version,
+/// such as `db_v2`. Otherwise it gets the latest version.
 fn requested_version<'a>(secret: &'a VersionedSecret, grant: &Grant) -> Option<&'a Version> {
     let mut versions = secret.versions.iter();
     if grant.pinned > 0 {
         return versions.find(|version| version.number == grant.pinned);
     }
-    // The secret's own name means its latest version, even if the first version has that name in Docker.
+    // A plain `db` means the latest version of the secret `db`, even though Docker also uses that name for the first
+    // version.
     let name = &grant.secret_name;
     if *name != secret.name
         && let Some(version) = versions.find(|version| version.docker.spec.name.eq_ignore_ascii_case(name))
@@ -315,7 +322,8 @@ pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: 
         *field_mut(spec, "/TaskTemplate/ForceUpdate") = json!(new_run.force);
     }
     if before.labels != after.labels {
-        // Clients do not see wardroom's internal labels, so those are kept from Docker's spec.
+        // `after` has none of wardroom's internal labels, because clients do not see them. Carry them over from
+        // Docker's spec, so that they are not lost.
         let mut labels = docker.labels;
         labels.retain(|label, _| is_internal_label(label));
         labels.extend(after.labels.clone());

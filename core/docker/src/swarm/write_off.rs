@@ -1,4 +1,7 @@
-//! Writes off copies on nodes that were removed from a Docker Swarm, so that wardroom stops reporting them.
+//! Writes off the secret files that may remain on nodes which were removed from a Docker Swarm.
+//!
+//! Nobody can confirm that such a file was erased. By writing it off, the operator accepts that, and wardroom stops
+//! reporting the file.
 
 use tonic::Status;
 use wardroom_api::audit::{Event, Versions};
@@ -9,6 +12,8 @@ use super::{CallResult, Swarm};
 use crate::lost_copies::{self, LostCopy};
 
 impl Swarm {
+    /// Deletes the records of the secret files on removed nodes that match the request, and notes each in the audit
+    /// log. Nothing is erased on the nodes. A `version` of 0 matches all versions.
     pub(super) async fn write_off_copies(
         &self,
         request: v1::WriteOffCopiesRequest,
@@ -19,7 +24,8 @@ impl Swarm {
         }
 
         let snapshot = self.snapshot().await?;
-        // The secret may no longer exist. Its copies are then found by their recorded name.
+        // The secret may have been deleted by now, so a failed lookup is not an error. Its copies are then matched by
+        // the secret name that was recorded with them.
         let secret_id = snapshot.secret(reference).map(|secret| secret.id).unwrap_or_default();
         let mut copies = snapshot.docker.lost_copies.clone();
         copies.retain(|copy| {

@@ -1,4 +1,4 @@
-//! Decides whether a service may write a secret or config into the Swarm under a given name.
+//! Decides whether a wardroom service that syncs secrets into a Docker Swarm may use a given name there.
 
 use super::SyncedFile;
 use crate::names::{CONFIG_PREFIX, SECRET_LABEL, display_name};
@@ -7,7 +7,8 @@ use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
 use crate::{audit_log, lost_copies};
 
-/// The longest base name. Docker allows 64 characters, and later versions need space for `_v` and their number.
+/// The maximum length of a synced secret's name. Docker allows 64 characters, and the rest is reserved for a version
+/// suffix such as `_v12`.
 const NAME_MAX: usize = 57;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

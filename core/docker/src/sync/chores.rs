@@ -1,8 +1,11 @@
-//! Decides which cleanup a synced secret needs: moving services from an earlier version to the current one, removing
-//! revoked versions from services, and deleting versions that are no longer needed. Nothing here does I/O.
+//! Plans the cleanup steps ("chores") for a secret that is synced into a Docker Swarm. Nothing here does I/O.
 //!
-//! Docker need not keep earlier versions, because the wardroom cluster has them. Deleting them frees the secret's base
-//! name for the current value, so that a stack file with that name always deploys the current value.
+//! A chore moves a service from an earlier version to the current one, removes a revoked version from a service, or
+//! deletes a version that is no longer needed.
+//!
+//! Docker need not keep earlier versions, because the wardroom cluster has them. Deleting them also frees the secret's
+//! base name (`db` rather than `db_v2`) for the current value, so that a stack file with that name deploys the current
+//! value.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +18,10 @@ use crate::snapshot::{EngineObjects, runs_once};
 
 /// One change to the Swarm that cleans up a secret.
 pub(super) enum Chore<'a> {
-    /// Replaces the versions with the ids `from` in the service's files by the version `to`.
+    /// Updates the service, so that its files use the version `to` instead of the versions whose Docker ids are in
+    /// `from`.
     Move { service: &'a Service, from: BTreeSet<String>, to: VersionName },
-    /// Removes the files that use the versions with the ids `from` from the service.
+    /// Updates the service, so that it no longer has the files that use the versions whose Docker ids are in `from`.
     Remove { service: &'a Service, from: BTreeSet<String> },
     /// Overwrites the service's previous spec, so that no rollback can return to a version that is about to be deleted.
     DropPreviousSpec(&'a Service),
@@ -27,8 +31,8 @@ pub(super) enum Chore<'a> {
 
 /// Returns the chores that can be done now for `secret`, in the order in which to do them.
 ///
-/// `current` is the version that the services should use, or `None` if the task has no value for the secret. While a
-/// rotation is running, only revoked versions are cleaned up.
+/// `current` is the version that the services should use, or `None` if the wardroom cluster no longer provides a value
+/// for the secret. While a rotation is running, only revoked versions are cleaned up.
 pub(super) fn plan<'a>(
     docker: &'a EngineObjects,
     secret: &'a VersionedSecret,
@@ -42,7 +46,8 @@ pub(super) fn plan<'a>(
     let mut chores: Vec<Chore<'a>> =
         docker.services.iter().filter_map(|service| planner.service_chore(service)).collect();
 
-    // The version with the base name is deleted last, so that this name is missing for as short a time as possible.
+    // Delete the version with the plain name (`db` rather than `db_v2`) last. Stack files refer to that name, so it
+    // should be missing for as short a time as possible before it is created again.
     let mut versions: Vec<&Version> = secret.stored_versions().collect();
     versions.sort_by_key(|version| planner.has_base_name(version));
     for version in versions {
@@ -53,16 +58,17 @@ pub(super) fn plan<'a>(
     chores
 }
 
-/// The inputs from which the chores of one secret are decided.
+/// Everything that is needed to decide which cleanup steps one synced secret needs.
 struct Planner<'a, 'b> {
     docker: &'a EngineObjects,
     secret: &'a VersionedSecret,
-    /// The version that the services should use, or `None` if the task has no value for the secret.
+    /// The version that the services should use, or `None` if the wardroom cluster no longer provides a value for the
+    /// secret.
     current: Option<&'b Version>,
     copies: &'b Copies,
     is_rotating: bool,
-    /// Whether the latest version is revoked and nothing replaces it. All versions then count as revoked, so that the
-    /// next deployment fails instead of getting an earlier value.
+    /// Whether the latest version is revoked and no new value replaces it. All versions are then treated as revoked, so
+    /// that the next stack deployment fails instead of getting an earlier value.
     is_fully_revoked: bool,
 }
 
@@ -93,8 +99,11 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    /// Whether there is a current version, and a service with `used_versions` does not have it. A service that has an
-    /// earlier version next to the current one needs both, for example to check older signatures.
+    /// Whether a service that mounts `used_versions` is missing the current version. False if there is no current
+    /// version.
+    ///
+    /// A service that mounts an earlier version next to the current one is not behind. It needs both, for example to
+    /// check older signatures.
     fn lacks_current(&self, used_versions: &[&Version]) -> bool {
         let Some(current) = self.current else { return false };
         used_versions.iter().all(|version| version.number != current.number)
@@ -108,8 +117,10 @@ impl<'a> Planner<'a, '_> {
         !self.is_rotating && self.is_obsolete(version)
     }
 
-    /// Whether this is the revoked latest version, and Docker still has an earlier one that is not revoked itself. That
-    /// earlier version would become current again if the latest one were deleted first.
+    /// Whether the deletion of `version` has to wait until the earlier versions are gone.
+    ///
+    /// That applies to a revoked latest version while Docker still has an earlier one that is not revoked. If the
+    /// latest version were deleted first, the earlier one would become current again.
     fn must_outlast_earlier_versions(&self, version: &Version) -> bool {
         if !self.is_fully_revoked || !self.is_latest(version) {
             return false;
@@ -120,13 +131,16 @@ impl<'a> Planner<'a, '_> {
     /// Whether Docker no longer needs to keep a version that is not revoked.
     fn is_obsolete(&self, version: &Version) -> bool {
         let Some(current) = self.current else {
-            // The latest version stays, because Docker has its only copy after `wardroom secret rm`.
+            // Delete only what the cluster has destroyed. Even then the latest version stays: after
+            // `wardroom secret rm`, Docker has the only copy of the value.
             return self.copies.is_destroyed(version) && !self.is_latest(version);
         };
         if version.number == current.number {
             return false;
         }
-        // A value from before a take-over exists only in Docker. It is kept, unless it occupies the base name.
+        // A version from the wardroom cluster can go, since the cluster has its value too. A version that was in the
+        // Swarm before syncing began exists nowhere else. It is kept, unless it occupies the secret's plain name, which
+        // the current value needs.
         let came_from_cluster = !self.copies.values_of(version).is_empty();
         came_from_cluster || self.has_base_name(version)
     }
@@ -149,7 +163,8 @@ impl<'a> Planner<'a, '_> {
             return vec![Chore::Delete(version)];
         }
 
-        // An unfinished update may still need its previous spec for a rollback, unless that has a revoked value.
+        // Some services have the version in their previous spec. If one of them is being updated, it may need that spec
+        // for a rollback, so wait. A revoked value is removed regardless.
         if !self.counts_as_revoked(version)
             && previous_users.iter().any(|service| deployments::may_roll_back(docker, service))
         {

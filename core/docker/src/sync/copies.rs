@@ -1,7 +1,8 @@
 //! Tracks which Docker objects contain which of the cluster's values, and reports where each value is.
 //!
 //! Docker's labels are not enough for that: a container keeps a secret that Docker has deleted, and Docker forgets the
-//! tasks of a removed node. The managers therefore record each report, and a new sync task starts from their records.
+//! tasks of a removed node. So the managers of the wardroom cluster store each report, and a sync task that starts
+//! later begins with what they have stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,18 +18,20 @@ use crate::snapshot::{EngineObjects, held_secrets, runs_once};
 /// The maximum number of hostnames that a report lists for one service and value.
 const HOSTNAMES_MAX: usize = 8;
 
-/// What a sync task knows about the copies of the cluster's values in the Swarm.
+/// What a sync task knows about where the wardroom cluster's secret values are in the Docker Swarm: in which Docker
+/// secrets, and on which nodes.
 #[derive(Default)]
 pub(super) struct Copies {
     /// The values in each Docker secret or config, by Docker's id of that object.
     contents: BTreeMap<String, Vec<ValueId>>,
-    /// The copies in containers, as they were when each node was last reachable.
+    /// Which values are in containers on which nodes. For a node that is down or removed, this is what was last known.
     on_nodes: BTreeSet<NodeCopy>,
     /// The values that the wardroom cluster has destroyed.
     destroyed: BTreeSet<ValueId>,
     /// The values that the wardroom cluster has revoked.
     revoked: BTreeSet<ValueId>,
-    /// When a chore last moved a service forward to a version, by the service's name and Docker's id of the version.
+    /// When the sync task last updated a service that had fallen back to an old version, in Unix milliseconds. The key
+    /// is the service's name and Docker's id of the version that the service was given.
     moved_forward_at_ms: BTreeMap<(String, String), i64>,
     /// The name of each service, by its id. Docker forgets the name of a removed service before its containers stop.
     service_names: BTreeMap<String, String>,
@@ -40,8 +43,8 @@ struct NodeCopy {
     value: ValueId,
     swarm_id: String,
     hostname: String,
-    /// Tells the node apart from a new machine with the same hostname. `None` if the node was removed, or if the copy
-    /// comes from the managers' records, which have only the hostname.
+    /// Docker's id of the node, which tells it apart from a new machine with the same hostname. `None` if the node was
+    /// removed, or if this entry was loaded from the managers' records, which have only the hostname.
     node_id: Option<String>,
     node_state: NodeState,
 }
@@ -54,10 +57,11 @@ enum NodeState {
 }
 
 impl NodeCopy {
-    /// Returns the copy with the current state of its node, if that node is down or was removed.
+    /// Decides whether this copy must be remembered because its node is down or was removed. If so, returns the copy
+    /// with the node's state brought up to date.
     ///
-    /// Returns `None` if the copy belongs to another Swarm, or if the node is ready. The tasks of a ready node show
-    /// which values it has, so nothing needs to be remembered about it.
+    /// Returns `None` if the copy belongs to another Swarm, or if the node is ready. Nothing needs to be remembered
+    /// about a ready node, because its tasks show which values it has.
     fn keep_if_unreachable(mut self, docker: &EngineObjects) -> Option<Self> {
         if self.swarm_id != docker.swarm.id {
             return None;
@@ -66,7 +70,8 @@ impl NodeCopy {
             return Some(self);
         }
 
-        // If several nodes have the hostname, assume that the copy is on one that is down.
+        // Several nodes may have the same hostname. To be safe, assume that the copy is on one that is down, if there
+        // is such a node.
         let node = docker.nodes.iter().filter(|node| self.is_on(node)).min_by_key(|node| node.is_ready());
         match node {
             Some(node) if node.is_ready() => return None,
@@ -91,9 +96,11 @@ impl NodeCopy {
 }
 
 impl Copies {
-    /// Replaces the contents of Docker's objects, and the destroyed and revoked values, with the managers' records.
+    /// Loads what the wardroom managers have recorded from earlier reports: which Docker objects hold which values, and
+    /// which values are revoked or destroyed. This replaces what was known about those before.
     pub(super) fn load_records(&mut self, records: &[v1::SwarmValue]) {
-        // A task that has already seen the Swarm knows more about its nodes than the managers do.
+        // Take the copies on nodes from the records only if this sync task has just started. Later, its own view of the
+        // nodes is more recent than the managers'.
         let is_new_task = self.contents.is_empty();
         self.contents.clear();
         self.destroyed.clear();
@@ -117,7 +124,8 @@ impl Copies {
         }
     }
 
-    /// Updates the copies from a new read of the Swarm. Only the labels that the service `owner` has written count.
+    /// Updates what is known about the copies from a new read of the Swarm. Docker secrets are considered only if their
+    /// label says that they are synced by `owner`.
     pub(super) fn observe(&mut self, docker: &EngineObjects, owner: &Owner) {
         for object in docker.versions() {
             if let Some(label) = OwnerLabel::from_labels(&object.spec.labels)
@@ -141,7 +149,8 @@ impl Copies {
         }
     }
 
-    /// Forgets the copies on nodes, except copies of tracked values on nodes that are down or were removed.
+    /// Forgets the copies on ready nodes, which can be worked out again from Docker's tasks. Copies on nodes that are
+    /// down or were removed are kept, as long as their value is still being tracked.
     fn keep_only_unreachable_copies(&mut self, docker: &EngineObjects) {
         let tracked_values: BTreeSet<&ValueId> = self.contents.values().flatten().collect();
         self.on_nodes = std::mem::take(&mut self.on_nodes)
@@ -168,10 +177,11 @@ impl Copies {
         }
     }
 
-    /// Returns the ids of the cluster's secrets that count as syncing while `file` is being written.
+    /// Returns the ids of the wardroom secrets to report as "syncing" while `file` is being written to the Swarm.
     ///
-    /// A template can contain the values of several secrets. Only the values that some stored version of `secret` lacks
-    /// are new. If no value is new in that sense, as for a file that Docker does not have yet, all of them count.
+    /// A template can contain the values of several secrets, and usually only some of them have changed. A value counts
+    /// as changed if one of the versions of `secret` in Docker lacks it. If no value has changed in that sense, for
+    /// example because Docker does not have the file yet, the ids of all its secrets are returned.
     pub(super) fn syncing_secret_ids(&self, secret: Option<&VersionedSecret>, file: &SyncedFile) -> Vec<String> {
         let mut new_values: Vec<&ValueId> = Vec::new();
         if let Some(secret) = secret {
@@ -187,7 +197,8 @@ impl Copies {
         new_values.into_iter().map(|value| value.secret_id.clone()).collect()
     }
 
-    /// Returns the cluster's values that the version contains. There are none if its value did not come from there.
+    /// Returns which of the wardroom cluster's values a Docker secret or config contains. The result is empty if its
+    /// content did not come from the cluster.
     pub(super) fn values_of(&self, version: &Version) -> &[ValueId] {
         self.contents.get(&version.docker.id).map(Vec::as_slice).unwrap_or_default()
     }
@@ -202,13 +213,16 @@ impl Copies {
         self.values_of(version).iter().any(|value| self.destroyed.contains(value))
     }
 
-    /// Records for the report that a service had reverted to an earlier version, and was moved forward to `version_id`.
+    /// Remembers that a service had fallen back to an earlier version, and that the sync task has updated it to
+    /// `version_id`. The time of this appears in later reports.
     pub(super) fn record_move_forward(&mut self, service_name: &str, version_id: &str, now_ms: i64) {
         self.moved_forward_at_ms.insert((service_name.to_owned(), version_id.to_owned()), now_ms);
     }
 
-    /// Reports where each value is in the Swarm. The `pending_values` are listed even if they have no copy yet, because
-    /// they may be written before the next report.
+    /// Builds the report for the wardroom managers that says where each value is in the Swarm.
+    ///
+    /// `pending_values` are still being synced. They are listed even if the Swarm has no copy yet, because they may be
+    /// written before the next report.
     pub(super) fn report(&self, docker: &EngineObjects, pending_values: &[&ValueId]) -> v1::SwarmReport {
         let mut ids_by_value: BTreeMap<&ValueId, Vec<String>> =
             pending_values.iter().map(|value| (*value, Vec::new())).collect();
@@ -246,7 +260,7 @@ impl Copies {
     }
 
     /// Whether the report shows a revoked value in Docker's store or in a service. Copies on unreachable nodes do not
-    /// count, because the task cannot remove them.
+    /// count, because the sync task can do nothing about them.
     pub(super) fn has_revoked_value(&self, report: &v1::SwarmReport) -> bool {
         report.values.iter().any(|value| {
             let Some(copy) = &value.copy else { return false };
@@ -303,7 +317,8 @@ impl Copies {
     ) -> Option<String> {
         let is_in_spec = service.spec.has_any_version(ids);
         if is_in_spec && self.has_later_version(service, value) {
-            // The service uses both versions on purpose.
+            // The service mounts this value next to a later version, presumably on purpose. It is not waiting to be
+            // updated.
             return None;
         }
         let is_in_wanted_task = docker.tasks_of(&service.id).any(|task| task.is_wanted() && task.has_any_version(ids));

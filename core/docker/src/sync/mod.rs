@@ -77,23 +77,27 @@ use crate::snapshot::{EVENT_DELAY, Poller};
 use crate::swarm::Swarm;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// How long the Swarm may be unreachable before the task ends, so that the next task can try another manager.
+/// How long the Docker Swarm may be unreachable before the sync task gives up. The task that replaces it can then try
+/// on another Swarm manager.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(30);
-/// Docker sends no events for tasks, so the Swarm is also polled. While no event arrives, the interval grows from this
-/// minimum to the maximum.
+/// The shortest interval at which the Swarm is polled while there is nothing to sync. The interval grows to
+/// `IDLE_INTERVAL_MAX` while nothing happens. Polling is needed because Docker sends no events for tasks.
 const IDLE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The polling interval while a secret is being synced, unless it is waiting for an operator.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
-/// The status is reported after this many rounds at the latest, even if every round has changed the Swarm.
+/// The most sync rounds that run in a row before the status is published. Normally, rounds continue until one of them
+/// finds nothing to change in the Swarm.
 const ROUNDS_MAX: usize = 8;
 
 /// A secret or config that the Swarm should have.
 pub struct SyncedFile {
-    /// The base name in Docker. The name of a config has the prefix [`crate::CONFIG_PREFIX`].
+    /// The name of the secret in Docker, without a version suffix. The name of a config has the prefix
+    /// [`crate::CONFIG_PREFIX`].
     pub name: String,
     pub bytes: SecretBytes,
-    /// The values that the file contains: first its own, then those that were inserted into it if it is a template.
+    /// Which versions of the cluster's secrets the file contains. The file's own secret comes first. If that is a
+    /// template, the secrets that were inserted into it follow.
     pub values: Vec<ValueId>,
 }
 
@@ -132,17 +136,19 @@ pub enum SyncError {
 pub struct SwarmSync {
     swarm: Swarm,
     owner: Owner,
-    /// Whether the operator allows the task to take over existing secrets that no service syncs.
+    /// Whether the operator has passed `--take-over`. The sync task may then replace the values of secrets that already
+    /// exist in the Swarm, unless another service syncs them.
     may_take_over: bool,
     copies: Copies,
     /// How far each file has been synced, by the name of the file.
     files: BTreeMap<String, FileState>,
-    /// Docker's error message for each file content that it has refused. This task does not send those again.
+    /// The file contents that Docker has refused, each with Docker's error message, so that they are not sent again. A
+    /// content is identified by the secret versions that it consists of.
     refused_contents: BTreeMap<Vec<ValueId>, String>,
     /// The timers of each unfinished rotation, by the id of the rotation.
     timers: BTreeMap<String, Timers>,
-    /// The spec that a service had before a chore moved it to another version, by the service's id and that version's
-    /// id. If Docker rolls the service back to this spec, the move has failed and is not repeated.
+    /// The spec that a service had before the cleanup updated it to another version, keyed by the ids of the service
+    /// and of that version. If Docker rolls the service back to this spec, the update has failed and is not repeated.
     specs_before_move: BTreeMap<(String, String), Value>,
 }
 
@@ -183,7 +189,7 @@ impl SwarmSync {
         status: &watch::Sender<SyncStatus>,
     ) -> SyncError {
         self.copies.load_records(recorded_copies);
-        // A file whose content has changed is synced from the start.
+        // Forget the progress of files that are gone or have new content, so that new content is synced from the start.
         self.files.retain(|name, state| files.iter().any(|file| file.name == *name && file.values == state.values));
 
         let mut failing_since = None;
@@ -204,8 +210,8 @@ impl SwarmSync {
         }
     }
 
-    /// Syncs the files whenever the Swarm may have changed, and publishes each result in `status`. Every success resets
-    /// `failing_since`.
+    /// Syncs the files again whenever the Swarm may have changed, and publishes each result in `status`. Returns only
+    /// on an error. After each success, `failing_since` is reset to `None`.
     async fn sync_until_error(
         &mut self,
         files: &[SyncedFile],
@@ -227,7 +233,8 @@ impl SwarmSync {
             let interval = if is_busy { BUSY_INTERVAL } else { idle_interval };
             match timeout(interval, events.frame()).await {
                 Ok(Some(Ok(_event))) => {
-                    // Events come in bursts, and one read is enough for a whole burst.
+                    // Events often come in quick succession. Discard those of the next moment, so that one sync covers
+                    // them all.
                     let skip_events = async { while let Some(Ok(_)) = events.frame().await {} };
                     let _ = timeout(EVENT_DELAY, skip_events).await;
                     idle_interval = IDLE_INTERVAL_MIN;
@@ -298,7 +305,8 @@ impl SwarmSync {
             }
         }
 
-        // A secret for which the task no longer has a file may still need a cleanup, for example after a revocation.
+        // The Swarm may also have secrets that were synced earlier, but are no longer in `files`, for example because
+        // they were revoked. Those may still need to be cleaned up.
         let file_names: BTreeSet<&String> = files.iter().map(|file| &file.name).collect();
         for secret in secrets.values().filter(|secret| !file_names.contains(&secret.name)) {
             match self.sync_without_file(docker, secret).await {
@@ -313,8 +321,8 @@ impl SwarmSync {
         Ok(RoundResult { status, has_changed })
     }
 
-    /// Fails if the engine reports that it is locked, or not a manager. An engine that is starting or unreachable
-    /// passes the check, because it may recover.
+    /// Fails if the Docker Engine reports that it is locked, or that it is not a Swarm manager. An engine that is
+    /// starting or unreachable passes the check, because it may recover.
     async fn check_role(&self) -> Result<(), SyncError> {
         let Ok(info) = self.swarm.engine.info().await else { return Ok(()) };
         match info.swarm.local_node_state.as_str() {

@@ -1,4 +1,7 @@
-//! Chooses the next step for one secret. A running rotation comes first, then writing a new value, then the cleanup.
+//! Chooses the next step in syncing one secret into a Docker Swarm.
+//!
+//! A running rotation is continued first. Without one, a new value is written if there is one. Otherwise old versions
+//! are cleaned up.
 
 use tonic::Status;
 use wardroom_engine::EngineError;
@@ -24,7 +27,7 @@ pub(super) enum SecretError {
 
 /// The state of one secret after a round.
 pub(super) enum SecretState {
-    /// The step has written to the Swarm, which therefore has to be read again.
+    /// This round has changed something in the Swarm, so the Swarm has to be read again before the next step.
     Changed,
     /// A rotation of the secret is waiting for a service.
     Waiting(Progress),
@@ -36,10 +39,10 @@ pub(super) enum SecretState {
 
 /// How far the current content of a file has been synced.
 pub(super) struct FileState {
-    /// The values in the content that this state refers to.
+    /// The secret versions that make up the file's content. If they change, this state is discarded.
     pub(super) values: Vec<ValueId>,
-    /// The rotation that this task has started for the content, or that was already running when the content arrived.
-    /// Any other rotation of the secret was started by another client.
+    /// The id of the only rotation that is expected for this secret: the one that this sync task has started, or one
+    /// that was already running when the content arrived. Any other rotation was started by another client.
     rotation_id: Option<String>,
     stage: Stage,
 }
@@ -50,7 +53,8 @@ pub(super) enum Stage {
     New,
     /// The task has written the content to the Swarm, or has found that it is already there.
     Written,
-    /// The services have been moved to the content. Later chores are not reported as syncing.
+    /// The Swarm's services have been updated to the content. From now on, the secret is no longer reported as syncing,
+    /// even if more cleanup follows.
     Finished,
 }
 
@@ -98,7 +102,8 @@ impl SwarmSync {
             (SecretState::InSync, Some(secret)) => self.keep_in_sync(docker, secret, file).await,
             // The file was written in an earlier round, so somebody has deleted the secret since.
             (SecretState::InSync, None) => Err(SecretError::ChangedByOtherClient),
-            // A value that the Swarm does not accept must not hold up the revocation of an earlier value.
+            // The new value was refused, but earlier versions still need their cleanup. In particular, a revoked value
+            // must be removed regardless.
             (SecretState::Refused(reason), Some(secret)) => {
                 self.sync_without_file(docker, secret).await?;
                 Ok(SecretState::Refused(reason))
@@ -121,8 +126,8 @@ impl SwarmSync {
         None
     }
 
-    /// Does the chores of a secret whose file has been written. Fails if the current version no longer has the file's
-    /// content.
+    /// Cleans up the old versions of a secret whose file has already been written to the Swarm. Fails if the current
+    /// version in Docker no longer has the file's content, which means that another client has changed it.
     async fn keep_in_sync(
         &mut self,
         docker: &EngineObjects,
@@ -147,8 +152,9 @@ impl SwarmSync {
         self.files.insert(file.name.clone(), FileState { values: file.values.clone(), rotation_id, stage });
     }
 
-    /// Takes the next step for a secret that the task has no value for, for example because its grant was removed or
-    /// its value was revoked. Does nothing unless this service owns the secret.
+    /// Takes the next step for a Docker secret for which the wardroom cluster provides no value, for example because
+    /// its grant was removed or its value was revoked. Does nothing unless the secret is labeled as synced by this
+    /// service.
     pub(super) async fn sync_without_file(
         &mut self,
         docker: &EngineObjects,

@@ -1,4 +1,5 @@
-//! Carries out the chores of one secret, and makes sure that Docker has the secret under its base name.
+//! Carries out the cleanup steps that `chores` has planned for one synced secret. Also makes sure that Docker has the
+//! current value under the secret's base name, that is, `db` rather than `db_v2`.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +14,16 @@ use crate::objects::Service;
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
-/// The author that a chore records in the label of a service that it updates. A rotation records its id there.
+/// When the cleanup updates a service, it records this text in a label of the service, as the author of the update. A
+/// rotation records its own id there instead.
 const AUTHOR: &str = "sync";
 
 impl SwarmSync {
-    /// Does the chores that are due for `secret`. Returns whether the Swarm has changed since it was read.
+    /// Carries out the cleanup steps that are due for `secret`. Returns whether the Swarm has changed since it was
+    /// read, in which case the caller must read it again.
     ///
-    /// `current` is the version that the services should use, and `file` has its value. If both are given, the value is
-    /// also stored under the secret's base name when that name is missing.
+    /// `current` is the version that the services should use, and `file` has its value. If both are given and Docker
+    /// has no secret under the plain name (`db` rather than `db_v2`), the value is stored under that name too.
     pub(super) async fn tidy(
         &mut self,
         docker: &EngineObjects,
@@ -36,7 +39,7 @@ impl SwarmSync {
                 Ok(chore_has_changed) => has_changed |= chore_has_changed,
                 // Another client has already removed the object.
                 Err(error) if error.is_not_found() => has_changed = true,
-                // One service that Docker refuses to change must not hold up the others.
+                // If Docker refuses to change one service, carry on with the others and report the error at the end.
                 Err(error) => {
                     last_error = Some(error);
                     continue;
@@ -47,7 +50,8 @@ impl SwarmSync {
             }
         }
 
-        // Stack files use the base name, and a deployment fails while it is missing.
+        // Stack files refer to the secret by its plain name, without a version suffix. Deploying them fails while that
+        // name is missing, so create it again right away.
         let base_name = display_name(&secret.name);
         let had_base_name = secret.stored_versions().any(|version| version.docker.spec.name == base_name);
         let lacks_base_name = !had_base_name || deleted_names.contains(&base_name);
@@ -62,7 +66,8 @@ impl SwarmSync {
         for name in deleted_names {
             self.swarm.audit("secret.destroy", name, "").await;
         }
-        // After a change, another round follows, which tries the failed chore again.
+        // If anything has changed, the error need not be reported yet: the caller runs another round, which tries the
+        // failed step again.
         match last_error {
             Some(error) if !has_changed => Err(error.into()),
             _ => Ok(has_changed),
@@ -79,7 +84,8 @@ impl SwarmSync {
         let engine = &self.swarm.engine;
         match chore {
             Chore::Move { service, from, to } => {
-                // A move that has failed would fail again. It is repeated only to take a revoked value away.
+                // If Docker has already rolled this same update back, it would most likely fail again. Repeat it only
+                // if the service still has a revoked value that must be taken away.
                 if self.was_move_rolled_back(service, to) && !self.is_any_revoked(secret, from) {
                     return Ok(false);
                 }

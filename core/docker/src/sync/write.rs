@@ -42,7 +42,8 @@ impl SwarmSync {
             return Ok(Some(SecretState::Changed));
         }
 
-        // Revoked versions are removed first, because a rotation can wait for a long time.
+        // Clean up before continuing the rotation. A rotation can wait for a long time, and the removal of revoked
+        // versions must not wait with it.
         let has_changed = self.tidy(docker, secret, secret.current(), None).await?;
         if has_changed {
             return Ok(Some(SecretState::Changed));
@@ -52,7 +53,8 @@ impl SwarmSync {
         let timers = self.timers.entry(journal.id.clone()).or_default();
         let mut progress = match rotation::advance(&engine, rotation, &new_version, timers).await {
             Ok((Round::Waiting(progress), _)) => progress,
-            // After these two errors, the next round reads from the journal what has happened.
+            // These two errors need no handling here. The journal in Docker says what has happened, and the next round
+            // reads it.
             Ok((Round::Changed, _)) | Err(RotationError::Stuck(_) | RotationError::TakenOver) => {
                 return Ok(Some(SecretState::Changed));
             }
@@ -97,7 +99,8 @@ impl SwarmSync {
         secret: Option<&VersionedSecret>,
         file: &SyncedFile,
     ) -> Result<SecretState, SecretError> {
-        // Docker's versions get the cluster's version numbers where possible, so that operators can match them.
+        // Give the version in Docker the number that it has in the wardroom cluster where possible, so that an operator
+        // can see which is which.
         let cluster_number = match file.values.first() {
             Some(value) => value.version,
             None => 1,
@@ -108,7 +111,8 @@ impl SwarmSync {
             return Ok(SecretState::Changed);
         };
 
-        // A take-over ends the step, so that the next round can continue a rotation that was already running.
+        // If the secret has only just been labeled as ours, stop here. A rotation of it may already be running, and the
+        // next round has to continue that one before it writes anything.
         let has_taken_over = self.take_over(secret).await?;
         if has_taken_over {
             return Ok(SecretState::Changed);
@@ -130,7 +134,8 @@ impl SwarmSync {
         Ok(SecretState::Changed)
     }
 
-    /// Labels every version of the secret that has no owner as this service's. Returns whether there was one.
+    /// Takes ownership of the secret, by labeling each version that has no owner yet as synced by this service. Returns
+    /// whether any version was labeled.
     async fn take_over(&self, secret: &VersionedSecret) -> Result<bool, SecretError> {
         let mut has_changed = false;
         for version in secret.stored_versions() {
@@ -145,7 +150,7 @@ impl SwarmSync {
     async fn label_current_version(&self, secret: &VersionedSecret, values: &[ValueId]) -> Result<bool, SecretError> {
         let Some(current) = secret.current() else { return Ok(false) };
         let mut has_changed = false;
-        // Docker can have the current version twice: with its version suffix, and under the base name.
+        // Docker can have the current version twice, for example as both `db_v3` and `db`. Label both.
         for version in secret.stored_versions().filter(|version| version.number == current.number) {
             has_changed |= self.set_owner_label(secret, version, values).await?;
         }
@@ -200,10 +205,11 @@ impl SwarmSync {
     }
 }
 
-/// Returns the new journal for a rotation that must not continue as it is, or `None` if it may continue.
+/// Decides whether a running rotation must be cut short. Returns its new journal if so, and `None` if it may continue.
 ///
-/// If the old version is revoked or deleted, the rotation ends where it is, and the chores remove any revoked version
-/// from the services. Otherwise, a rotation whose new value is no longer wanted is rolled back.
+/// If the old version is revoked or deleted (`can_roll_back` is false), the rotation ends where it is, and the later
+/// cleanup removes any revoked version from the services. Otherwise, a rotation whose new value is no longer wanted is
+/// rolled back.
 fn interrupt_rotation(journal: &Journal, is_new_value_wanted: bool, can_roll_back: bool) -> Option<Journal> {
     match journal.phase {
         Phase::Rolling if !can_roll_back => Some(Journal { phase: Phase::Done, ..journal.clone() }),

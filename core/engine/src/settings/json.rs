@@ -1,4 +1,4 @@
-//! Converts the settings that a table lists to and from the JSON of Docker's API.
+//! Converts between wardroom's specs and the JSON of Docker's API, for the settings in a table such as `SETTINGS`.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -23,15 +23,18 @@ pub fn read<O>(settings: &[Setting<O>], json: &Value, object: &mut O) {
     }
 }
 
-/// Empties each setting of an object that has a field in Docker's API. A choice has no empty value, and is left as is.
+/// Resets to an empty value each of the object's settings that Docker's API can express. Enum settings (`Form::Choice`)
+/// have no empty value, and are left as they are.
 pub fn clear<O>(settings: &[Setting<O>], object: &mut O) {
     for setting in settings.iter().filter(|setting| setting.has_field()) {
         setting.form.set_from_json(&Value::Null, object);
     }
 }
 
-/// Copies the settings of an object into Docker's JSON. Like Docker, it leaves out empty values, except in policies.
-/// `object` is mutable only because accessing a setting creates the part of the object that contains it.
+/// Copies the settings of an object into Docker's JSON. Like Docker, this leaves out empty values, except in the
+/// restart, update and rollback policies.
+///
+/// `object` is mutable only because the accessor of a setting creates any missing struct on the way to the value.
 pub fn write<'s, O: 'static>(settings: impl IntoIterator<Item = &'s Setting<O>>, object: &mut O, json: &mut Value) {
     for setting in settings.into_iter().filter(|setting| setting.has_field()) {
         let value = setting.form.to_json(object);
@@ -59,14 +62,15 @@ pub fn to_json_object<O: Clone>(settings: &[Setting<O>], object: &O) -> Value {
     json
 }
 
-/// Returns the settings of a task as a request that creates its container. Empty settings are left out, so that the
-/// engine uses its defaults.
+/// Returns the JSON body of a Docker request that creates a container with the settings in `run`. Empty settings are
+/// left out, so that the engine uses its defaults.
 pub fn container_request(run: &RunSpec) -> Value {
     let mut request = json!({});
     let mut spec = ServiceSpec { run: Some(run.clone()), ..ServiceSpec::default() };
     for setting in SETTINGS.iter().filter(|setting| !setting.container_field.is_empty()) {
         let value = match &setting.form {
-            // A container takes its extra hosts as `NAME:ADDRESS`. Only a service needs them as lines of /etc/hosts.
+            // Docker's container API takes extra hosts as `NAME:ADDRESS`, which is how wardroom stores them. So skip
+            // `to_json`, which would convert them to the `ADDRESS NAME` form of the service API.
             Form::Hosts(access) => json!(access(&mut spec)),
             form => form.to_json(&mut spec),
         };
@@ -97,8 +101,8 @@ fn is_empty(value: &Value) -> bool {
 }
 
 impl<O> Form<O> {
-    /// Returns this setting of an object in Docker's JSON. It is null if Docker leaves out such a value, or if the
-    /// setting does not correspond to a single field.
+    /// Returns the value that this setting has in `object`, as Docker's JSON. The result is null for a value that
+    /// Docker leaves out, such as `false`, and for a setting that does not correspond to a single JSON field.
     fn to_json(self, object: &mut O) -> Value {
         match self {
             Self::Text(access) | Self::Signal(access) => access(object).as_str().into(),

@@ -15,16 +15,18 @@ pub use json::{POLICIES, clear, container_request, field_mut, read, to_json_obje
 pub use parts::{MOUNT, NETWORK, NETWORK_USE, SUBNET};
 pub use service::SETTINGS;
 
-/// A function that returns a setting's value inside an object. If the part of the object that contains the value is
-/// missing, the function creates it.
+/// A function that returns a mutable reference to one setting's value inside an object, such as a service's spec. If an
+/// optional struct on the way to the value is missing, the function creates it.
 pub type Access<O, T> = fn(&mut O) -> &mut T;
 
-/// One row of a table: a setting of an object `O`, and its names in each format.
+/// Describes one setting of an object `O`, such as a service or a mount: its type, and what it is called in a stack
+/// file, on the command line and in Docker's API.
 pub struct Setting<O: 'static = ServiceSpec> {
-    /// The setting's path in a stack file, relative to the object. It is empty if the file has the setting elsewhere.
+    /// The setting's key in a stack file, relative to the object, such as `deploy.replicas`. It is empty if stack files
+    /// have no such key inside the object.
     pub key: &'static str,
-    /// The option of `service create`, or the key inside the value of an option such as `--mount`. It is empty if there
-    /// is none.
+    /// The setting's name on the command line. That is an option of `service create`, such as `replicas`, or a key
+    /// inside an option's value, such as `target` in `--mount`. It is empty if the setting has no such name.
     pub option: &'static str,
     /// The placeholder for the option's value in the help text.
     pub value_name: &'static str,
@@ -53,7 +55,7 @@ pub enum Form<O: 'static> {
     Cpus(Access<O, i64>),
     /// A duration, stored in milliseconds.
     Duration(Access<O, u64>),
-    /// A duration in milliseconds for which 0 means something else than not being set.
+    /// A duration in milliseconds, for a setting where an explicit 0 differs from leaving it unset.
     OptionalDuration(Access<O, Option<u64>>),
     /// A fraction, stored in millionths.
     Ratio(Access<O, u32>),
@@ -103,7 +105,8 @@ pub enum Part {
 }
 
 impl<O> Setting<O> {
-    /// Creates a setting that has no names yet. The rows of the tables fill in those that they have.
+    /// Creates a setting of the given type whose names are all empty. Each table entry uses this with `..` to fill in
+    /// the names that it does not set.
     const fn new(form: Form<O>) -> Self {
         Self { key: "", option: "", value_name: "", help: "", field: "", container_field: "", form }
     }
@@ -150,8 +153,10 @@ impl<O> Form<O> {
     }
 }
 
-/// Gives a spec its canonical form after its settings were applied. Parts that have only default values are removed. A
-/// job that would be restarted after any exit is restarted only after a failure, so that it can complete.
+/// Brings a spec into its canonical form, so that equivalent specs compare as equal. Call this after applying settings.
+///
+/// Container options and a health check that have only default values are removed. For a job, the restart condition
+/// `any` becomes `on-failure`, because the job could otherwise never complete.
 pub fn normalize(spec: &mut ServiceSpec) {
     let is_job = spec.is_job();
     if let Some(run) = &mut spec.run {

@@ -1,4 +1,5 @@
-//! Lists the settings of the parts of which a service can have several: mounts, networks and their subnets.
+//! Lists the settings of mounts, networks and subnets. Each has a table of its own, because a service can have several
+//! of them.
 
 use wardroom_api::Labeled;
 use wardroom_api::v1::{Mount, MountKind, Network, NetworkUse, Subnet};

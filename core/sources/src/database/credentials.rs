@@ -1,4 +1,5 @@
-//! Parses the path of a database secret, and formats and parses credentials in their four formats.
+//! Parses the path of a database secret, and builds and parses the secret's value. The value holds an account and its
+//! password, as JSON, as a URL, or as a configuration file for PostgreSQL's or MariaDB's clients.
 
 use wardroom_keys::SecretBytes;
 
@@ -6,8 +7,8 @@ use super::Engine;
 use super::server::{Server, Tls};
 use crate::{Definition, Key, SourceError, sanitize, split_field};
 
-/// The longest name of a role. With the suffix `_1` or `_2`, it must fit the limits for the name of an account: 63
-/// characters in PostgreSQL, and 80 in MariaDB.
+/// The maximum length of a database role's name. wardroom names its accounts `ROLE_1` and `ROLE_2`, and those names
+/// must fit the servers' limits: 63 characters in PostgreSQL, and 80 in MariaDB.
 const ROLE_LENGTH_MAX: usize = 60;
 
 /// The parsed path of a database secret, which has the form `ROLE` or `ROLE#FORMAT`.
@@ -48,7 +49,10 @@ impl Format {
 }
 
 impl<'a> RolePath<'a> {
-    /// Parses a path. Refuses a role whose rotation would affect the account with which the source itself logs in.
+    /// Parses a path such as `app` or `app#url`.
+    ///
+    /// Fails if the role, or one of its two accounts, is the user with which wardroom itself logs in to the database. A
+    /// rotation would then change wardroom's own login.
     pub(super) fn parse(definition: &Definition, path: &'a str) -> Result<Self, SourceError> {
         let engine = Engine::for_source(definition)?;
         let (role, format_name) = split_field(path);
@@ -75,8 +79,8 @@ impl<'a> RolePath<'a> {
 
     /// Builds the secret's value for an account and its password.
     ///
-    /// The value makes programs require TLS if the managers require it. It does not make them verify the server's
-    /// certificate, because that would need a CA file on each program's machine.
+    /// If wardroom's own connection to the database requires TLS, the value tells programs to require TLS too. It does
+    /// not tell them to verify the server's certificate, because that would need a CA file on each program's machine.
     pub(super) fn format_credentials(&self, server: &Server<'_>, account: &str, password: &str) -> SecretBytes {
         let Server { host, port, database, tls } = server;
         let requires_tls = *tls == Tls::Always;
@@ -123,13 +127,15 @@ fn is_valid_role_name(role: &str) -> bool {
     !role.is_empty() && role.len() <= ROLE_LENGTH_MAX && has_valid_characters
 }
 
-/// The names of the two accounts that wardroom keeps for a role.
+/// The names of the two database accounts that wardroom keeps for a role, such as `app_1` and `app_2`. Rotations
+/// alternate between them, so that one keeps working while the other gets a new password.
 pub(super) fn account_names(role: &str) -> [String; 2] {
     [format!("{role}_1"), format!("{role}_2")]
 }
 
-/// Returns the account and the password in a value of any format. A plain search is enough, because neither of them
-/// contains a character that a format would escape.
+/// Extracts the account and the password from a secret value that `format_credentials` has built, in any format.
+///
+/// A plain text search is enough, because neither of the two contains a character that one of the formats would escape.
 pub(super) fn parse_credentials(value: &SecretBytes) -> Option<(&str, &str)> {
     let text = std::str::from_utf8(value.expose()).ok()?;
     let is_json = text.starts_with('{');

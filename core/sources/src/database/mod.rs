@@ -1,9 +1,9 @@
 //! Creates and withdraws database credentials.
 //!
-//! The path of a secret names a role. wardroom keeps two accounts for it, which are members of the role and behave like
-//! it. Rotations alternate between them, so that the old credentials keep working: while programs use one account, the
-//! other gets a new password, which is then tested. An account that is no longer used is disabled, and after that its
-//! sessions can be ended.
+//! The path of a secret names a database role, such as `app`. wardroom keeps two accounts, `app_1` and `app_2`, which
+//! are members of the role and behave like it. Rotations alternate between them, so that the old credentials keep
+//! working: while programs use one account, the other gets a new password, which is then tested. An account that is no
+//! longer used is disabled, and after that its sessions can be ended.
 //!
 //! A rotation that fails, or whose value is never stored, has changed only the password of the unused account. So no
 //! progress has to be recorded, and the next attempt simply starts from the beginning.
@@ -49,7 +49,8 @@ impl Engine {
     }
 }
 
-/// Who has created an account. wardroom marks its own accounts, and changes no others.
+/// Who has created a database account. wardroom marks the accounts that it creates, in the server's catalog, and
+/// changes no others.
 #[derive(Clone, Copy, PartialEq)]
 enum Owner {
     /// The account does not exist.
@@ -57,7 +58,8 @@ enum Owner {
     Wardroom,
     /// Somebody else has created an account with the same name.
     Other,
-    /// The account does not have wardroom's mark, but it may be one of wardroom's whose mark was removed.
+    /// The account is not marked as created by wardroom, but there are signs that wardroom created it and the mark was
+    /// removed later.
     Unknown,
 }
 
@@ -106,12 +108,14 @@ struct NewCredentials<'a> {
     lifetime: Option<Duration>,
 }
 
-/// Returns the names of the two accounts of the role in a path.
+/// Returns the names of the two database accounts that wardroom keeps for a secret's `path`. For `app#url`, they are
+/// `app_1` and `app_2`.
 pub fn account_names(definition: &Definition, path: &str) -> Result<[String; 2], SourceError> {
     Ok(RolePath::parse(definition, path)?.account_names())
 }
 
-/// Returns the account whose credentials a value contains, if it is one of the two accounts of the role in `path`.
+/// Returns the name of the database account whose credentials are in `value`. Returns `None` unless that is one of the
+/// two accounts of the role in `path`.
 pub fn account_in(definition: &Definition, path: &str, value: &SecretBytes) -> Option<String> {
     let (account, _) = credentials::parse_credentials(value)?;
     account_names(definition, path).ok()?.into_iter().find(|name| name == account)
@@ -183,7 +187,8 @@ pub(crate) async fn create_credentials(
         Engine::Mariadb => mariadb::set_credentials(request, &credentials).await,
     };
     if result.is_err() && !account.is_enabled {
-        // The failed attempt may have enabled the account. Later attempts would then assume that programs use it.
+        // The account was disabled, and the failed attempt may have enabled it. Disable it again, or later attempts
+        // would take it for an account that programs are using.
         let _ = disable(request, path, &account.name).await;
     }
     let expires_at_ms = result?;
@@ -192,8 +197,10 @@ pub(crate) async fn create_credentials(
     Ok(NewValue { value, expires_at_ms })
 }
 
-/// Chooses the account for a secret that has no value yet. That is the first account, unless triggers or routines in
-/// MariaDB work only with the second. Fails if programs may already use one of the accounts.
+/// Chooses the account for a secret that has no value yet. Fails if programs may already be using one of the accounts.
+///
+/// Normally this is the first account. It is the second if that one has created MariaDB triggers or routines that would
+/// not work for the first.
 async fn choose_initial_account<'a>(
     request: &SourceRequest<'_>,
     role_path: &RolePath<'_>,
@@ -221,7 +228,8 @@ fn choose_unused_account<'a>(
     if current_account.is_enabled {
         Ok(other_account(accounts, current_account))
     } else {
-        // A current value with a disabled account was restored from a backup, and programs use the other account.
+        // The current value names a disabled account. That happens when the cluster was restored from a backup, so that
+        // the value is out of date. Programs then use the other account, and the disabled one is free.
         Ok(current_account)
     }
 }
@@ -241,8 +249,10 @@ fn generate_password(random_bytes: &[u8]) -> Zeroizing<String> {
     password
 }
 
-/// Fails if wardroom has already enabled this account, because it may then belong to another secret, even in another
-/// cluster. That secret's credentials would stop working, either now or at the next rotation.
+/// Fails if the account is one of wardroom's and can already log in.
+///
+/// Another secret, perhaps in another cluster, may be using it then. If two secrets shared a role, the rotations of one
+/// would break the credentials of the other.
 fn check_is_unused(definition: &Definition, account: &Account) -> Result<(), SourceError> {
     if account.owner != Owner::Wardroom || !account.is_enabled {
         return Ok(());
@@ -256,8 +266,10 @@ fn check_is_unused(definition: &Definition, account: &Account) -> Result<(), Sou
     .into())
 }
 
-/// Disables one of wardroom's accounts, and confirms that it can no longer log in. Other accounts are never changed. An
-/// enabled account that may have been wardroom's is an error, because only an admin can decide about it.
+/// Disables one of wardroom's accounts, and confirms that it can no longer log in.
+///
+/// An account that is not marked as wardroom's is left alone. If it is enabled and may once have had the mark, this
+/// fails, because only an admin can tell whether it should be disabled.
 pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str) -> Result<(), SourceError> {
     let role_path = RolePath::parse(request.definition, path)?;
     let account = look_up_account(request, &role_path, name).await?;
@@ -360,8 +372,10 @@ fn new_password_error(account: &str, error: SourceError) -> SourceError {
     as_setup_error(error).map_text(|cause| format!("{account} cannot log in with its new password: {cause}"))
 }
 
-/// Changes the kind of an error from `PermissionDenied` to `Other`. If the database rejects one of wardroom's logins,
-/// the source is set up wrongly. That must not be reported as if the operator lacked a permission.
+/// Changes the kind of an error from `PermissionDenied` to `Other`.
+///
+/// If the database rejects one of wardroom's own logins, the source is set up wrongly. With `PermissionDenied`, it
+/// would look as if the operator lacked a permission in wardroom.
 fn as_setup_error(error: SourceError) -> SourceError {
     if error.kind == ErrorKind::PermissionDenied { SourceError { kind: ErrorKind::Other, ..error } } else { error }
 }

@@ -16,8 +16,8 @@ pub(super) struct Server<'a> {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Tls {
     Never,
-    /// TLS is tried first, and then a plain connection. This applies only to a local address, which belongs either to a
-    /// local server or to a tunnel to a server that requires TLS.
+    /// Try TLS first, and fall back to a plain connection. This is used only for a local address. Such an address may
+    /// be a local server without TLS, but also a tunnel to a remote server that requires TLS.
     IfPossible,
     Always,
 }
@@ -43,8 +43,10 @@ impl<'a> Server<'a> {
         Ok(Self { host, port, database, tls })
     }
 
-    /// Logs in with TLS or without it, as the source's settings allow, within a time limit. Each of the two futures
-    /// makes one attempt. `tls_login` returns `None` if the server does not support TLS.
+    /// Logs in with a timeout, using TLS or not as `self.tls` says.
+    ///
+    /// The caller passes one future for each kind of login, and only the needed ones are awaited. `tls_login` must
+    /// return `None` if the server does not support TLS.
     pub(super) async fn log_in<T>(
         &self,
         tls_login: impl Future<Output = Result<Option<T>, SourceError>>,
@@ -80,7 +82,8 @@ async fn log_in_preferring_tls<T>(
         Ok(Some(session)) => return Ok(session),
         // The server does not support TLS.
         Ok(None) => return plain_login.await,
-        // The server has rejected the credentials. A second attempt could fail for another reason, and hide that.
+        // The server has rejected the credentials, so do not retry without TLS. That could fail for another reason, and
+        // hide the real one.
         Err(error) if error.kind == ErrorKind::PermissionDenied => return Err(error),
         Err(error) => error,
     };

@@ -45,7 +45,8 @@ pub struct Compose {
 
 /// Reads the tree of a compose file into typed objects. Invalid values and unknown keys are added to `problems`.
 pub fn read_compose(root: &Node, problems: &mut Problems) -> Compose {
-    // For these two common mistakes, one clear message helps more than an error for every key.
+    // Catch two common mistakes first: a Kubernetes manifest, and services that are not under `services:`. One clear
+    // message helps more there than an error for every key.
     if root.get("apiVersion").is_some() && root.get("kind").is_some() {
         let message =
             "this is a Kubernetes manifest; describe the services in a compose file (see `wardroom help stacks`)";

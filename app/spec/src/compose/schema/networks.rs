@@ -36,7 +36,8 @@ pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v
     let mut network = v1::Network::default();
     let table = KeyTable::new(NETWORK, IGNORED_DECLARATION_KEYS, &[]);
     table.read_settings("", &mut fields, &mut network);
-    // wardroom's networks never span machines, so an overlay is equivalent to the engine's default driver, a bridge.
+    // wardroom's networks do not span machines, so `overlay` gets the same as `bridge`. An empty driver selects
+    // Docker's default, which is a bridge.
     if matches!(network.driver.as_str(), "overlay" | "default" | "bridge") {
         network.driver.clear();
     }

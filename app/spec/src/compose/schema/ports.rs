@@ -49,7 +49,8 @@ fn ports_conflict(a: &v1::Port, b: &v1::Port) -> bool {
 /// Reads a port or a range of ports that is written as text, such as `8080:80/tcp`.
 fn read_short_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v1::Port> {
     let Some(text) = read_text(node, subject, problems) else { return Vec::new() };
-    // Docker Swarm would open the port on every node. This warning is shown only once for all ports.
+    // Docker Swarm would open the port on every node, but wardroom does not, so tell the user. Identical warnings are
+    // merged, so this appears only once however many ports there are.
     problems.warn(&node.location, "ports are open on the nodes that run the tasks, as with `mode: host`");
     match parse_short_ports(&text) {
         Ok(ports) => ports,
@@ -66,7 +67,8 @@ fn read_long_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v1
     let target = fields.take_text("target");
     let published = fields.take_text("published");
     let protocol = fields.take_enum("protocol").unwrap_or(Protocol::Tcp);
-    // Both modes publish the port only on the task's node. The mode is stored because Docker's clients read it back.
+    // In wardroom, `ingress` and `host` both publish the port only on the task's node. The mode is stored anyway,
+    // because Docker's clients expect to read it back.
     let on_host = fields.take_choice("mode", PUBLISH_MODES) == Some(HOST_MODE);
     let address = fields.take_text("host_ip").unwrap_or_default();
     fields.ignore(&[KeyReason { keys: "name app_protocol", reason: "" }]);

@@ -55,7 +55,8 @@ pub struct Secret {
     pub location: SourceLocation,
     /// The explicit `name:`, which replaces the name that would be derived from the stack and the key.
     pub name: Option<String>,
-    /// `None` if the entry does not have exactly one origin, which has been reported as an error.
+    /// Where the value comes from. `None` if the entry specifies no origin or several; an error has been reported in
+    /// that case.
     pub origin: Option<Origin>,
     pub labels: BTreeMap<String, String>,
     pub template_driver: String,
@@ -69,7 +70,7 @@ pub struct SecretReference {
     pub source: Located<String>,
     /// Where the target is written in the file. If it was omitted, this is the location of the source.
     pub target_location: SourceLocation,
-    /// The settings of the grant. The name of the secret is filled in later.
+    /// The settings of the file that the service gets, such as its path and mode. The secret's name is filled in later.
     pub grant: v1::Grant,
 }
 

@@ -19,8 +19,8 @@ use crate::setting_text::{DEFAULT_REPLICAS, normalize_signal, parse_bool};
 /// The keys that apply only to containers and are not listed in [`SETTINGS`].
 const EXTRA_CONTAINER_KEYS: [&str; 2] = ["tmpfs", "network_mode"];
 
-/// Docker accepts some resource limits under two keys. Each pair has the path under `deploy`, and the key in
-/// [`SETTINGS`] that means the same. If a service has both, the value under `deploy` is used.
+/// The resource limits that a compose file can set under two different keys. Each pair has the long form under
+/// `deploy`, and the equivalent key in [`SETTINGS`]. If a service has both, the value under `deploy` is used.
 const RESOURCE_ALIASES: [(&str, &str); 4] = [
     ("deploy.resources.limits.cpus", "cpus"),
     ("deploy.resources.limits.memory", "mem_limit"),
@@ -111,7 +111,8 @@ fn clears_entrypoint(entrypoint: &Node) -> bool {
     }
 }
 
-/// Reads `secrets:` and `configs:` of a service into one list. The targets of configs are adapted to the executor.
+/// Reads `secrets:` and `configs:` of a service into one list. A config's target path is made absolute if the service
+/// runs containers, and relative otherwise.
 fn read_secrets_and_configs(
     fields: &mut Fields<'_, '_>,
     service_key: &str,
@@ -291,7 +292,8 @@ fn is_true(node: &Node) -> bool {
     node.as_text().is_some_and(|text| parse_bool(text) == Ok(true))
 }
 
-/// Refuses the keys of a service that need a container or a program, if its executor does not start one.
+/// Reports an error for each key that makes no sense with the service's executor. For example, `image` needs a
+/// container, and `command` needs an executor that starts a program.
 fn check_executor_supports_keys(service: &Entry, executor: Executor, problems: &mut Problems) {
     if executor == Executor::Container {
         return;

@@ -1,5 +1,7 @@
-//! Lists the Compose keys that wardroom ignores or refuses. A key is refused if ignoring it would make the service run
-//! incorrectly, and its reason then says what to do instead.
+//! Lists the Compose keys that wardroom ignores or refuses.
+//!
+//! A key is refused if ignoring it would make the service run incorrectly. The `reason` of a refused key tells the user
+//! what to do instead.
 
 use crate::compose::fields::{KeyReason, KeyReasons};
 

@@ -7,8 +7,8 @@ use wardroom_api::{LabelTable, Labeled};
 use super::{restart, rollback, update};
 use crate::settings::{Form, Setting};
 
-/// The choices for what happens if a rollback fails. As in Docker, `rollback` pauses it, because a rollback is never
-/// rolled back itself.
+/// The choices for what happens if a rollback fails. As in Docker, the choice `rollback` is accepted but acts like
+/// `pause`, because a failed rollback is not rolled back in turn.
 const ROLLBACK_FAILURE_ACTIONS: LabelTable = &[
     ("pause", FailureAction::Pause as i32),
     ("continue", FailureAction::Continue as i32),

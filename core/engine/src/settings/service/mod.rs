@@ -24,7 +24,7 @@ pub const SETTINGS: &[Setting] = &concatenate_sections();
 
 /// Joins the sections into one array. This runs at compile time, where neither iterators nor `for` are available.
 const fn concatenate_sections() -> [Setting; ROW_COUNT] {
-    // The first row only serves as a placeholder, which is overwritten below.
+    // An array needs an initial value, so fill it with copies of the first setting. All of them are overwritten below.
     let mut table = [SECTIONS[0][0]; ROW_COUNT];
     let mut unfilled: &mut [Setting] = &mut table;
     let mut index = 0;

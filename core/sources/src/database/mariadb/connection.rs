@@ -9,15 +9,16 @@ use crate::{Key, SourceError, SourceRequest, http_client, sanitize};
 
 /// The error codes for a wrong password, a missing password, an expired password and a locked account.
 const LOGIN_REFUSED: [u16; 4] = [1045, 1698, 1862, 4151];
-/// Sets up wardroom's own sessions. The server's defaults would otherwise change how statements are interpreted, and
-/// how `SHOW GRANTS` quotes names.
+/// The statement that wardroom runs at the start of its own sessions. It overrides server settings that would otherwise
+/// change how statements are interpreted, and how `SHOW GRANTS` quotes names.
 const SESSION_SETTINGS: &str = "SET NAMES utf8mb4, sql_mode = 'NO_AUTO_CREATE_USER', sql_quote_show_create = 1, \
      time_zone = '+00:00', autocommit = 1";
 
 pub(super) struct Connection(Conn);
 
 impl Connection {
-    /// Logs in with the source's own user, and sets up the session.
+    /// Logs in with the user and password from the source's definition, which is the account that manages the other
+    /// accounts, and applies `SESSION_SETTINGS`.
     pub(super) async fn log_in_as_source(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
         let user = request.definition.require(Key::User)?;
         let password = request.definition.require(Key::Password)?;
@@ -65,8 +66,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Runs a statement, and returns whether it has succeeded. A failure is an error unless its code is one of
-    /// `tolerated_codes`.
+    /// Runs a statement. Returns true if it succeeds, and false if it fails with one of the server error codes in
+    /// `tolerated_codes`. Any other failure is an error.
     pub(super) async fn try_run(&mut self, statement: &str, tolerated_codes: &[u16]) -> Result<bool, SourceError> {
         match self.0.query_drop(statement).await {
             Ok(()) => Ok(true),
@@ -87,8 +88,8 @@ impl Connection {
     }
 }
 
-/// The TLS options for a source. They trust only the source's own CAs if it has any, and otherwise this machine's CAs
-/// and those that are built into the driver.
+/// Returns the TLS options for connecting to the source's server. If the source's definition has CA certificates, only
+/// those are trusted. Otherwise, this machine's CAs and the ones built into the database driver are.
 fn tls_options(request: &SourceRequest<'_>) -> SslOpts {
     let source_roots = request.definition.get(Key::Roots);
     let roots = match source_roots {
@@ -105,7 +106,8 @@ fn column_text(row: &Row, index: usize) -> String {
     }
 }
 
-/// The full name of one of wardroom's accounts in a statement, such as `'app_1'@'%'`. They may log in from any host.
+/// Quotes the name of one of wardroom's accounts for an SQL statement, as in `'app_1'@'%'`. The `%` means that the
+/// account may log in from any host.
 pub(super) fn quote_account(name: &str) -> String {
     format!("{}@'%'", literal(name))
 }

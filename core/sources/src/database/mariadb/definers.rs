@@ -14,22 +14,27 @@ use crate::{SourceError, SourceRequest};
 
 /// The privileges that allow a program to create an object that has a definer.
 const DEFINING_PRIVILEGES: [&str; 4] = ["CREATE ROUTINE", "CREATE VIEW", "EVENT", "TRIGGER"];
-/// The error codes for a column, a table and a routine that do not exist. A role keeps its privileges on an object that
-/// was dropped, but they cannot be granted again.
+/// MariaDB's error codes for a column, a table and a routine that do not exist.
+///
+/// A role keeps its privileges on an object that was dropped. Copying such a privilege to an account fails with one of
+/// these codes, which is harmless.
 const NO_SUCH_OBJECT: [u16; 3] = [1054, 1146, 1305];
-/// The error codes for revoking a privilege that the account does not have. An earlier `REVOKE` may have included it.
+/// MariaDB's error codes for revoking a privilege that the account does not have. These are harmless, and occur when an
+/// earlier `REVOKE` has already removed the privilege along with a broader one.
 const NOT_GRANTED: [u16; 3] = [1141, 1147, 1403];
 /// The error code for switching to a role of which the user is not a member.
 const NOT_A_MEMBER: [u16; 1] = [1959];
 /// How many objects a message lists by name.
 const OBJECTS_IN_MESSAGE_MAX: usize = 5;
 
-/// The kinds of objects, grouped by when they fail if their definer lacks direct privileges.
+/// The kinds of database objects that run as their definer, the account that has created them. They are grouped by how
+/// they fail if the definer has its privileges only through a role.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ObjectKind {
-    /// These still work in a session of their definer, where they use the privileges of the session's role.
+    /// Triggers and routines still work when the definer itself uses them, because they then get the privileges of that
+    /// session's role. They fail for other accounts.
     TriggerOrRoutine,
-    /// These always fail.
+    /// Views and events fail no matter who uses them.
     ViewOrEvent,
 }
 
@@ -81,13 +86,16 @@ impl<'a> Definers<'a> {
         Ok(Self { role, source_user, role_grants, objects, sees_all_objects })
     }
 
-    /// Whether the accounts need the role's privileges directly, because they have created objects or could do so.
-    /// Otherwise they get no direct privileges, so that they lose a privilege as soon as the role loses it.
+    /// Whether the role's privileges must also be granted directly to its two accounts. That is needed if the accounts
+    /// have created triggers, routines, views or events, or if the role allows them to.
+    ///
+    /// Direct grants are avoided otherwise, so that revoking a privilege from the role takes effect at once.
     fn accounts_need_direct_grants(&self) -> bool {
         self.role_grants.include_any(&DEFINING_PRIVILEGES) || !self.objects.is_empty()
     }
 
-    /// Returns the role's privileges that an account does not have directly, and that the source's user may not grant.
+    /// Returns the privileges that wardroom would have to copy from the role to the account, but cannot, because the
+    /// user with which wardroom logs in is not allowed to grant them.
     async fn ungrantable_privileges(
         &self,
         connection: &mut Connection,
@@ -151,7 +159,8 @@ impl<'a> Definers<'a> {
         direct_grants: &Grants,
         ungrantable: &[Privilege],
     ) -> Option<String> {
-        // While the account is enabled, its triggers and routines still work in its own sessions.
+        // While programs still use this account, its triggers and routines work for them. Only its views and events are
+        // affected then.
         let affected_kind = if account.is_enabled { Some(ObjectKind::ViewOrEvent) } else { None };
         let objects = self.describe_objects(account, affected_kind)?;
         if self.role_grants.missing_from(direct_grants).is_empty() {
@@ -186,7 +195,8 @@ impl<'a> Definers<'a> {
         Some(format!("{account} has {}, but {role} does not; {advice}", descriptions.join(" and ")))
     }
 
-    /// Warns if programs can create objects, but wardroom may not grant the privileges that these would need.
+    /// Warns if the role lets programs create triggers, routines, views or events, but wardroom cannot give the
+    /// accounts the direct privileges that such objects need. `ungrantable` lists those privileges.
     fn future_objects_warnings(&self, ungrantable: &[Privilege]) -> Vec<String> {
         if ungrantable.is_empty() || !self.role_grants.include_any(&DEFINING_PRIVILEGES) {
             return Vec::new();
@@ -207,7 +217,8 @@ impl<'a> Definers<'a> {
         warnings
     }
 
-    /// Revokes the direct privileges of an account that its role does not have, as far as the source's user may.
+    /// Revokes the privileges that an account has directly but its role does not have. Privileges that wardroom's own
+    /// database user is not allowed to revoke are skipped.
     pub(super) async fn revoke_extra(&self, connection: &mut Connection, account: &str) -> Result<(), SourceError> {
         let account = quote_account(account);
         let direct_grants = Grants::load(connection, &account).await?;
@@ -220,7 +231,8 @@ impl<'a> Definers<'a> {
         Ok(())
     }
 
-    /// Grants the role's privileges directly to an account, if it needs them and as far as the source's user may.
+    /// Copies the role's privileges directly to an account, if triggers, routines, views or events may depend on that.
+    /// Privileges that wardroom's own database user is not allowed to grant are skipped.
     pub(super) async fn grant_missing(&self, connection: &mut Connection, account: &str) -> Result<(), SourceError> {
         if !self.accounts_need_direct_grants() {
             return Ok(());
@@ -257,7 +269,8 @@ impl<'a> Definers<'a> {
         }
     }
 
-    /// The advice for privileges that the source's user may not grant to the accounts.
+    /// Returns advice for the operator on what to do about privileges that wardroom's own database user is not allowed
+    /// to grant. The text includes the SQL statements that an admin can run.
     fn fix_for_ungrantable(&self, privileges: &[Privilege]) -> String {
         let mut statements = self.source_user.grant_sql(privileges);
         for statement in &mut statements {
@@ -267,7 +280,8 @@ impl<'a> Definers<'a> {
     }
 }
 
-/// Reads the privileges that an account has without its role. An account that is not wardroom's counts as having none.
+/// Reads the privileges that were granted to the account itself, rather than to its role. Returns no privileges for an
+/// account that wardroom has not created.
 async fn load_direct_grants(connection: &mut Connection, account: &Account) -> Result<Grants, SourceError> {
     if account.owner != Owner::Wardroom {
         return Ok(Grants::default());
@@ -287,8 +301,8 @@ async fn add_routines_and_events(
     add_objects(connection, role, events, ObjectKind::ViewOrEvent, objects).await
 }
 
-/// Adds the triggers and views that the role's accounts have created to `objects`. The server lists only those on whose
-/// tables this session has privileges.
+/// Adds the triggers and views that the role's accounts have created to `objects`. The result may be incomplete,
+/// because the server hides a trigger or view unless this session has privileges on its table.
 async fn add_visible_triggers_and_views(
     connection: &mut Connection,
     role: &str,

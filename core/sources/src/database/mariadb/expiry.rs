@@ -75,8 +75,10 @@ pub(super) async fn cancel_lock(connection: &mut Connection, account: &str) -> R
     })
 }
 
-/// The name of the event that locks an account. It contains a hash and not the account's name, because the names of
-/// events are case-insensitive, and have a lower length limit.
+/// The name of the scheduled event that locks an account.
+///
+/// It contains a hash of the account's name. The name itself would not do, because event names are case-insensitive and
+/// must be shorter than account names.
 fn event_name(account: &str) -> String {
     format!("wardroom_{}", hex(&Sha1::digest(account)[..8]))
 }

@@ -117,13 +117,14 @@ impl Grants {
     }
 }
 
-/// The account with which the source logs in, and its privileges.
+/// The database account with which wardroom logs in to manage the other accounts, and its privileges.
 pub(super) struct SourceUser {
     /// The full name for statements, such as `'wardroom'@'%'`.
     pub(super) quoted_name: String,
     /// The privileges that the user's sessions have, including those from roles.
     pub(super) grants: Grants,
-    /// The privileges that the user has without any role. Events that the user creates have only these.
+    /// The privileges that were granted to the user itself, not through a role. A scheduled event that the user creates
+    /// runs with only these.
     pub(super) direct_grants: Grants,
 }
 
@@ -136,7 +137,8 @@ impl SourceUser {
         Ok(Self {
             quoted_name: format!("{}@{}", literal(user), literal(host)),
             grants: Grants::parse(&lines, |_| true),
-            // The name of an account has the form `user@host`, and the name of a role does not.
+            // Keep only the grants to the user itself, not those to its roles. A user is written as `user@host`, and a
+            // role has no `@`.
             direct_grants: Grants::parse(&lines, |grantee| split_once_unquoted(grantee, "@").is_some()),
         })
     }

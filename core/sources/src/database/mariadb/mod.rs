@@ -20,14 +20,18 @@ use grants::{EVERYWHERE, Privilege, SYSTEM_TABLES, SourceUser};
 pub(super) use sessions::{end_sessions, end_sessions_sql};
 
 /// The JSON field in `mysql.global_priv` that marks an account as created by wardroom. Its value is the account's role.
-/// The server stores the field, but ignores it. An account's default role also counts as a mark, because accounts from
-/// earlier releases have no other. But an account can change its default role itself.
+/// The server stores the field, but ignores it.
+///
+/// An account without this field still counts as wardroom's if the role is its default role, because earlier releases
+/// did not write the field. That is less reliable, since an account can change its own default role.
 const MARK: &str = "kept_by_wardroom";
 /// The clause that makes an account unusable, by setting a hash that matches no known password.
 const NO_PASSWORD: &str = "IDENTIFIED BY PASSWORD '*0000000000000000000000000000000000000000'";
-/// The advice for a refused change of a password. The server itself gives this advice only when it creates a user.
+/// The advice that is added to the error when the server refuses to change a password. The server's own message
+/// mentions this cause only for `CREATE USER`.
 const VALIDATION_HINT: &str = "if a password validation plugin is installed, set strict_password_validation=OFF";
 
+/// Reads the state of a role's two accounts from the server, including whether they exist.
 pub(super) async fn look_up_accounts(
     request: &SourceRequest<'_>,
     role: &str,
@@ -66,7 +70,8 @@ async fn query_account(connection: &mut Connection, role: &str, name: &str) -> R
     Ok(Account { name: name.to_owned(), owner, is_enabled: is_locked != "true", is_member })
 }
 
-/// Checks the setup of the source, and that the accounts of a role could be rotated if one is given. Returns warnings.
+/// Checks that wardroom's database user can manage accounts, without changing anything. If `role_accounts` is given,
+/// also checks that those accounts could be rotated. Returns warnings about problems that do not prevent a rotation.
 pub(super) async fn check(
     request: &SourceRequest<'_>,
     role_accounts: Option<&RoleAccounts<'_>>,
@@ -108,7 +113,8 @@ async fn check_role_exists(connection: &mut Connection, role: &str) -> Result<()
     Ok(())
 }
 
-/// What the source's user must be allowed to do with the accounts of a role.
+/// How much wardroom's own database user must be allowed to do with the accounts of a role. This determines which
+/// privileges `check_privileges` requires.
 #[derive(Clone, Copy, PartialEq)]
 enum Scope {
     /// The user only changes accounts that exist and have the role already.
@@ -143,6 +149,7 @@ async fn check_privileges(
     Err(format!("wardroom may not manage the accounts of {role}; as an admin, run: {statements}").into())
 }
 
+/// Whether the user of this connection may grant the role to other accounts.
 async fn may_grant_role(connection: &mut Connection, role: &str) -> Result<bool, SourceError> {
     let query = format!(
         "SELECT 1 FROM information_schema.applicable_roles WHERE role_name = '{role}' AND is_grantable = 'YES'"
@@ -150,7 +157,8 @@ async fn may_grant_role(connection: &mut Connection, role: &str) -> Result<bool,
     Ok(connection.value(&query).await?.is_some())
 }
 
-/// Extends the error of a failed statement with the privileges that the source's user lacks, if it lacks any.
+/// Adds a likely cause to the error of a failed statement. If wardroom's own database user lacks privileges to manage
+/// the role's accounts, the message says how to grant them. Otherwise the error is returned unchanged.
 async fn add_missing_privileges(connection: &mut Connection, role: &str, error: SourceError) -> SourceError {
     let Ok(source_user) = SourceUser::load(connection).await else { return error };
     match check_privileges(connection, &source_user, role, Scope::CreateAccounts).await {
@@ -197,8 +205,8 @@ pub(super) async fn set_credentials(
         if let Some(refusal) = definers.rotation_refusal(&mut connection, other_account).await? {
             return Err(refusal);
         }
-        // Programs may still use the other account, so it only gains privileges here. Extra privileges are revoked
-        // when it gets its next password.
+        // Programs may still be using the role's other account, so only add privileges to it here. Any extra privileges
+        // that it has are revoked when it gets its next password.
         definers.grant_missing(&mut connection, &other_account.name).await?;
         mark_account(&mut connection, role, &other_account.name).await;
     }
@@ -252,7 +260,8 @@ async fn ensure_account_has_role(
 
     let Err(error) = grant_default_role(connection, role, account).await else { return Ok(()) };
     if is_new {
-        // The new account may have no mark at all, in which case the next attempt would take it for somebody else's.
+        // Drop the half-created account again. It may not be marked as wardroom's, and the next attempt would then
+        // refuse to touch it, taking it for somebody else's account.
         let _ = connection.run(&format!("DROP USER {quoted_name}")).await;
     }
     Err(error.map_text(|cause| format!("{name} cannot be granted the role {role}: {cause}")))
@@ -272,8 +281,10 @@ async fn grant_default_role(connection: &mut Connection, role: &str, account: &A
     Ok(())
 }
 
-/// Marks an account as wardroom's. An error is ignored, because some hosted servers refuse changes to their system
-/// tables. On those servers, the account's default role is its only mark.
+/// Marks an account as created by wardroom, in `mysql.global_priv`.
+///
+/// An error is ignored, because some hosted servers refuse changes to their system tables. On those servers, wardroom
+/// recognizes its accounts only by their default role.
 async fn mark_account(connection: &mut Connection, role: &str, account: &str) {
     let statement = format!(
         "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.{MARK}', '{role}') \
@@ -296,7 +307,8 @@ pub(super) fn disable_sql(account: &str) -> String {
 /// Locks an account, and removes its password.
 pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<(), SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
-    // So far, the default role may be the account's only mark, and a session that stays open could remove that.
+    // Mark the account as wardroom's first. So far it may be recognizable only by its default role, and a session that
+    // outlives the lock could change that role.
     mark_account(&mut connection, role, account).await;
 
     // The account is locked in a separate statement, because a validation plugin may refuse the change of the password.
@@ -305,7 +317,8 @@ pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &s
     }
     remove_password(&mut connection, account).await?;
 
-    // An error is harmless here. The event would only lock the account again, and the next rotation replaces it.
+    // Remove the scheduled event that would lock the account when it expires. An error is harmless: the event would
+    // only lock the account again, and the next rotation replaces it.
     let _ = expiry::cancel_lock(&mut connection, account).await;
     connection.close().await;
     Ok(())

@@ -1,8 +1,9 @@
 //! Ends the sessions of a locked MariaDB account.
 //!
-//! While a session runs a trigger or a routine, the server lists it under the name of that object's definer. So
-//! `KILL USER` would miss such a session of the account, and would end the sessions of other accounts that run one of
-//! its triggers. Instead, wardroom watches each session whose account is unclear until it shows its real name.
+//! While a session runs a trigger or a routine, the server lists the session under the name of that object's definer
+//! (the account that has created it). `KILL USER` would therefore miss some of the account's sessions, and would kill
+//! other accounts' sessions that happen to run one of its triggers. Instead, wardroom watches each session whose
+//! account is unclear until the session shows its real account.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,12 +24,14 @@ const MAY_NOT_KILL: u16 = 1095;
 /// How long the server may still count wardroom's own earlier sessions after they were closed.
 const OWN_SESSIONS_END_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The ids of the relevant sessions in the server's process list at one moment.
+/// The result of one look at the server's process list: the ids of the sessions that belong to the account whose
+/// sessions are being ended, or that might belong to it.
 #[derive(Default)]
 struct Sessions {
     /// The sessions that certainly belong to the account.
     of_account: BTreeSet<u64>,
-    /// The sessions that may belong to any account, because they are still logging in, or may show a definer's name.
+    /// The sessions whose account cannot be told at the moment. Either they are still logging in, or they may be
+    /// running a trigger or routine, and be listed under the name of its definer.
     unidentified: BTreeSet<u64>,
 }
 
@@ -36,7 +39,8 @@ pub(in crate::database) fn end_sessions_sql(account: &str) -> String {
     format!("KILL CONNECTION USER {}", quote_account(account))
 }
 
-/// Returns a warning with a fix if the source's user may not see or end the sessions of other accounts.
+/// Returns a warning if wardroom's own database user lacks the privileges to see and end other accounts' sessions. The
+/// warning includes the `GRANT` statement that fixes this.
 pub(super) fn missing_privilege_warning(source_user: &SourceUser) -> Option<String> {
     let mut missing_privileges =
         vec![Privilege::new("PROCESS", EVERYWHERE), Privilege::new("CONNECTION ADMIN", EVERYWHERE)];
@@ -53,8 +57,10 @@ fn may_not_end_sessions_error(source_user: &SourceUser) -> SourceError {
     }
 }
 
-/// Ends the sessions of a locked account, and returns how many there were. If the source's user cannot see the sessions
-/// of other accounts, this succeeds only if the server has no other session at all.
+/// Ends the sessions of a locked account, and returns how many there were.
+///
+/// Without the `PROCESS` privilege, wardroom cannot see other accounts' sessions. It can then be sure that none is left
+/// only if its own connection is the server's only one, and fails otherwise.
 pub(in crate::database) async fn end_sessions(
     request: &SourceRequest<'_>,
     role: &str,
@@ -77,7 +83,8 @@ pub(in crate::database) async fn end_sessions(
         if super::query_account(&mut connection, role, name).await?.is_enabled {
             return Err(enabled_again_error(name));
         }
-        // One of the sessions may have set a new password after the account was locked.
+        // Remove the password once more, because one of the account's sessions may have set a new one after the account
+        // was locked.
         super::remove_password(&mut connection, name).await?;
     }
     connection.close().await;
@@ -94,7 +101,8 @@ async fn kill_sessions_and_wait(
 ) -> Result<usize, SourceError> {
     let deadline = Instant::now() + SESSIONS_END_TIMEOUT;
     let mut sessions = list_sessions(connection, account).await?;
-    // The account is locked, so a session that starts later cannot belong to it, and is never watched.
+    // Watch only the sessions that are unidentified right now. The account is locked, so a session that starts later
+    // cannot belong to it.
     let mut watched_ids = sessions.unidentified.clone();
     let mut killed_ids = BTreeSet::new();
 
@@ -116,7 +124,8 @@ async fn kill_sessions_and_wait(
 
         sleep(SESSIONS_POLL_INTERVAL).await;
         sessions = list_sessions(connection, account).await?;
-        // A killed session may show a definer's name until it has ended, so it is watched too.
+        // A killed session can take a moment to end, and may be listed as unidentified until then, so watch it too.
+        // Stop watching the sessions that have ended or whose account is now known.
         watched_ids.extend(&killed_ids);
         watched_ids.retain(|id| sessions.unidentified.contains(id));
     }
@@ -132,8 +141,10 @@ async fn kill_session(connection: &mut Connection, source_user: &SourceUser, id:
     Ok(())
 }
 
-/// Checks that the sessions with this user name may be killed. The account must still be locked, must not belong to
-/// somebody else, and must not share its user name with an account for another host.
+/// Checks that it is safe to kill the sessions of the user `name`.
+///
+/// The account must still be locked, and must not belong to somebody else. There must also be no account with the same
+/// user name for another host, because its sessions would look the same in the process list.
 async fn check_sessions_may_be_ended(connection: &mut Connection, role: &str, name: &str) -> Result<(), SourceError> {
     let account = super::query_account(connection, role, name).await?;
     if account.is_enabled {
@@ -158,8 +169,8 @@ async fn check_sessions_may_be_ended(connection: &mut Connection, role: &str, na
 
 /// Reads the server's process list, and finds the sessions that belong to an account or may belong to it.
 async fn list_sessions(connection: &mut Connection, account: &str) -> Result<Sessions, SourceError> {
-    // In the process list, a definer with a fixed host looks like a client that has connected from that host. wardroom
-    // cannot see every trigger, so it must assume that any account is a definer.
+    // A session that runs a trigger is listed with the user and host of the trigger's definer, which can look just like
+    // an ordinary client. wardroom cannot see every trigger, so it treats every account as a possible definer.
     let possible_definers = connection.rows("SELECT CONCAT(User, '@', Host) FROM mysql.global_priv").await?;
     let query = "SELECT id, user, host, command FROM information_schema.processlist WHERE id <> CONNECTION_ID()";
 
@@ -170,7 +181,8 @@ async fn list_sessions(connection: &mut Connection, account: &str) -> Result<Ses
             Some((host, _port)) => host,
             None => &address,
         };
-        // A client is always listed with its real host, so only a definer can have a pattern there.
+        // A client is listed with the real host that it has connected from. A pattern such as `%` must therefore come
+        // from the account name of a definer.
         let is_host_pattern = host.is_empty() || host.contains('%');
         let may_be_definer = is_host_pattern || possible_definers.contains(&[format!("{user}@{host}")]);
         let runs_statement = matches!(command.as_str(), "Query" | "Execute" | "Bulk_execute" | "Killed");
@@ -180,7 +192,8 @@ async fn list_sessions(connection: &mut Connection, account: &str) -> Result<Ses
         if is_logging_in || may_run_stored_program {
             sessions.unidentified.insert(id);
         } else if user == account && !is_host_pattern {
-            // With a host pattern, the entry would be an event that the account has created, and not a session.
+            // This is a client that is logged in with the account. An entry with a host pattern is left out, because it
+            // would be a scheduled event that the account has created, not a session.
             sessions.of_account.insert(id);
         }
     }
@@ -192,8 +205,9 @@ async fn is_session_open(connection: &mut Connection, id: u64) -> Result<bool, S
     Ok(connection.value(&query).await?.is_some())
 }
 
-/// Whether this connection is the server's only session, which any user may check. Waits briefly for that, because
-/// wardroom's own earlier sessions may still be counted.
+/// Whether this connection is the server's only session. Unlike reading the full process list, this needs no privilege.
+///
+/// Retries for a moment, because the server may still be counting connections that wardroom has just closed.
 async fn is_only_session(connection: &mut Connection) -> Result<bool, SourceError> {
     let deadline = Instant::now() + OWN_SESSIONS_END_TIMEOUT;
     while Instant::now() < deadline {

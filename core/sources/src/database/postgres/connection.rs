@@ -13,8 +13,10 @@ use crate::{Key, SourceError, SourceRequest, sanitize};
 
 /// PostgreSQL's `SSLRequest` message. A server that supports TLS responds with the byte `S`.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
-/// Sets up wardroom's own sessions, so that programs cannot interfere with them. The programs' role often owns the
-/// database. It can then change the defaults for all sessions, and create functions that hide those of the catalog.
+/// The statements that wardroom runs at the start of its own sessions, so that programs cannot interfere with them.
+///
+/// The role that programs use often owns the database. It can then change the default settings of all sessions, and
+/// create functions that shadow the built-in ones. These statements override such defaults.
 const SESSION_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; SET default_transaction_read_only = off; \
      SET default_transaction_isolation = 'read committed'; SET statement_timeout = '15s'; SET lock_timeout = '2s'; \
      SELECT set_config('role', 'none', false) FROM pg_roles \
@@ -28,7 +30,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Logs in with the source's own user, and sets up the session.
+    /// Logs in with the user and password from the source's definition, which is the account that manages the other
+    /// accounts, and applies `SESSION_SETTINGS`.
     pub(super) async fn log_in_as_source(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
         let user = request.definition.require(Key::User)?;
         let password = request.definition.require(Key::Password)?;
@@ -131,7 +134,8 @@ pub(super) fn literal(text: &str) -> String {
 fn describe_login_error(error: &tokio_postgres::Error) -> SourceError {
     let Some(server_error) = error.as_db_error() else { return describe_error(error) };
     let is_wrong_password = *server_error.code() == SqlState::INVALID_PASSWORD;
-    // A client that `pg_hba.conf` does not admit gets the same error code. Only the routine that reports it differs.
+    // PostgreSQL uses this error code both for a missing or disabled account and for a client that `pg_hba.conf`
+    // rejects. The two can be told apart by the name of the server function that has raised the error.
     let is_missing_or_disabled = *server_error.code() == SqlState::INVALID_AUTHORIZATION_SPECIFICATION
         && server_error.routine() == Some("InitializeSessionUserId");
     if is_wrong_password || is_missing_or_disabled {

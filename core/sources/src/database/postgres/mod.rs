@@ -1,9 +1,10 @@
 //! Gives PostgreSQL accounts new passwords, and disables accounts that are no longer used. Statements contain only the
 //! SCRAM hash of a password, so that the password never appears in the server's logs.
 //!
-//! The sessions of an account start with `SET role`. The role therefore owns the objects that they create, and its
-//! attributes such as `BYPASSRLS` and `CREATEDB` apply to them. The role's settings and its connection limit have to be
-//! copied to the account, because the server reads these only at login.
+//! wardroom configures each account so that its sessions switch to the role at login, as with `SET ROLE`. The role
+//! therefore owns the objects that these sessions create, and its attributes such as `BYPASSRLS` and `CREATEDB` apply
+//! to them. But the role's settings and its connection limit have to be copied to the account, because the server reads
+//! those only from the account that logs in.
 
 mod connection;
 mod sessions;
@@ -19,9 +20,10 @@ use connection::{Connection, describe_error, identifier, literal};
 pub(super) use sessions::{end_sessions, end_sessions_sql};
 use settings::Differences;
 
-/// The comment that marks an account as created by wardroom.
+/// The text with which wardroom marks the accounts that it creates, using `COMMENT ON ROLE`.
 const MARK: &str = "kept by wardroom";
 
+/// Reads the state of a role's two accounts from the server, including whether they exist.
 pub(super) async fn look_up_accounts(
     request: &SourceRequest<'_>,
     role: &str,
@@ -35,9 +37,10 @@ pub(super) async fn look_up_accounts(
 
 /// Reads the state of an account from the server's catalog, and determines who has created it.
 async fn query_account(connection: &Connection, role: &str, name: &str) -> Result<Account, SourceError> {
-    // The last column tells whether an account without wardroom's comment may have lost it. That is so if the account
-    // has wardroom's `role` setting, because an admin may have replaced the comment. It is also so if the role may
-    // manage roles, because the account could then have changed the comment itself.
+    // wardroom recognizes its accounts by their comment. The last column says whether an account without that comment
+    // may be wardroom's anyway, for which there are two signs. One is that the account has the `role` setting that
+    // wardroom gives its accounts; an admin may have replaced the comment. The other is that the role may manage roles,
+    // so that the account could have changed its own comment.
     let query = format!(
         "SELECT shobj_description(a.oid, 'pg_authid'), a.rolcanlogin, \
          EXISTS (SELECT FROM pg_auth_members WHERE member = a.oid AND roleid = r.oid), \
@@ -62,7 +65,8 @@ async fn query_account(connection: &Connection, role: &str, name: &str) -> Resul
     Ok(Account { name: name.to_owned(), owner, is_enabled: can_log_in == "t", is_member })
 }
 
-/// Checks the setup of the source, and that the accounts of a role could be rotated if one is given. Returns warnings.
+/// Checks that wardroom can log in and is set up correctly, without changing anything. If `role_accounts` is given,
+/// also checks that those accounts could be rotated. Returns warnings about problems that do not prevent a rotation.
 pub(super) async fn check(
     request: &SourceRequest<'_>,
     role_accounts: Option<&RoleAccounts<'_>>,
@@ -70,7 +74,8 @@ pub(super) async fn check(
     let connection = Connection::log_in_as_source(request).await?;
     let source_user = request.definition.require(Key::User)?;
     if accounts_expire(request) {
-        // The accounts may not exist yet, so the source's user is tested. The same rule usually applies to them.
+        // Accounts expire only if the server asks for their password. They may not exist yet, so test that with
+        // wardroom's own user, to which the same rule in `pg_hba.conf` usually applies.
         check_needs_password(request, source_user).await?;
     }
     let mut warnings = Vec::new();
@@ -79,7 +84,7 @@ pub(super) async fn check(
     }
 
     let Some(RoleAccounts { role, accounts }) = role_accounts else { return Ok(warnings) };
-    // This fails if the role does not exist.
+    // The limit itself is not needed here. The call only serves to fail if the role does not exist.
     query_connection_limit(&connection, role).await?;
     check_privileges(request, &connection, role).await?;
 
@@ -99,12 +104,14 @@ pub(super) async fn check(
     Ok(warnings)
 }
 
-/// Returns the connection limit that a role passes on to its accounts. Fails if the role does not exist.
+/// Returns the role's connection limit, which wardroom copies to its accounts, or `None` if they should have no limit.
+/// Fails if the role does not exist.
 async fn query_connection_limit(connection: &Connection, role: &str) -> Result<Option<u32>, SourceError> {
     let query = format!("SELECT rolconnlimit FROM pg_roles WHERE rolname = '{role}'");
     let limit = connection.column(&query).await?.pop().ok_or_else(|| missing_role_error(role))?;
     match limit.parse() {
-        // A limit of 0 is meant to keep only the role itself from logging in, and -1 means no limit.
+        // A limit of 0 is meant to keep the role itself from logging in, so it is not copied to the accounts. -1 means
+        // no limit, and does not parse as a `u32`.
         Ok(0) | Err(_) => Ok(None),
         Ok(limit) => Ok(Some(limit)),
     }
@@ -124,8 +131,8 @@ async fn check_needs_password(request: &SourceRequest<'_>, user: &str) -> Result
     .into())
 }
 
-/// Checks that the source's user may create or change both accounts of a role. The error lists the statements that
-/// allow it.
+/// Checks that wardroom's own database user may create or change both accounts of a role. If not, the error lists the
+/// SQL statements with which a superuser can grant that.
 async fn check_privileges(request: &SourceRequest<'_>, connection: &Connection, role: &str) -> Result<(), SourceError> {
     let user = sanitize(request.definition.require(Key::User)?);
     let mut statements = Vec::new();
@@ -143,8 +150,10 @@ async fn check_privileges(request: &SourceRequest<'_>, connection: &Connection, 
     Err(format!("{user} may not manage the accounts of {role}; as a superuser, run: {}", statements.join("; ")).into())
 }
 
-/// Returns the quoted names of the roles on which the source's user needs the admin option, but does not have it. Since
-/// PostgreSQL 16, it needs that option on an account to change it, and on the role to make an account a member.
+/// Returns the quoted names of the roles and accounts on which wardroom's own database user lacks `ADMIN OPTION`.
+///
+/// Since PostgreSQL 16, the user needs that option on an account in order to change the account, and on the role in
+/// order to add an account to the role. For older servers, the result is empty.
 async fn roles_without_admin_option(connection: &Connection, role: &str) -> Result<Vec<String>, SourceError> {
     let mut required_roles = Vec::new();
     for name in super::credentials::account_names(role) {
@@ -197,7 +206,8 @@ struct Expiry {
     unix_ms: Option<i64>,
 }
 
-/// Computes when a password with this lifetime expires. It uses the server's clock, by which the server checks that.
+/// Computes when a password with this lifetime expires. The server does the computation, because it will check the
+/// expiry against its own clock.
 async fn query_expiry(connection: &Connection, lifetime: Option<Duration>) -> Result<Expiry, SourceError> {
     let Some(lifetime) = lifetime else {
         return Ok(Expiry { valid_until: "infinity".to_owned(), unix_ms: None });
@@ -234,7 +244,8 @@ pub(super) async fn set_credentials(
     }
     statements.extend(differences.statements());
     let password_hash = postgres_protocol::password::scram_sha_256(password.as_bytes());
-    // The connection limit is lifted until the password is tested, because old sessions of the account may use it up.
+    // Lift the connection limit (-1) until the new password has been tested. The account's old sessions may already use
+    // up the limit, and the test login would then fail.
     statements.push(format!(
         "ALTER ROLE \"{name}\" LOGIN CONNECTION LIMIT -1 PASSWORD '{password_hash}' VALID UNTIL {}",
         literal(&expiry.valid_until)

@@ -16,9 +16,10 @@ use crate::{Key, SourceError, SourceRequest, sanitize};
 /// The end of a query that selects the sessions of accounts that were dropped. Such sessions keep their privileges, but
 /// no longer show the name of their account.
 const FROM_SESSIONS_OF_DROPPED_ACCOUNTS: &str = "FROM pg_stat_activity WHERE usesysid IS NOT NULL AND usename IS NULL";
-/// A query for the processes that may be starting a session. From the moment that its login is accepted until it is
-/// listed with its account, a session holds this lock on its database. A client can prolong that time with
-/// `post_auth_delay`.
+/// A query for the ids of server processes that may be starting a session, and do not show their account yet.
+///
+/// Between the login and appearing in `pg_stat_activity`, a session holds a certain lock on its database, which this
+/// query looks for. That time is usually short, but a client can prolong it with `post_auth_delay`.
 const SELECT_STARTING_PIDS: &str = "SELECT pid FROM pg_locks WHERE locktype = 'object' \
      AND classid = 'pg_database'::regclass AND mode = 'RowExclusiveLock' AND pid IS NOT NULL";
 
@@ -26,7 +27,8 @@ pub(in crate::database) fn end_sessions_sql(account: &str) -> String {
     format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {}", literal(account))
 }
 
-/// Returns a warning with a fix if the source's user may not end the sessions of other accounts.
+/// Returns a warning if wardroom's own database user may not end other accounts' sessions. The warning includes the SQL
+/// statement that fixes this.
 pub(super) async fn missing_privilege_warning(
     connection: &Connection,
     source_user: &str,
@@ -37,7 +39,8 @@ pub(super) async fn missing_privilege_warning(
 
     let user = sanitize(source_user);
     let mut fix = format!("GRANT pg_signal_backend TO {}", identifier(&user));
-    // The grant has an effect only if the user inherits the privileges of that role.
+    // Membership in `pg_signal_backend` helps only if the user inherits that role's privileges. If the user does not
+    // inherit by default, the suggested fix has to turn that on too.
     if !connection.is_true("(SELECT rolinherit FROM pg_roles WHERE rolname = current_user)").await? {
         if connection.is_true("current_setting('server_version_num')::int >= 160000").await? {
             fix.push_str(" WITH INHERIT TRUE");
@@ -57,7 +60,8 @@ pub(in crate::database) async fn end_sessions(
     let connection = Connection::log_in_as_source(request).await?;
     let session_count = terminate_sessions_and_wait(request, &connection, account).await?;
     if account.owner == Owner::Wardroom {
-        // One of the sessions may have set a new password after the account was disabled.
+        // Remove the password once more, because one of the account's sessions may have set a new one after the account
+        // was disabled.
         remove_password_if_disabled(request, &connection, role, &account.name).await?;
     }
     Ok(session_count)
@@ -72,11 +76,13 @@ async fn terminate_sessions_and_wait(
 ) -> Result<usize, SourceError> {
     let name = &account.name;
     let deadline = Instant::now() + SESSIONS_END_TIMEOUT;
-    // The account is disabled, so a session that starts later cannot belong to it, and is never watched.
+    // Wait only for the sessions that are starting right now. The account is disabled, so a session that starts later
+    // cannot belong to it.
     let mut starting_pids = connection.column(SELECT_STARTING_PIDS).await?;
     let mut terminated_pids = BTreeSet::new();
     loop {
-        // The locks are read first, so that a session that finishes starting right now is in at least one of the lists.
+        // Read the starting sessions before the established ones. In the other order, a session that finishes starting
+        // between the two queries would be in neither list.
         let locking_pids = connection.column(SELECT_STARTING_PIDS).await?;
         let sessions = list_sessions(connection).await?;
         starting_pids.retain(|pid| locking_pids.contains(pid) && !sessions.iter().any(|session| session.pid == *pid));
@@ -129,7 +135,8 @@ async fn terminate_if_disabled(
     if connection.is_true(&can_log_in_sql(name)).await? {
         return Err(enabled_again_error(name));
     }
-    // The statement repeats the check, because a rotation may enable the account in the meantime.
+    // Check again, within the statement itself, that the account is disabled. A rotation may have enabled it since the
+    // check above.
     let statement = format!("{} AND NOT {}", end_sessions_sql(name), can_log_in_sql(name));
     run_termination(connection, request.definition.require(Key::User)?, &statement).await
 }
@@ -141,8 +148,8 @@ async fn remove_password_if_disabled(
     role: &str,
     account: &str,
 ) -> Result<(), SourceError> {
-    // The change comes before the check because it locks the account's row. No rotation can then enable the account
-    // between the check and the commit.
+    // Remove the password first and check afterwards, in one transaction. `ALTER ROLE` locks the account's row, so no
+    // rotation can enable the account between the check and the commit.
     connection.run("BEGIN").await?;
     if let Err(error) = connection.run(&format!("ALTER ROLE \"{account}\" PASSWORD NULL")).await {
         connection.run("ROLLBACK").await?;
@@ -156,8 +163,10 @@ async fn remove_password_if_disabled(
     connection.run("COMMIT").await
 }
 
-/// Ends those sessions of an account that have changed a role in a transaction that is still open. By changing its own
-/// password without committing, a session could otherwise keep its account from ever being disabled.
+/// Ends the sessions of an account that hold locks on the catalog of roles, from a transaction that is still open.
+///
+/// A session that changes its own password and never commits would block every other change to its account. wardroom
+/// could then never disable the account.
 pub(super) async fn end_blocking_sessions(
     connection: &Connection,
     source_user: &str,

@@ -1,5 +1,7 @@
-//! Copies the settings of a role to an account, because PostgreSQL applies only the settings of the account that logs
-//! in. Messages list settings without their values, because a value can be secret.
+//! Copies a PostgreSQL role's settings, such as `search_path`, to an account.
+//!
+//! That is needed because the server applies only the settings of the account that logs in, not those of its roles.
+//! Messages name settings without their values, because a value can be secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +9,14 @@ use super::connection::{Connection, identifier, literal};
 use crate::database::one_line;
 use crate::{SourceError, sanitize};
 
-/// The settings whose value is a list in which the server quotes each item separately. `pg_dump` treats the same
-/// settings specially.
+/// The settings whose value is a list of individually quoted items. To copy such a value, each item has to be written
+/// as an SQL string of its own. `pg_dump` makes the same exception for these settings.
 const LIST_SETTINGS: [&str; 4] =
     ["local_preload_libraries", "search_path", "session_preload_libraries", "temp_tablespaces"];
-/// The prefixes of settings that only superusers may change, but that affect neither the privileges of a program nor
-/// its results. A rotation continues with a warning if it cannot copy one of them.
+/// Name prefixes of settings that a program can do without, because they affect neither its privileges nor its results.
+///
+/// Only superusers may change these settings. If wardroom cannot copy one of them to an account, it warns about that
+/// but still rotates.
 const HARMLESS_PREFIXES: [&str; 13] = [
     "auto_explain.",
     "backtrace_",
@@ -41,7 +45,7 @@ struct Difference {
     setting: Setting,
     /// The role's value as SQL, or `None` if only the account has the setting.
     role_value: Option<String>,
-    /// Whether the source's user may change this setting.
+    /// Whether wardroom's own database user is allowed to change this setting.
     may_change: bool,
 }
 
@@ -50,11 +54,12 @@ struct Difference {
 enum Outcome {
     /// The role's value is copied to the account.
     Copied,
-    /// The account keeps differing from its role, because the source's user may not copy the value.
+    /// The role's value is not copied to the account, because wardroom's own database user is not allowed to set it.
     NotCopied,
     /// The setting is removed from the account, because the role does not have it.
     Removed,
-    /// The account keeps a setting that its role does not have, because the source's user may not remove it.
+    /// The account keeps a setting that its role does not have, because wardroom's own database user is not allowed to
+    /// remove it.
     NotRemoved,
 }
 
@@ -88,7 +93,8 @@ impl<'a> Differences<'a> {
         account: &'a str,
     ) -> Result<Self, SourceError> {
         let mut role_settings = query_settings(connection, role).await?;
-        // This additional setting makes the account's sessions start with the role.
+        // In addition to the role's own settings, the account needs the setting `role`. It makes each of the account's
+        // sessions switch to the role at login.
         role_settings.entry(Setting { database: None, name: "role".to_owned() }).or_insert_with(|| literal(role));
         let account_settings = query_settings(connection, account).await?;
         let has_parameter_grants = connection.is_true("current_setting('server_version_num')::int >= 150000").await?;
@@ -105,7 +111,8 @@ impl<'a> Differences<'a> {
         Ok(Self { source_user, role, account, entries, has_parameter_grants })
     }
 
-    /// Fails if the source's user may not copy a setting on which the privileges or results of a program may depend.
+    /// Fails if one of the role's settings cannot be copied to the account, and could affect a program's privileges or
+    /// results. Settings that match `HARMLESS_PREFIXES` do not count.
     pub(super) fn check_can_copy_essential_settings(&self) -> Result<(), SourceError> {
         let mut essential_names = self.setting_names(Outcome::NotCopied);
         essential_names.retain(|name| !is_harmless(name));
@@ -148,7 +155,8 @@ impl<'a> Differences<'a> {
         warnings
     }
 
-    /// Returns the statements that make the account's settings equal to the role's, as far as the source's user may.
+    /// Returns the SQL statements that make the account's settings equal to the role's. Settings that wardroom's own
+    /// database user is not allowed to change are skipped.
     pub(super) fn statements(&self) -> Vec<String> {
         let mut statements = Vec::new();
         for Difference { setting, role_value, .. } in self.entries.iter().filter(|entry| entry.may_change) {
@@ -192,8 +200,10 @@ fn is_harmless(setting_name: &str) -> bool {
     HARMLESS_PREFIXES.iter().any(|prefix| setting_name.starts_with(prefix))
 }
 
-/// Whether the source's user may change a setting of an account. A setting that the server does not know, such as one
-/// that a program defines, needs the same privilege as a setting for superusers.
+/// Whether wardroom's own database user may change this setting for another account.
+///
+/// A custom setting that the server does not know, such as `app.tenant`, needs the same privilege as a superuser-only
+/// setting.
 async fn may_change_setting(
     connection: &Connection,
     name: &str,
