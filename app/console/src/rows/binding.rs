@@ -5,13 +5,16 @@ use crate::input::{Code, Key, key};
 use crate::model::Model;
 use crate::operations::OperationId;
 
-/// The keys of a rare or dangerous action: none. The action is offered in the menu, and the user can assign a key to it
-/// in the settings.
+/// An empty list of keys, for rare or dangerous actions that have no key by default. Such an action is offered in the
+/// menu, and the user can assign a key to it in the settings.
 pub const NO_KEY: &[Key] = &[];
 pub const ENTER: &[Key] = &[key(Code::Enter)];
 pub const ESC: &[Key] = &[key(Code::Esc)];
 
-/// The action of a key. No action changes the cluster directly: it opens the page of the change, where `y` runs it.
+/// What the console does when the user presses a key.
+///
+/// An action that leads to a change of the cluster first opens a page that describes the change. The user then confirms
+/// it with `y`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Down,
@@ -25,7 +28,7 @@ pub enum Action {
     /// Moves the focus to the next list of the screen, or to the next field of a form.
     Next,
     Previous,
-    /// Shows the first tab of the screen at this index in the tab bar. The key 1 has the index 0.
+    /// Switches to the entry of the tab bar with this index, and shows its first tab. The key `1` has the index 0.
     Tab(usize),
     NextTab,
     PreviousTab,
@@ -45,9 +48,9 @@ pub enum Action {
     Edit,
     /// Opens the text of a config in the editor, or the page with the settings of a secret.
     EditSecret,
-    /// Shows who had the selected version.
+    /// Opens the screen for tracing a leak, which shows who had access to the selected version of a secret.
     Leak,
-    /// Tests the selected source or receiver.
+    /// Tests the selected external source of secrets, or the selected receiver of alerts.
     Test,
     Checks,
     /// Shows who can read the selected secret.
@@ -67,7 +70,7 @@ pub enum Action {
     NextHit,
     PreviousHit,
     Matrix,
-    /// Selects the next service that has a grant in the selected row of the matrix.
+    /// In the grant matrix, moves to the next service that has been granted the secret in the selected row.
     NextGrant,
     PreviousGrant,
     Join,
@@ -87,7 +90,7 @@ pub enum Action {
     Suspend,
     Quit,
     QuitHint,
-    /// Shows the token for 30 seconds.
+    /// Shows the token with which a new node joins the cluster, for 30 seconds.
     ShowToken,
     ShowUnlockKey,
     /// Opens the page of this operation for the selected objects.
@@ -98,7 +101,7 @@ pub enum Action {
     /// Marks the selected secret for every service that is shown.
     ToggleColumn,
     Undo,
-    /// Opens the page that sends all marks as one change.
+    /// Opens the page on which the user confirms all marked grants as one change.
     Plan,
     /// Opens the page of the command that solves the selected problem.
     Fix,
@@ -109,13 +112,13 @@ pub enum Action {
     Erase,
 }
 
-/// Decides whether an action is offered for the selected row.
+/// A function that returns whether an action is offered for the selected row.
 type Condition = fn(&Model, &Selection<'_>) -> bool;
 
 /// Connects keys to an action, and says how the console presents that action.
 #[derive(Clone, Copy, Debug)]
 pub struct Binding {
-    /// The name of the binding in the settings.
+    /// The name by which the user's settings refer to this binding, for example to give it another key.
     pub name: &'static str,
     pub keys: &'static [Key],
     pub action: Action,
@@ -126,12 +129,13 @@ pub struct Binding {
     pub help: &'static str,
     /// Whether the action leads to a change of the cluster.
     pub writes: bool,
-    /// Decides for which rows the action is offered. If it is set, it replaces the default rule for the action.
+    /// Decides for which rows the action is offered. With `None`, the console's default rule for the action decides.
     pub condition: Option<Condition>,
 }
 
 impl Binding {
-    /// Creates a binding that does not change the cluster, and that only the help lists.
+    /// Creates a binding for an action that does not change the cluster. It has no label yet, so it appears in the help
+    /// but not in the key bar or the menu.
     pub(crate) const fn new(name: &'static str, keys: &'static [Key], action: Action) -> Self {
         Self { name, keys, action, label: "", is_on_bar: false, help: "", writes: false, condition: None }
     }

@@ -9,8 +9,10 @@ use wardroom_view::order::Natural;
 use crate::theme::Tone;
 use crate::widgets::{Text, dim, plain, styled};
 
-/// The content of one column in one row. A cell that shows a number, a size or a time also stores that value for
-/// sorting, because its text is never parsed. Other cells sort by their text.
+/// The content of one column in one row.
+///
+/// A cell that shows a number, a size or a time also stores that value as an integer, so that sorting does not have to
+/// parse the text. Other cells sort by their text.
 #[derive(Clone, Debug)]
 pub struct Cell {
     pub text: Text,
@@ -38,7 +40,8 @@ impl SortKey {
 }
 
 impl Cell {
-    /// Builds the object's cell from a column definition that the console shares with the command line.
+    /// Builds the cell that shows `object` in `column`. The command line uses the same column definitions for its
+    /// tables.
     pub fn from_column<T, C>(column: &Column<T, C>, object: &T, context: &C) -> Self {
         Self {
             text: plain((column.text)(object, context)),
@@ -60,7 +63,7 @@ impl Cell {
         if let Some(value) = self.value {
             return SortKey::Value(value);
         }
-        // A state begins with a symbol, but should sort by the label after it.
+        // A cell such as `● ready` should sort by its label, so skip any leading symbol.
         let text = self.text.to_plain_string();
         SortKey::name(text.trim_start_matches(|character: char| !character.is_alphanumeric()))
     }
@@ -91,7 +94,7 @@ impl Text {
     }
 }
 
-/// The state of an object, shown as a coloured symbol and a label that means the same.
+/// The state of an object, shown both as a coloured symbol and in words. For example, `● ready`.
 #[derive(Clone, Copy, Debug)]
 pub struct Status {
     symbol: &'static str,

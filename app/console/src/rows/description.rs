@@ -1,4 +1,4 @@
-//! Defines [`Description`]: all that the console knows about one list.
+//! Defines [`Description`], which tells the console what one list contains and how it behaves.
 
 use wardroom_view::attention::About;
 
@@ -18,22 +18,23 @@ type Remarks = fn(&Model, width: usize) -> Vec<Text>;
 /// others from [`Description::new`].
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Description {
-    /// The tabs through which a digit key or `:name` opens the list. Empty if the list only appears on the screen of
-    /// another list.
+    /// The tabs that show this list. The user opens a tab with a digit key, or by typing `:` and its name. Empty if the
+    /// list only appears as a part of another list's screen.
     pub tabs: &'static [Tab],
-    /// Whether `tab` can give this list the focus. If not, the user controls it through another list.
+    /// Whether the Tab key can move the focus to this list. If not, the user controls it with keys of another list.
     pub is_focusable: bool,
-    /// Whether the screen shows this list's selected row even while another list has the focus. If not, the list stays
-    /// at its top.
+    /// Whether this list keeps showing its selected row while another list has the focus. If not, it shows its first
+    /// rows.
     pub keeps_selection: bool,
-    /// The list whose selection `left` and `right` move while this list has the focus.
+    /// While this list has the focus, the left and right arrow keys move the selection of the list that is named here.
     pub horizontal_list: Option<ListId>,
     /// The list that `/` filters while this list has the focus. `None` means this list itself.
     pub filter_target: Option<ListId>,
-    /// The list that describes the group headings in this list, such as the stacks among the services. Its description
-    /// applies while a heading is selected.
+    /// If this list has group headings, the list whose actions and details apply while a heading is selected. For
+    /// example, the services are grouped by stack, so their `group_list` is the list of stacks.
     pub group_list: Option<ListId>,
-    /// Fills the screen cache with the data that the cells need. It runs when the rows are built, not for each frame.
+    /// Computes data that the list's cells need, and stores it in the screen cache. It runs when the rows are rebuilt,
+    /// so that the work is not repeated for each frame.
     pub gather: fn(&Model, &mut ScreenCache),
     /// Whether the list has to be rebuilt after each new audit record.
     pub follows_records: bool,
@@ -46,17 +47,19 @@ pub struct Description {
     pub set_rows: fn(&Model, ListId, &mut List, max_rows: usize),
     /// Returns the key of the row that is selected initially. `None` selects the top row.
     pub initial_row: fn(&Model) -> Option<String>,
-    /// Whether the selection follows when the initial row changes, as long as the user has not selected another row.
+    /// Whether the selection moves along when `initial_row` starts to return a different row. It stops doing so once
+    /// the user has selected a row.
     pub follows_initial_row: bool,
     /// Returns the lines that are drawn below the list, if it is the only list on its screen.
     pub remarks: Option<Remarks>,
-    /// Fills the selection with the objects that the row with the key `Selection::key` stands for.
+    /// Looks up the objects, such as a secret or a node, that belong to the row `Selection::key`, and stores them in
+    /// the selection.
     pub select: for<'a> fn(&'a Model, &mut Selection<'a>),
-    /// Returns the details of a row. If there are none, the console shows the row's secret, service or node.
+    /// Returns the details of a row. With `None`, the console shows the details of the row's secret, service or node.
     pub details: FromRow<Details>,
-    /// Returns where `enter` leads. If there is no destination, `enter` shows the details.
+    /// Returns the screen that Enter opens for a row. With `None`, Enter shows the row's details.
     pub open: FromRow<Destination>,
-    /// Returns the command that solves the problem of a row, or shows more about it.
+    /// Returns a command line that solves or investigates the problem shown in a row, if there is one.
     pub fix: FromRow<String>,
     /// Returns the name that audit records use for the object of a row.
     pub audit_name: FromRow<String>,
@@ -120,7 +123,8 @@ impl Destination {
         Some(Self::Screen(ScreenId::Node(row.node?.id.clone())))
     }
 
-    /// Leads to the objects that the row's finding is about.
+    /// Returns the screen that shows the objects affected by the row's finding, which is a problem found by a health
+    /// check.
     pub fn finding(_: &Model, row: &Selection<'_>) -> Option<Self> {
         let about = &row.finding?.about;
         if *about == About::Due {

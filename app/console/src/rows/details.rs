@@ -38,7 +38,7 @@ impl Details {
         self
     }
 
-    /// Lays out the properties in two columns, names and values. Values that are too wide continue on further lines.
+    /// Lays out the properties in two columns, names and values. Values that are too wide are wrapped.
     pub fn lines(&self, width: usize) -> Vec<Text> {
         let name_width = match self.properties.iter().map(|(name, _)| name.len()).max() {
             None | Some(0) => 0,
@@ -94,7 +94,8 @@ fn word_tones(text: &Text) -> Vec<Tone> {
     tones
 }
 
-/// Shows a fix command after the key `f`, which opens its page. Returns an empty text if there is no command.
+/// Formats a command that fixes a problem, preceded by the key `f` with which the user opens that command. Returns an
+/// empty text if `command` is empty.
 pub fn fix_command(command: &str) -> Text {
     if command.is_empty() { Text::default() } else { key("f") + dim("  $ ") + plain(command) }
 }

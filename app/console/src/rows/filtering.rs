@@ -1,12 +1,13 @@
-//! Decides which rows a list shows and in which order, by applying its filter, its sort order and its fold.
+//! Decides which rows a list shows and in which order. It applies the list's filter and sort order, and folds old rows
+//! away behind one summary row.
 
 use std::collections::BTreeSet;
 
 use super::{Row, Table, lists};
 use crate::model::{Fields, Folded, List, ListId, Model, OLDER_ROWS_KEY};
 
-/// Rebuilds the rows of the list from its filter and sort order. While the user is typing a filter, `max_rows` limits
-/// the search; otherwise it is `usize::MAX`.
+/// Rebuilds the rows of the list from its filter and sort order. While the user is typing a filter, the search may stop
+/// after `max_rows` matches. At other times, `max_rows` is `usize::MAX`.
 pub fn rebuild_list(model: &Model, id: ListId, mut list: List, max_rows: usize) -> List {
     list.older_rows = None;
     list.has_more = false;
@@ -21,13 +22,14 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let rows = table.sorted_rows(model.problems_only, list.sort);
     let total = rows.len();
 
-    // Drop the marks of objects that no longer exist.
+    // The user can mark rows to change several objects at once. Unmark the objects that no longer exist.
     if !list.marked.is_empty() && !model.problems_only {
         let existing_keys: BTreeSet<&str> = rows.iter().map(|row| row.key.as_ref()).collect();
         list.marked.retain(|key| existing_keys.contains(key.as_str()));
     }
 
-    // While the user is typing, the texts that were searched for the previous letter are still valid.
+    // Building the searchable text of every row is slow, so reuse it from one keystroke to the next while the user is
+    // typing a filter.
     let previous_texts = std::mem::take(&mut list.search_cache);
     let is_typing = max_rows < usize::MAX;
     let reusable_texts = if is_typing { previous_texts } else { Vec::new() };
@@ -40,8 +42,10 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     list.set_keys(keys, total);
 }
 
-/// Returns the keys of the first `max_rows` rows that pass the list's filter, and stores the searched text of each row
-/// in the list. `reusable_texts` are the texts that the previous search stored, in the order of the rows.
+/// Returns the keys of the first `max_rows` rows that match the list's filter.
+///
+/// The searchable text of each examined row is saved in `list.search_cache`. `reusable_texts` is that cache from the
+/// previous search, in the order of the rows.
 fn search_rows(
     table: &Table<'_>,
     rows: &[Row<'_>],
@@ -68,8 +72,10 @@ fn search_rows(
     keys
 }
 
-/// Returns the keys of an unfiltered list. The foldable rows are replaced by one summary row at the end, and follow
-/// that row if the user has opened it.
+/// Returns the row keys of a list that has no filter.
+///
+/// Rows of little interest, such as erased files, are marked as foldable. They are replaced by one summary row at the
+/// end. If the user has expanded the summary row, they are listed below it.
 fn fold_rows(model: &Model, table: &Table<'_>, rows: Vec<Row<'_>>, list: &mut List) -> Vec<String> {
     let (foldable, current): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.is_foldable && !model.problems_only);

@@ -1,4 +1,5 @@
-//! Provides the facts that a lesson checks and shows, including the current screen and the selected row.
+//! Provides the facts, such as the current screen and the selected row, that an interactive lesson uses to follow the
+//! user's progress and to fill in its texts.
 
 use wardroom_api::ClusterView;
 use wardroom_view::format;
@@ -8,7 +9,7 @@ use crate::lesson::facts::FactSource;
 use crate::lesson::file::{Part, Prose};
 use crate::model::{Model, ScreenId, TABS};
 
-/// Collects the state from which the facts of a lesson are computed.
+/// Collects the state of the cluster and of the console that an interactive lesson can test or quote.
 pub fn fact_source(model: &Model) -> FactSource<'_> {
     let selected = selection::name(model).unwrap_or_default();
     let service = selection::service(model).map(format::service_name).unwrap_or_default();
@@ -40,7 +41,7 @@ fn screen_name(model: &Model) -> String {
         ScreenId::Service(id) => format!("service {}", service_name(view, id)),
         ScreenId::Logs { service: id, .. } => format!("logs {}", service_name(view, id)),
         ScreenId::Node(id) => format!("node {}", view.hostname(id)),
-        // Lessons rely on these names, whatever their tabs are called.
+        // Lessons refer to these screens by fixed names, which do not depend on the titles of their tabs.
         ScreenId::Cluster => "cluster".to_owned(),
         ScreenId::Checks => "health".to_owned(),
         ScreenId::Join => "join".to_owned(),
@@ -59,7 +60,7 @@ fn service_name<'a>(view: &'a ClusterView, id: &str) -> &'a str {
     view.services.get(id).map(format::service_name).unwrap_or_default()
 }
 
-/// Returns a text of a lesson, with each placeholder replaced by the current value of its fact.
+/// Returns a text of a lesson, with each placeholder replaced by the current value that it stands for.
 pub fn prose_text(model: &Model, prose: &Prose) -> String {
     let source = fact_source(model);
     let mut text = String::new();

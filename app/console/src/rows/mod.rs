@@ -1,5 +1,8 @@
-//! Describes the lists: what they contain, what a row stands for, and what can be done with it. `update` needs that to
-//! move and act, and `screens` to draw. Nothing here changes the model or draws. `lists/` says how to add one.
+//! Describes the console's lists: what they contain, which objects a row stands for, and what the user can do with a
+//! row.
+//!
+//! `update` uses these descriptions to handle key presses, and `screens` uses them to draw. Nothing here changes the
+//! model or draws. The header of `lists/mod.rs` says how to add a list.
 
 pub mod binding;
 mod cell;

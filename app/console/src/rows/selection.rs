@@ -1,4 +1,4 @@
-//! Finds the objects that the selected row stands for, through the description of the focused list.
+//! Finds the objects, such as a secret or a node, that the selected row of the focused list stands for.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
@@ -15,8 +15,9 @@ use super::{Description, Destination, lists};
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::Selected;
 
-/// The objects that the selected row stands for. There can be several, such as a task and its service. On the screen of
-/// one object, that object is selected even if the list is empty.
+/// The objects that the selected row stands for. There can be several, such as a task and its service.
+///
+/// On a screen about one object, such as a service's screen, that object is set even if the focused list is empty.
 #[derive(Default)]
 pub struct Selection<'a> {
     /// The key of the selected row. Empty if the list has no rows.
@@ -38,7 +39,7 @@ pub struct Selection<'a> {
     pub receiver: Option<&'a Receiver>,
     pub forwarder: Option<&'a Forwarder>,
     pub record: Option<&'a AuditRecord>,
-    /// The role of a join token.
+    /// If the row is a join token, the role (manager or worker) that a node gets by joining with it.
     pub token_role: Option<Role>,
 }
 
@@ -104,14 +105,17 @@ pub fn fix(model: &Model) -> Option<String> {
     if command.is_empty() { None } else { Some(command) }
 }
 
-/// Returns the fix command of the row's finding. A finding that sums up several objects has no single command.
+/// Returns the command that fixes the problem (finding) in the selected row. Returns `None` if the finding covers
+/// several objects, because no single command fixes them all.
 pub fn fix_of_finding(_: &Model, row: &Selection<'_>) -> Option<String> {
     let finding = row.finding?;
     if finding.is_summary() { None } else { Some(finding.command.clone()) }
 }
 
-/// Returns the finding that the mute key applies to: the one about the selected due date, the first one if the focus
-/// is on the secrets beside the map, or else that of the selected row. A cluster without monitoring cannot mute.
+/// Returns the problem (finding) that the mute key would silence, or `None` if the cluster does not support muting.
+///
+/// This is usually the finding in the selected row. In the list of due dates, it is the finding about the selected
+/// secret's expiry or age. In the list of secrets beside the map, it is the cluster's most severe finding.
 pub fn finding_to_mute(model: &Model) -> Option<&ClusterFinding> {
     model.cluster.monitoring.as_ref()?;
     let row = current(model);
@@ -156,7 +160,8 @@ pub fn history_filter(model: &Model) -> Option<String> {
 /// Returns the name that audit records use for the row's object. This is the default for all lists.
 pub fn audit_name(model: &Model, row: &Selection<'_>) -> Option<String> {
     match row.task {
-        // Records name the task of a global service with the id of its node, which `name` replaces by the hostname.
+        // Use the task's raw name. For a service that runs on every node, that name contains the node's id, as the
+        // audit records do. The function `name` would replace the id with the hostname.
         Some(task) => Some(task.name.clone()),
         None => name(model),
     }

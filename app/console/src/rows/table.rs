@@ -12,12 +12,13 @@ use crate::model::filter::matches_pattern;
 use crate::model::{Fields, Sort, SortOrder, group_name};
 use crate::widgets::{Column, Text};
 
-/// The data that sorting and filtering need. The cells of a row are built only when they are needed.
+/// One row of a list, reduced to the data that sorting and filtering need. Its cells are built separately, when they
+/// are needed.
 #[derive(Debug, Default)]
 pub struct Row<'a> {
     pub key: Cow<'a, str>,
     pub name: Cow<'a, str>,
-    /// The time by which the row sorts by age. For most objects, it is the creation time.
+    /// The time that is compared when the user sorts the list by age. For most objects, it is the creation time.
     pub at_ms: i64,
     /// Whether the row is still listed when the user asks for problems only.
     pub has_problem: bool,
@@ -32,7 +33,7 @@ impl<'a> Row<'a> {
         Self { key: key.into(), name: name.into(), ..Self::default() }
     }
 
-    /// Sets the time by which the row sorts by age.
+    /// Sets the time that is compared when the user sorts the list by age.
     pub fn at(self, at_ms: i64) -> Self {
         Self { at_ms, ..self }
     }
@@ -64,16 +65,17 @@ type GroupFn<'a> = Box<dyn Fn(&str) -> Option<String> + 'a>;
 /// Builds one cell, from the key of its row and the index of its column.
 type SingleCellFn<'a> = Rc<dyn Fn(&str, usize) -> Option<Cell> + 'a>;
 
-/// Describes the summary row that replaces the foldable rows of a list.
+/// Describes the summary row behind which a list hides its rows of little interest, such as stopped tasks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fold {
-    /// What one of the folded rows is, such as `stopped task`.
+    /// The noun with which the summary row counts the hidden rows, in the singular. For example, `stopped task`.
     pub noun: &'static str,
     /// Whether the rows are past events. If so, the summary row shows the time of the newest.
     pub is_past: bool,
 }
 
-/// Draws the rows of a list as branches below their groups, as long as the list is neither filtered nor sorted.
+/// Says how to draw a list as a tree, with its rows as branches below their groups. The tree is used only while the
+/// list is neither filtered nor sorted.
 pub struct Tree<'a> {
     /// The title of the column that names the group of a row. The tree replaces that column.
     pub column: &'static str,
@@ -84,7 +86,8 @@ pub struct Tree<'a> {
 /// Builds an object's cell in one column.
 type ObjectCellFn<'a, T> = Box<dyn Fn(&T) -> Cell + 'a>;
 
-/// The columns of a list of objects `T`, each next to the function that builds its cells.
+/// A builder for the columns of a table whose rows are objects of type `T`. It keeps each column together with the
+/// function that builds the column's cell for an object.
 pub struct Columns<'a, T> {
     headings: Vec<Column>,
     cells: Vec<ObjectCellFn<'a, T>>,
@@ -124,7 +127,7 @@ pub struct Table<'a> {
     /// The message that is shown if there are no rows.
     pub empty_message: &'static str,
     pub fold: Fold,
-    /// Whether a line connects the cells of a row.
+    /// Whether a horizontal line is drawn from each cell to the next, so that a row reads as a sequence of steps.
     pub is_linked: bool,
     /// Returns the heading above a row's group. Headings are drawn only while the list is in its default order.
     group: Option<GroupFn<'a>>,
@@ -170,7 +173,8 @@ impl<'a> Table<'a> {
             move || objects.iter().map(&*row_of).collect()
         };
 
-        // A frame draws neighbouring rows, so each search for a key starts at the previous match and wraps around.
+        // Cells are requested row after row while a frame is drawn. Starting each search at the previous match, and
+        // wrapping around, therefore finds the next object almost at once.
         let previous_match = std::cell::Cell::new(0);
         Self::new(columns, rows, move |key| {
             let start = previous_match.get();
@@ -180,8 +184,8 @@ impl<'a> Table<'a> {
         })
     }
 
-    /// Creates a table whose cells are built one at a time, from the key of a row and the index of a column. The table
-    /// lists no rows, so the list needs its own `set_rows`.
+    /// Creates a table whose cells are built one at a time, from the key of a row and the index of a column. Such a
+    /// table does not know its rows, so the list's description must provide them through `set_rows`.
     pub fn from_cell_fn(columns: Vec<Column>, cell: impl Fn(&str, usize) -> Option<Cell> + 'a) -> Self {
         let cell: SingleCellFn<'a> = Rc::new(cell);
         let single_cell = Rc::clone(&cell);
@@ -303,7 +307,7 @@ impl<'a> Table<'a> {
             rows.retain(|row| row.has_problem);
         }
         let Some(SortOrder { by, is_reversed }) = order else { return rows };
-        // Sorting separates the rows from their groups, so the rows that head the groups are dropped.
+        // Sorting takes the rows out of their groups, so the rows that serve as group headings no longer make sense.
         if self.tree.is_some() {
             rows.retain(|row| group_name(&row.key).is_none());
         }

@@ -1,4 +1,5 @@
-//! Finds screens by their digits and names. The tabs come from the descriptions of the lists.
+//! Finds the tab for a name that the user has typed, and the tabs that belong to a screen. The tabs are declared in the
+//! descriptions of the lists.
 
 use wardroom_api::ClusterView;
 use wardroom_view::Capabilities;
@@ -16,8 +17,11 @@ pub fn all() -> impl Iterator<Item = &'static Tab> {
     TABS.iter().chain(all_list_tabs())
 }
 
-/// Finds the tab that has `name` as its name or alias. If `name` is the only argument that the user has typed, the
-/// tab's singular and its noun match too. With more arguments they begin a command, as in `secret create`.
+/// Finds the tab that has `name` as its name or alias.
+///
+/// If the user has typed nothing else (`is_only_arg`), the singular of the tab's name and its command noun match too,
+/// so `secret` opens the Secrets tab. Followed by more words, as in `secret create`, such a word starts a command
+/// instead.
 pub fn find_by_name(name: &str, is_only_arg: bool) -> Option<&'static Tab> {
     all().find(|tab| {
         let is_name_or_alias = tab.name.eq_ignore_ascii_case(name) || tab.aliases.contains(&name);
@@ -48,14 +52,14 @@ impl ScreenId {
         }
     }
 
-    /// Whether this kind of cluster has what the screen shows.
+    /// Whether this screen is available on the connected cluster. For example, a Docker Swarm has no Backups screen.
     pub fn exists_on(&self, view: &ClusterView) -> bool {
         let capabilities = Capabilities::of(view);
         all_list_tabs().filter(|tab| tab.screen == *self).all(|tab| (tab.requirement)(capabilities))
     }
 
-    /// Returns the tabs that are drawn above this screen: its own, and the others that share its digit in the tab bar.
-    /// Returns none if the screen has no tab of its own.
+    /// Returns the row of tabs to draw at the top of this screen: the screen's own tab, and the other tabs that are
+    /// reached with the same digit key. The result is empty if the screen has no tab of its own.
     pub fn list_tabs(&self, view: &ClusterView) -> Vec<&'static Tab> {
         let Some(own_tab) = all_list_tabs().find(|tab| tab.screen == *self) else { return Vec::new() };
         if !own_tab.is_listed {

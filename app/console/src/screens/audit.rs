@@ -18,14 +18,14 @@ use crate::widgets::{Text, accent, bad, below, dim, good, line, strong, styled, 
 
 /// The lines that are reserved for the preview of the selected record, if it is drawn below the list.
 const PREVIEW_HEIGHT: u16 = 9;
-/// The height of the line on which the user chooses which records are listed.
+/// The height of the row of radio buttons with which the user chooses between changes, all records and refused calls.
 const VIEW_SELECTOR_HEIGHT: u16 = 1;
 const VIEW_GAP: u16 = 3;
 
-/// The chart gets one line for every so many lines of the screen, up to its maximum height.
+/// The bar chart takes one line for every this many lines of the screen, up to `MAX_CHART_HEIGHT`.
 const SCREEN_LINES_PER_CHART_LINE: u16 = 9;
 const MAX_CHART_HEIGHT: u16 = 5;
-/// From this height of the chart on, a blank line follows its axis.
+/// If the bar chart is at least this many lines high, a blank line separates its axis from the list below.
 const MIN_CHART_HEIGHT_FOR_GAP: u16 = 3;
 const BAR_WIDTH: u16 = 2;
 /// The distance from one bar to the next, which leaves one free column between them.
@@ -69,7 +69,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw_body(canvas, list_area, model, ListId::Audit, &table);
 }
 
-/// Says how many records are loaded, and whether each one contains the hash of the record before it.
+/// Returns the note in the audit screen's heading. It says how many records are loaded, and whether the hash chain is
+/// intact, that is, whether each record contains the hash of the one before it.
 fn hash_chain_status(model: &Model) -> Text {
     let (older_broken_record, unchained_count) = match &model.older_records {
         OlderRecords::Read(older) => (older.broken_record, older.earlier_change_count),
@@ -125,7 +126,7 @@ struct Chart {
     step: AuditStep,
     /// Oldest first.
     bars: Vec<Bar>,
-    /// The start of the bar that contains the selected record.
+    /// The start time of the bar that contains the selected record.
     selected_ms: Option<i64>,
     /// The number of records in the highest bar.
     max_records: usize,
@@ -133,13 +134,14 @@ struct Chart {
 
 struct Bar {
     start_ms: i64,
-    /// `None` if the console has not loaded the records of this time.
+    /// The audit records counted in this bar's time interval. `None` if the interval is older than the records that the
+    /// console has loaded.
     count: Option<AuditCount>,
 }
 
 impl Chart {
-    /// Builds a chart that ends now. If the selected record is too old to be in it, the chart moves back in time by
-    /// whole pages until it contains that record.
+    /// Builds a chart of `bar_count` bars that ends now. If the selected record is too old to be in it, the chart
+    /// scrolls back in time, a full chart's width at a time, until it contains that record.
     fn new(model: &Model, bar_count: u16) -> Self {
         let step = model.screen_cache.audit_step;
         let bar_count = i64::from(bar_count.max(1));
@@ -203,6 +205,8 @@ impl Chart {
         }
     }
 
+    /// Draws one bar of the chart, scaled so that the highest bar fills `area`. An interval without records gets a thin
+    /// baseline, and one whose records are not loaded stays blank.
     fn draw_bar(&self, canvas: &mut Canvas<'_>, area: Rect, bar: &Bar) {
         let Some(count) = bar.count else { return };
         if count.records == 0 {
@@ -217,7 +221,8 @@ impl Chart {
             Tone::Dim
         };
 
-        // A bar has at least two levels, because a single level is the baseline for times without a record.
+        // Draw at least two levels. A bar of one level would look like the baseline that is drawn where there are no
+        // records.
         let max_levels = LEVELS_PER_LINE * usize::from(area.height);
         let levels = (count.records * max_levels).div_ceil(self.max_records).max(2);
         for (y, levels_below) in (area.y..area.bottom()).rev().zip((0..levels).step_by(LEVELS_PER_LINE)) {
@@ -226,7 +231,8 @@ impl Chart {
     }
 }
 
-/// One line of a bar, filled from the bottom with this many levels, or completely if there are more than fit.
+/// Returns one screen line of a vertical bar, filled from the bottom to `levels` eighths of its height. Larger values
+/// fill the line completely.
 fn bar_segment(levels: usize, width: u16) -> String {
     symbol::LEVELS[levels.min(LEVELS_PER_LINE) - 1].to_string().repeat(width.into())
 }

@@ -1,4 +1,5 @@
-//! Draws the Health screen: the findings, the fix for the selected one, and what is due.
+//! Draws the Health screen: the problems that the checks have found, how to fix the selected one, and the upcoming due
+//! dates.
 
 use ratatui::layout::Rect;
 use wardroom_view::attention::{CheckResult, Severity};
@@ -16,7 +17,8 @@ use crate::widgets::{Text, dim, good, to_u16};
 /// The lines that are reserved for the preview of the selected due date.
 const PREVIEW_HEIGHT: u16 = 6;
 const MIN_HEIGHT_FOR_PREVIEW: u16 = 26;
-/// A lower screen shows only the two lists, without the fix for the selected finding.
+/// With fewer lines than this, the screen shows only the findings and the due dates, and omits how to fix the selected
+/// finding.
 const MIN_HEIGHT_FOR_FIX: u16 = 14;
 const MIN_HEIGHT_FOR_PASSED_CHECKS: u16 = 6;
 
@@ -68,8 +70,8 @@ fn findings_summary(model: &Model) -> Text {
     }
 }
 
-/// Lists as many of the passed checks as fit, in several columns. Draws nothing if the list of findings is unfolded,
-/// because that list then shows them.
+/// Lists as many of the passed health checks as fit, in several columns. Draws nothing if the user has expanded the
+/// passed checks in the main list, because they would then appear twice.
 pub fn draw_passed_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     // The passed checks are at the end of the checklist.
     let mut goals = Vec::new();

@@ -1,5 +1,5 @@
-//! Draws a leak, and the result of a revocation: who had the value, the steps that close it, and what wardroom cannot
-//! know.
+//! Draws the Leak screen, which is also shown after a revocation: who had the value, the steps that make it useless,
+//! and what wardroom cannot know.
 
 use ratatui::layout::Rect;
 use wardroom_view::exposure::{Exposure, Goal, Step};
@@ -20,8 +20,9 @@ use crate::rows::selection;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, bad, dim, good, key, plain, to_u16, warning, wrap};
 
-/// The lines that are guaranteed for the people and backups that may have the value. They matter more than the limits
-/// of wardroom's knowledge, which are the same for every leak.
+/// The lines that are guaranteed for the sentences about who else may have the leaked value, such as people and
+/// backups. If space is short, they take priority over the section "What wardroom cannot know or do", which is more
+/// generic.
 const MIN_OTHER_HOLDERS_HEIGHT: u16 = 6;
 /// The height of the line below the steps that shows the command for the selected step.
 const FIX_LINE_HEIGHT: u16 = 1;
@@ -56,7 +57,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
 fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Exposure) {
     let width = wrap_width(area);
     let mut other_holders = wrap_sentences(&exposure.other_exposure, width);
-    // An empty list says by itself that there are no holders. A list with other rows needs this sentence.
+    // If no service received the value, the user has to be told. An empty list shows its own message, but a list that
+    // has rows for people or backups does not, so add a sentence.
     if exposure.holders.is_empty() && model.selected(ListId::LeakHolders).is_some() {
         other_holders.insert(0, dim(exposure.no_holders_text()));
     }
@@ -84,7 +86,7 @@ fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Expo
         draw_selected_fix(canvas, line_at(steps_area, steps_area.bottom() - FIX_LINE_HEIGHT), model);
     }
 
-    // Only whole sentences are drawn, because a part of a sentence could be misleading.
+    // Draw only as many of the limitations as fit completely, because half a sentence could be misleading.
     let limits = &exposure.limitations;
     let fitting_count = (1..=limits.len())
         .rfind(|count| wrap_sentences(&limits[..*count], width).len() < usize::from(limits_area.height));
@@ -126,7 +128,8 @@ fn draw_map(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// Draws the result of a revocation: the steps, an explanation of the selected step, and the holders if they fit.
+/// Draws the screen that follows a revocation: the remaining steps, an explanation of the selected step, and, if there
+/// is room, who had the value.
 fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, exposure: &Exposure) {
     let width = wrap_width(area);
     let (explanation_title, explanation) = match selected_step(model) {
@@ -137,7 +140,8 @@ fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, ti
     let steps_height = list::height_within(model, ListId::LeakSteps, area) + BLANK_LINE;
     let explanation_height = TITLE_HEIGHT + to_u16(explanation.len());
     let mut holders_height = list::full_height(model, ListId::LeakHolders);
-    // The holders are left out unless blank lines fit between the parts. Without them, the steps would not stand out.
+    // Omit the list of those who had the value unless there is also room for blank lines between the sections. On a
+    // crowded screen, the steps would not stand out.
     if steps_height + explanation_height + holders_height + 2 * BLANK_LINE > area.height {
         holders_height = 0;
     }
@@ -151,7 +155,8 @@ fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, ti
     draw_holders(canvas, holders_area, model, exposure);
 }
 
-/// Warns about the newest credential that is not withdrawn at the other system yet. Empty if there is none.
+/// Returns a warning if a leaked credential, such as a database password, has not been disabled yet in the system that
+/// accepts it. If there are several, it is about the newest. Otherwise the text is empty.
 fn open_credential_warning(exposure: &Exposure) -> Text {
     match exposure.credentials.iter().rfind(|credential| credentials::is_open(credential)) {
         Some(credential) if credentials::is_key(credential) => bad("the key still works, "),
@@ -184,7 +189,8 @@ fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>
 
 /// Says why the last attempt at the step failed and when wardroom retries, or else what the step still lacks.
 fn explain_step_state(model: &Model, exposure: &Exposure, step: &Step, width: usize) -> Vec<Text> {
-    /// A retry that is overdue is still announced as being in the future.
+    /// The retry is shown as at least this far in the future, so that an overdue retry does not read "tries again 5s
+    /// ago".
     const MIN_RETRY_DELAY_MS: i64 = 1_000;
 
     if step.has_failed
@@ -200,7 +206,8 @@ fn explain_step_state(model: &Model, exposure: &Exposure, step: &Step, width: us
     wrap_styled(&step.detail, width, Tone::Plain)
 }
 
-/// Says what the key `f` does: it runs the command, or restarts several services.
+/// Returns the line that says what the key `f` does for a step. It shows `command`, or offers to restart
+/// `restart_count` services if there are several.
 fn fix_line(restart_count: usize, command: &str) -> Text {
     if restart_count > 1 {
         key("f") + plain(format!("  restart these {restart_count} services"))

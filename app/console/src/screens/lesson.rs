@@ -1,4 +1,5 @@
-//! Draws the lesson: beside the screen if the terminal is wide enough, otherwise on a few lines below it.
+//! Draws the interactive lesson that guides the user through the console. It goes beside the current screen if the
+//! terminal is wide enough, and otherwise on a few lines below it.
 
 use ratatui::layout::Rect;
 
@@ -20,13 +21,15 @@ use crate::widgets::{SafeText, Text, accent, below, dim, good, key, plain, stron
 
 /// The maximum height of a lesson that is drawn below the screen.
 const MAX_BOTTOM_HEIGHT: u16 = 7;
-/// The height of the lesson's keys when it is drawn below the screen.
+/// The height of the key hints, such as `F1 hint`, when the lesson is drawn below the screen.
 const BOTTOM_KEYS_HEIGHT: u16 = 1;
-/// The blank lines above the lesson's keys when it is drawn beside the screen.
+/// The number of blank lines above the key hints when the lesson is drawn beside the screen.
 const SIDE_KEYS_GAP: usize = 2;
-/// The columns of the title line that hold neither the title nor the progress: margins, spaces and a short rule.
+/// The width in the lesson's title line that is taken by margins, spaces and a short horizontal line, and so is not
+/// available for the title and the progress.
 const TITLE_SPACING: usize = 6;
-/// The maximum distance from the left edge of a list to the name in a row, which may follow a symbol.
+/// Text that starts at most this far from the left edge of the screen is taken to be the name of a row. The indent
+/// leaves room for a symbol before the name.
 const MAX_NAME_INDENT: u16 = 3;
 const FUNCTION_KEYS: [&str; 5] = ["F1", "F2", "F3", "F4", "F5"];
 
@@ -44,7 +47,8 @@ pub fn split_area(model: &Model, area: Rect) -> [Rect; 2] {
     }
 }
 
-/// What the header shows during a lesson, instead of the cluster's name.
+/// Returns the label, such as `lesson 3 of 13`, that the header shows instead of the cluster's name. Returns `None` if
+/// no lesson is running.
 pub fn header_label(model: &Model) -> Option<String> {
     let lesson_state = model.lesson_state.as_ref()?;
     Some(match lesson_state.number {
@@ -113,11 +117,12 @@ fn draw_at_bottom(canvas: &mut Canvas<'_>, area: Rect, model: &Model, lesson_sta
     canvas.lines(area, lines);
 }
 
-/// Highlights the row that the goal tells the learner to look at. The screen must already be drawn in `area`.
+/// Highlights the text on the screen that the lesson wants the learner to look at. It searches what has been drawn, so
+/// the screen must already be drawn in `area`.
 pub fn highlight_goal_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(goal) = model.visible_lesson().and_then(LessonState::latest_goal) else { return };
     let matches = canvas.find(area, prose_text(model, &goal.look).trim());
-    // Prefer the first row that has the text as its name, and otherwise take the first match anywhere.
+    // Prefer a match near the left edge, where it is the name of a row. Otherwise take the first match anywhere.
     let best_match = matches.into_iter().min_by_key(|text_area| text_area.x > area.x + MAX_NAME_INDENT);
     if let Some(text_area) = best_match {
         canvas.tint(text_area, Tint::Warning);
@@ -210,7 +215,8 @@ fn is_key(name: &str) -> bool {
     Key::from_name(name).is_some() || FUNCTION_KEYS.contains(&name)
 }
 
-/// The keys to press for a goal. Words that are not key names stand for text to type or for menu items, and stay plain.
+/// Returns the key presses with which the learner reaches a goal of the lesson. Key names are styled as keys. Other
+/// words, which are text to type or menu items, stay plain.
 fn goal_keys(goal: &file::Goal) -> Text {
     let words = goal.keys.split_whitespace().map(|word| if is_key(word) { key(word) } else { plain(word) });
     join_texts(words, " ")
@@ -227,8 +233,8 @@ fn goal_marker(lesson_state: &LessonState, index: usize) -> Text {
     }
 }
 
-/// A goal with its marker, and its keys aligned on the right. The keys get a line of their own if they would take more
-/// than a third of the width.
+/// Returns the lines for one goal of the lesson: a symbol for its state, its text, and the keys to press, aligned on
+/// the right. The keys get a line of their own if they would take more than a third of the width.
 fn goal_lines(lesson_state: &LessonState, index: usize, goal: &file::Goal, width: usize) -> Vec<Text> {
     let keys = if index == lesson_state.goals_reached && !goal.keys.is_empty() {
         dim("keys: ") + goal_keys(goal)
@@ -280,7 +286,8 @@ fn hint_text(model: &Model, lesson_state: &LessonState) -> String {
     }
 }
 
-/// What the lesson says about a mistake that the learner has made in the current goal. Empty if there is none.
+/// Returns the lesson's advice if the learner has made one of the mistakes that it anticipates for the current goal.
+/// Otherwise the text is empty.
 fn mistake_text(model: &Model, lesson_state: &LessonState) -> String {
     let Some(goal) = lesson_state.goal() else { return String::new() };
     let lesson_facts = fact_source(model);
@@ -290,7 +297,7 @@ fn mistake_text(model: &Model, lesson_state: &LessonState) -> String {
     }
 }
 
-/// The closing question. Empty until the lesson has ended.
+/// Returns the question that the learner is asked at the end of the lesson. It is empty until the lesson has ended.
 fn question_text(model: &Model, lesson_state: &LessonState) -> String {
     if lesson_state.stage == LessonStage::Ended {
         prose_text(model, &lesson_state.lesson.question)
@@ -305,7 +312,8 @@ fn answer_text(model: &Model, lesson_state: &LessonState) -> String {
     if is_requested { prose_text(model, &lesson_state.lesson.answer) } else { String::new() }
 }
 
-/// The whole lesson, for the side of a wide terminal. It starts with the lines of `story`, which may be empty.
+/// Returns the full text of the lesson, for the panel at the side of a wide terminal. It starts with `story`, the
+/// lesson's introduction, which the caller leaves empty if there is no room for it.
 fn full_text(model: &Model, lesson_state: &LessonState, width: usize, story: Vec<Text>) -> Vec<Text> {
     let mut lines = story;
     if let Some(message) = preparation_message(lesson_state) {
@@ -338,7 +346,8 @@ fn append_section(lines: &mut Vec<Text>, title: &str, body: Vec<Text>) {
     lines.extend(body);
 }
 
-/// The lesson in a few lines: the current goal, and the one text that matters most at the moment.
+/// Returns the lesson condensed to a few lines: the current goal, and the one text that matters most at the moment,
+/// such as a hint.
 fn short_text(model: &Model, lesson_state: &LessonState, width: usize) -> Vec<Text> {
     let answer = answer_text(model, lesson_state);
     if !answer.is_empty() {
@@ -366,7 +375,7 @@ fn short_text(model: &Model, lesson_state: &LessonState, width: usize) -> Vec<Te
     if let Some((text, tone)) = texts.next() {
         lines.extend(wrap_prose(text, width, *tone));
     }
-    // A finished lesson shows a second text, so that the closing question follows the last notice.
+    // A finished lesson shows two texts, so that the closing question appears below the remark about the last goal.
     if lesson_state.stage == LessonStage::Ended
         && let Some((text, _)) = texts.next()
     {

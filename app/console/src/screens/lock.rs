@@ -1,5 +1,7 @@
-//! Draws the unlock screen: the locked managers of the connected process, and the field for their unlock key. A locked
-//! manager knows nothing about the rest of the cluster, so managers in other processes are not drawn.
+//! Draws the unlock screen: the locked managers in the process that the console is connected to, and the field for
+//! their unlock key.
+//!
+//! A locked manager knows nothing about the rest of the cluster, so managers in other processes are not drawn.
 
 use ratatui::layout::{Position, Rect};
 use wardroom_api::v1::LockedManager;
@@ -15,7 +17,8 @@ use crate::widgets::{Border, Text, below, dim, plain, strong, to_u16, warning};
 
 const BOX_WIDTH: u16 = 24;
 const BOX_HEIGHT: u16 = 5;
-/// From this height on, each manager is drawn as a box, and the field has explanations.
+/// If the screen has at least this many lines, each manager is drawn as a box, and help texts surround the field for
+/// the key.
 const MIN_SPACIOUS_HEIGHT: u16 = 16;
 /// From this height on, a blank line separates the title from the boxes.
 const MIN_HEIGHT_FOR_TITLE_GAP: u16 = 18;
@@ -107,6 +110,7 @@ fn centred(text: Text, width: usize) -> Text {
     Text::default().padded(indent) + text
 }
 
+/// Draws the input field for the unlock key, and puts the cursor in it. It shows a placeholder, never the key itself.
 fn draw_key_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &UnlockScreen) {
     if area.height == 0 {
         return;
@@ -124,7 +128,8 @@ fn draw_key_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &U
     canvas.cursor = Some(Position::new(end, area.y));
 }
 
-/// Lines that say how many shares and how many wrong keys have been entered so far.
+/// Returns lines that say how many shares (parts of a split unlock key) and how many wrong keys have been entered so
+/// far.
 fn progress_lines(model: &Model, locked: &UnlockScreen) -> Vec<Text> {
     let mut lines = Vec::new();
     if let Some(Shares { have, need }) = locked.shares() {

@@ -23,11 +23,12 @@ use crate::widgets::{SafeText, Text, accent, bad, below, dim, good, plain, style
 
 /// The width of a timestamp, such as `12:04:11`.
 const TIME_WIDTH: u16 = 8;
-/// The width of the coloured bar that tells the tasks apart.
+/// The width of the coloured bar in front of a log line, whose colour shows which task printed the line.
 const TASK_MARKER_WIDTH: u16 = 1;
-/// The maximum width of a task's name before a line.
+/// The maximum width of the task name in front of each log line.
 const MAX_NAME_WIDTH: usize = 12;
-/// The maximum height of the legend of tasks on a spacious page. Otherwise it has one line.
+/// The maximum height of the legend that shows the colour of each task. On a small screen, the legend has only one
+/// line.
 const MAX_LEGEND_HEIGHT: u16 = 3;
 /// Lines are never wrapped at fewer columns than this.
 const MIN_WRAP_WIDTH: usize = 8;
@@ -80,7 +81,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// The name of the task if the page shows one that still exists, and otherwise the name of the service.
+/// Returns the name for the page's title. That is the task's name if the page shows the logs of one task that still
+/// exists, and otherwise the service's name.
 fn page_name(model: &Model, service_id: &str, task_id: Option<&String>) -> String {
     if let Some(task) = task_id.and_then(|id| model.cluster.tasks.get(id)) {
         format::with_hostnames(&model.cluster, &task.name)
@@ -91,7 +93,7 @@ fn page_name(model: &Model, service_id: &str, task_id: Option<&String>) -> Strin
     }
 }
 
-/// Draws each task with its colour. Returns the area below.
+/// Draws the legend that shows which colour stands for which task. Returns the area below.
 fn draw_legend(canvas: &mut Canvas<'_>, area: Rect, model: &Model, tasks: &[LoggedTask]) -> Rect {
     let is_spacious = is_spacious_page(area);
     let legend_area = first_lines(area, if is_spacious { MAX_LEGEND_HEIGHT } else { 1 });
@@ -105,7 +107,7 @@ fn task_marker(task_index: usize) -> Text {
     styled(symbol::FOCUS.to_string(), TASK_TONES[task_index % TASK_TONES.len()])
 }
 
-/// The name of a task and of its worker, and how the task has ended if it has.
+/// Returns the name of a task and of its worker. If the task has exited, the reason follows.
 fn task_description(model: &Model, task: &LoggedTask) -> Text {
     let view = &model.cluster;
     let worker = if task.node_id.is_empty() { "" } else { view.hostname(&task.node_id) };
@@ -116,7 +118,8 @@ fn task_description(model: &Model, task: &LoggedTask) -> Text {
     }
 }
 
-/// The search with its number of matches, if there is one, and the state of the stream.
+/// Returns the note for the heading of the logs. It says whether they are live, paused or interrupted. During a search,
+/// it also shows the search text and the number of matches.
 fn status_note(logs: &Logs, selected_key: Option<&str>) -> Text {
     let state = match &logs.stream {
         Stream::Broken(reason) => bad(format!("interrupted: {reason}")),
@@ -139,13 +142,13 @@ fn status_note(logs: &Logs, selected_key: Option<&str>) -> Text {
     styled(format!("/{}", logs.search()), Tone::Hit) + dim(format!("  {count}   ")) + state
 }
 
-/// The start or the failure of a rotation, which is shown between the lines of output.
+/// An event that is shown between a service's log lines: the start or the failure of a rotation of one of its secrets.
 struct Milestone {
     at_ms: i64,
     text: Text,
 }
 
-/// The milestones of all rotations that have affected the screen's service, oldest first.
+/// Returns the starts and failures of all rotations that have affected the service whose logs are shown, oldest first.
 fn rotation_milestones(model: &Model) -> Vec<Milestone> {
     let view = &model.cluster;
     let ScreenId::Logs { service: service_id, .. } = model.screen() else { return Vec::new() };
@@ -219,8 +222,10 @@ impl<'a> Output<'a> {
         list::highlight_selected(canvas, self.area, ListId::Logs, self.list, true);
     }
 
-    /// Returns the first row to draw. The viewport assumes one line for each row, so further rows are skipped if
-    /// wrapped text and milestones would push the selected row out of view.
+    /// Scrolls so that the selected log line is visible, and returns the index of the first log line to draw.
+    ///
+    /// The viewport assumes that each log line takes one screen line. Wrapped lines and rotation events take more, so
+    /// this may have to scroll further than the viewport does.
     fn scroll_to_selection(&self, canvas: &mut Canvas<'_>) -> usize {
         let height = usize::from(self.area.height);
         let selected_row = self.list.position().unwrap_or(0);
@@ -242,7 +247,7 @@ impl<'a> Output<'a> {
         self.logs.get(key.parse().ok()?)
     }
 
-    /// The text of a log line, with one part for each line on the screen.
+    /// Returns the text of a log line, split into one part for each screen line that it takes up.
     fn text_parts(&self, key: &str) -> Vec<&'a str> {
         let text = self.line(key).map(|line| line.text.as_str()).unwrap_or_default();
         if self.logs.wraps {
@@ -252,13 +257,14 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// The milestones that happened between the log line with this key and the next one.
+    /// Returns the rotation events that happened between the log line with this key and the next log line.
     fn milestones_after(&self, key: &str) -> &[Milestone] {
         let Ok(number) = key.parse::<u64>() else { return &[] };
         let Some(line) = self.logs.get(number) else { return &[] };
         let until_ms = match self.logs.get(number + 1) {
             Some(next_line) => next_line.at_ms,
-            // While the view is paused, lines that are held back may belong before the newer milestones.
+            // This is the last line shown. But while the view is paused, newer lines are held back, and they may be
+            // older than some of the events. So show no events yet.
             None if self.logs.is_held() => return &[],
             None => i64::MAX,
         };
@@ -267,7 +273,8 @@ impl<'a> Output<'a> {
         self.milestones.get(start..end).unwrap_or_default()
     }
 
-    /// Draws one part of a log line. Only the first part has the time and the name of the task.
+    /// Draws one screen line of a log line, which may be wrapped over several. Only the first has the time and the name
+    /// of the task.
     fn draw_part(&self, canvas: &mut Canvas<'_>, y: u16, line: &Line, part: &str, is_first_part: bool) {
         if is_first_part {
             canvas.text((self.area.x + MARGIN, y), TIME_WIDTH, dim(time::clock(line.at_ms)));
@@ -299,7 +306,8 @@ fn x_after_time(area: Rect) -> u16 {
     area.x + MARGIN + TIME_WIDTH + COLUMN_GAP
 }
 
-/// The part of a task's name that differs within its service: `3` for `web.3`, or the hostname for a global service.
+/// Returns the part of a task's name that sets it apart within its service. That is `3` for `web.3`, or the worker's
+/// hostname if the service runs on every worker.
 fn short_task_name(model: &Model, task: &LoggedTask) -> SafeText {
     let suffix = match task.name.rsplit_once('.') {
         Some((_, suffix)) => suffix,
@@ -321,8 +329,10 @@ fn message_on_rule(message: Text, width: usize) -> Text {
     start + horizontal_rule(remaining_width, Tone::Line)
 }
 
-/// Colours the first log level in a line, such as `ERROR`. The line is sanitized as prose, which keeps the accents on
-/// letters: unlike a name, the output of a program cannot be mistaken for another object.
+/// Colours the first log level in a line, such as `ERROR`.
+///
+/// The line is sanitized with `SafeText::prose`, which keeps combining accents. Names have those escaped so that one
+/// name cannot pass for another, but that is no concern for a program's output.
 fn highlight_log_level(text: &str) -> Text {
     let matches = LOG_LEVELS.iter().filter_map(|(level, tone)| Some((text.find(level)?, *level, *tone)));
     // At the same position, the longer level wins: `WARNING` rather than `WARN`.
@@ -345,7 +355,8 @@ fn skip_columns(text: &str, count: usize) -> &str {
     ""
 }
 
-/// Breaks a line into parts of at most `width` columns. A part ends after a space if its last third contains one.
+/// Breaks a line into parts of at most `width` columns. It breaks after a space if there is one in the last third of
+/// the part, and otherwise in the middle of a word.
 fn wrap_line(text: &str, width: usize) -> Vec<&str> {
     let width = width.max(MIN_WRAP_WIDTH);
     let mut parts = Vec::new();

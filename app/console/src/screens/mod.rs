@@ -44,12 +44,13 @@ const HEADER_HEIGHT: u16 = 2;
 /// The minimum height of the terminal for a blank line below the header.
 const MIN_HEIGHT_FOR_HEADER_GAP: u16 = 16;
 
-/// What drawing returns, in addition to the cells that it writes into the buffer.
+/// The result of drawing one frame, apart from what was written into the screen buffer.
 #[derive(Debug)]
 pub struct DrawResult {
     /// The position of the terminal's own cursor.
     pub cursor: Option<Position>,
-    /// The caller must pass this to `update::store_geometry` before it handles the next message.
+    /// Where things were drawn, and how far lists are scrolled. The caller must pass this to `update::store_geometry`
+    /// before it handles the next message.
     pub geometry: Geometry,
 }
 
@@ -100,7 +101,7 @@ fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         Some(Overlay::Reveal(reveal)) => overlay::draw_reveal(canvas, area, model, reveal),
         Some(Overlay::Menu(selected)) => overlay::draw_menu(canvas, area, model, *selected),
         Some(Overlay::Columns(columns)) => overlay::draw_column_picker(canvas, area, model, columns),
-        // A command or a filter is typed at the bottom, and leaves the body visible.
+        // A command or a filter is typed on a line at the bottom, so the screen behind it is still drawn.
         None | Some(Overlay::Command(_) | Overlay::Filter(..)) => {
             if let Some(locked) = &model.lock {
                 canvas.unfaded(|canvas| lock::draw(canvas, area, model, locked));
@@ -158,7 +159,8 @@ fn draw_screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// Returns the area for the screen itself, and the area on its right if the preview of the selected row goes there.
+/// Splits off the right part of a wide screen for the preview of the selected row. Returns the area for the screen
+/// itself, and the area for the preview, which is `None` if the preview does not go at the side.
 fn split_off_preview(area: Rect, model: &Model) -> (Rect, Option<Rect>) {
     let screen = model.screen();
     let keeps_whole_width =

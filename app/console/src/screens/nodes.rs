@@ -19,16 +19,17 @@ use crate::rows::{lists, selection};
 use crate::theme::{Tint, Tone};
 use crate::widgets::{Border, Text, below, dim, key, plain, strong, warning};
 
-/// The height of the steps for joining, including their title.
+/// The height of the numbered instructions for adding a node, including their title.
 const STEPS_HEIGHT: u16 = 6;
-/// The height of the diagram above the steps, including the blank line below it.
+/// The height of the diagram above the instructions for adding a node, including the blank line below it.
 const DIAGRAM_HEIGHT: u16 = 4;
 /// The height of the list of join tokens: its title, its headings, and one token for each role.
 const TOKENS_HEIGHT: u16 = 4;
-/// The height that the two lists below the steps need before the diagram is drawn.
+/// The diagram on the Join screen is drawn only if this many lines remain for the lists of tokens and new machines.
 const MIN_JOIN_LISTS_HEIGHT: u16 = 7;
-/// The index of the line of the steps that shows the join command, and the column at which that command starts.
+/// The line within the instructions for adding a node on which the join command is drawn, counted from 0.
 const COMMAND_LINE: u16 = 2;
+/// How far the join command is indented within those instructions.
 const COMMAND_INDENT: u16 = 3;
 
 /// Draws the files that the selected node has in memory, or a summary if the node runs no tasks.
@@ -44,7 +45,8 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &N
 /// The state of a node, when it joined, when its certificate expires, and which disk key it uses.
 fn summary(model: &Model, node: &Node) -> Details {
     let lost_reason = model.cluster.unreachable_managers.get(&node.id);
-    // `state_since_ms` refers to the node's session as a worker. It says nothing about a manager's state in Raft.
+    // `state_since_ms` is when the node's connection as a worker last changed state. It says nothing about a manager's
+    // state in Raft, so show it only where the worker's state is meant.
     let since = if node.runs_tasks && lost_reason.is_none() {
         format!(" since {}", time::clock_or_day(model.now_ms, node.state_since_ms))
     } else {

@@ -15,7 +15,7 @@ use crate::rows::selection;
 use crate::theme::Tone;
 use crate::widgets::{Column, Text, accent, below, dim, key, plain, strong, table, to_u16, warning};
 
-/// The lines that the menu leaves to the common keys below it, including a blank line.
+/// The lines that are reserved below the menu for a summary of the keys that all screens share, including a blank line.
 const COMMON_KEYS_HEIGHT: u16 = 2;
 /// The maximum height of the page that reveals a token or key.
 const REVEAL_HEIGHT: u16 = 16;
@@ -110,7 +110,8 @@ pub fn draw_column_picker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, co
     }
 }
 
-/// Draws the page that reveals a token or an unlock key: first a caution, and on request the text with a countdown.
+/// Draws the page that reveals a token or an unlock key. It first shows a warning. Once the user asks for the token or
+/// key, it shows that with a countdown until it is hidden again.
 pub fn draw_reveal(canvas: &mut Canvas<'_>, area: Rect, model: &Model, reveal: &Reveal) {
     let title = match reveal.kind {
         RevealKind::Token(Role::Manager) => "Join token for managers",
@@ -150,7 +151,8 @@ fn caution(reveal: &Reveal) -> &'static str {
     }
 }
 
-/// Says what to do with the revealed text. `address` is where a new machine joins.
+/// Returns a hint on how to use the token or key that is being shown. `address` is the manager's address, which a new
+/// machine needs to join.
 fn usage_hint(model: &Model, reveal: &Reveal, address: &str) -> String {
     match reveal.kind {
         RevealKind::Token(_) if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm => {
@@ -168,7 +170,7 @@ fn draw_revealed_text(canvas: &mut Canvas<'_>, area: Rect, secret_text: &[u8], u
 
     let lines = token_lines(secret_text, area.width.into());
     let offset = COUNTDOWN_HEIGHT + BLANK_LINE;
-    // A part of the text would be useless, so show all of it or nothing.
+    // A partly visible token or key would be useless, so show all of it or nothing.
     if usize::from(offset) + lines.len() > usize::from(area.height) {
         canvas.text((area.x, area.y + COUNTDOWN_HEIGHT), area.width, "the terminal is too small to show all of it");
         return;

@@ -9,15 +9,16 @@ use crate::model::{ListId, Model, ScreenId};
 use crate::rows::selection;
 use crate::widgets::below;
 
-/// With fewer lines, a preview would consist of little more than its title.
+/// The minimum height for a preview of the selected row. With fewer lines, little more than its title would fit.
 pub const MIN_HEIGHT: u16 = 4;
 
-/// Whether the screen leaves no space for a preview at its side. Health uses the whole width for its time line.
+/// Whether the screen needs the terminal's whole width, so that no preview fits at its side. The Health screen is one
+/// of them, because of its time line of due dates.
 pub fn needs_whole_width(screen: &ScreenId) -> bool {
     has_own_layout(screen) || *screen == ScreenId::Checks
 }
 
-/// Whether the screen fills its whole area by itself, including any preview.
+/// Whether the screen lays out its whole area by itself, so that no generic preview of the selected row must be added.
 fn has_own_layout(screen: &ScreenId) -> bool {
     matches!(
         screen,

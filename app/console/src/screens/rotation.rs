@@ -35,9 +35,9 @@ pub const PROGRESS_BAR_HEIGHT: u16 = 1;
 /// The maximum number of symbols for the tasks of one service in the preview.
 const MAX_TASK_DOTS: usize = 20;
 const MAX_OUTCOME_HEIGHT: u16 = 3;
-/// From this height on, a blank line is drawn above the strips of task symbols.
+/// If the area for the task symbols has at least this many lines, it starts with a blank line.
 const MIN_HEIGHT_FOR_STRIPS_GAP: u16 = 5;
-/// Shorter durations are rounded up to this, so that they never read as zero seconds.
+/// A rotation's duration or remaining time is shown as at least this long, so that it never reads as zero seconds.
 const MIN_DURATION_MS: i64 = 1000;
 
 /// Draws the page of the rotation with this id.
@@ -78,7 +78,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         ],
     );
 
-    // Strips have no title of their own, so this title shows the focus for them.
+    // If the tasks are drawn as lines of symbols, they have no section title that could show the focus marker. So the
+    // title of the progress section shows it instead.
     let inner = canvas.section(progress_area, title(rotation), title_note(model, rotation), !has_task_rows);
     canvas.text((inner.x + MARGIN, inner.y), content_width(inner), progress_bar(model, rotation, inner.width));
     canvas.paragraph(below(inner, PROGRESS_BAR_HEIGHT), outcome.text, outcome.tone);
@@ -102,7 +103,8 @@ fn swarm_rows(model: &Model, rotation: &Rotation) -> Vec<Vec<Text>> {
     lists::services::swarm::rows(&model.cluster, copies::swarm::users(copies))
 }
 
-/// Draws the preview of a rotation: a branch with the tasks of each service, and the versions of the secret.
+/// Draws the preview of a rotation: a small tree with a row for each affected service, and below it the versions of the
+/// secret.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
     let inner = canvas.section(area, title(rotation), title_note(model, rotation), false);
     let root = strong(display_name(&rotation.secret_name));
@@ -202,10 +204,10 @@ fn count_tasks(model: &Model, rotation: &Rotation, only_service: Option<&str>) -
     TaskCount { updated, total: task_symbols.len() }
 }
 
-/// A bar and a caption that show how many tasks have the version that they should have. Both fit into an area that is
-/// `width` columns wide.
+/// Returns a progress bar with a caption such as `3 of 4 tasks, rotating`. It counts the tasks that have the new
+/// version, or the old one during a rollback. Bar and caption together fit into an area that is `width` columns wide.
 pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
-    /// The columns that stay free: both margins, and one more after the caption.
+    /// The part of the width that stays empty: both margins, and one more column after the caption.
     const FREE_COLUMNS: u16 = 2 * MARGIN + 1;
 
     let status = lists::services::tasks::rotation_state(rotation);
@@ -262,6 +264,7 @@ pub struct Outcome {
     pub tone: Tone,
 }
 
+/// Returns the sentence to show below a rotation's progress bar, and its colour.
 pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
     let message = format::with_hostnames(&model.cluster, rotations::failure_cause(rotation));
     match rotation.phase() {
@@ -339,7 +342,7 @@ fn draw_task_strips(
     strips.draw(canvas, below(area, blank_line_if(area.height >= MIN_HEIGHT_FOR_STRIPS_GAP)), list, &style);
 }
 
-/// Explains the symbols that at least one task has.
+/// Returns the legend for the task symbols of a rotation. It explains only the symbols that occur.
 fn strips_legend(rotation: &Rotation, task_symbols: &[(&Task, TaskProgress)]) -> Text {
     let mut legend = heading("TASKS   ");
     for symbol in [TaskProgress::Updated, TaskProgress::Changing, TaskProgress::NotStarted, TaskProgress::Failed] {
@@ -353,7 +356,8 @@ fn strips_legend(rotation: &Rotation, task_symbols: &[(&Task, TaskProgress)]) ->
 /// The name of a task and its state in the rotation.
 fn task_note(model: &Model, rotation: &Rotation, task: &Task, symbol: TaskProgress) -> Text {
     let name = format::with_hostnames(&model.cluster, &task.name);
-    // A running task gets the new file in place, so the age of its state has nothing to do with the rotation.
+    // Say how long a task has been in its state only if it is not running. A running task gets the new file without a
+    // restart, so that time would have nothing to do with the rotation.
     let text = if symbol == TaskProgress::Changing && task.state() != TaskState::Running {
         let duration = time::elapsed(model.now_ms.saturating_sub(task.state_since_ms));
         format!("{name} {}, for {duration}", task.state().label())

@@ -26,7 +26,7 @@ use crate::rows::{Row, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, below, dim, good, plain, table, to_u16, warning};
 
-/// The maximum number of unconfirmed copies that the page of a secret lists.
+/// A secret's page makes room for at most this many rows in the list "Copies that no worker will erase".
 const MAX_COPIES: usize = 5;
 /// The maximum number of versions in the preview of a secret.
 const MAX_PREVIEW_VERSIONS: u16 = 6;
@@ -34,11 +34,11 @@ const MAX_PREVIEW_VERSIONS: u16 = 6;
 const MAX_NAMED_SERVICES: usize = 3;
 /// How long a finished rotation stays on the page.
 const FINISHED_ROTATION_VISIBLE_MS: i64 = 3_600_000;
-/// The height of the history on a spacious page.
+/// The height of the "History" section on a secret's page, if the screen is tall enough to show it.
 const HISTORY_HEIGHT: u16 = 8;
-/// From this height on, a blank line follows the axis below the versions of a preview.
+/// If the preview of a secret has at least this many lines, a blank line follows the time axis below its versions.
 const MIN_HEIGHT_FOR_AXIS_GAP: u16 = 17;
-/// From this height of a rotation's section on, not counting its title, a blank line follows the progress bar.
+/// If the section about a rotation has at least this many lines below its title, a blank line follows the progress bar.
 const MIN_HEIGHT_FOR_BAR_GAP: u16 = 5;
 
 /// Draws the page of the secret with this id.
@@ -73,7 +73,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     );
 
     list::draw(canvas, versions_area, model, ListId::Versions, "Versions", Text::default());
-    // The versions have no column headings, so at its full height the list has a spare last line for the axis.
+    // `full_height` includes a line for column headings, which the list of versions does not have. So if the list got
+    // its full height, its last line is free for the time axis.
     if versions_area.height == versions_height {
         axis::draw_for_list(canvas, versions_area.bottom() - 1, ListId::Versions, &lifetime(model, secret));
     }
@@ -82,7 +83,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         draw_rotation(canvas, rotation_area, model, rotation);
     }
 
-    // While the readers have the focus, the remaining space is kept for the preview of the selected reader.
+    // The history and the map normally fill the rest of the page. But while the list "Who reads it" has the focus, that
+    // space is needed for the preview of the selected task.
     let may_fill_page = model.focused_list() != ListId::Readers;
     if may_fill_page {
         history_area.height = area.bottom().saturating_sub(history_area.y);
@@ -135,7 +137,7 @@ pub fn draw_readers_and_history(canvas: &mut Canvas<'_>, area: Rect, model: &Mod
 /// Draws the secret's history and the people who can read it: side by side on a wide screen, and otherwise stacked.
 fn draw_history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
     let history = history_table(model, &[secret]);
-    // A config needs no list of people, because every viewer can read it.
+    // A config is not confidential, and even the viewer role may read it. So there is no list of people with access.
     if edit_config::is_config(secret) {
         list::draw_static_filling(canvas, area, "History", Text::default(), &history);
         return;
@@ -206,7 +208,8 @@ fn properties(model: &Model, secret: &Secret) -> Vec<String> {
 fn files_note(model: &Model, secret: &Secret) -> Text {
     let files = model.states.files_of_secret(&secret.id);
     if files.erasure_pending > 0 {
-        // These files belong to tasks that have ended, so no row of the list shows them.
+        // Name the workers here, because these files usually belong to tasks that have ended, which the list does not
+        // show.
         let pending = model.states.pending_erasures(&model.cluster, &secret.id);
         let workers: BTreeSet<String> = pending.map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
         let workers = copies::abbreviated_list(&Vec::from_iter(workers));
@@ -239,8 +242,8 @@ pub fn draw_newest_versions(canvas: &mut Canvas<'_>, area: Rect, model: &Model, 
     below(free_area, axis::HEIGHT + blank_line_if(area.height >= MIN_HEIGHT_FOR_AXIS_GAP))
 }
 
-/// The secret's newest rotation, if it is still running, or if it has finished recently and affected services or the
-/// old version.
+/// Returns the rotation to show on a secret's page. That is its newest rotation, if it is still running, or if it
+/// finished within the last hour and either changed a service or was to erase the old version.
 fn recent_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
     let rotation = model.cluster.rotation_of_secret(&secret.id)?;
     let is_recent = model.now_ms.saturating_sub(rotation.finished_at_ms) < FINISHED_ROTATION_VISIBLE_MS;
@@ -261,8 +264,8 @@ fn compact_rotation_height(rotation: &Rotation) -> u16 {
     if rotation.message.is_empty() { height } else { height + 1 }
 }
 
-/// Draws the progress of a rotation: a bar, the state of each service, and the outcome. If the rotation has failed, the
-/// outcome comes before the services, so that the services are cut off first.
+/// Draws the progress of a rotation: a bar, the state of each service, and a sentence about the outcome. If the
+/// rotation has failed, that sentence comes before the services, so that it is not lost when space is short.
 fn draw_rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
     let inner = canvas.section(area, rotation::title(rotation), rotation::title_note(model, rotation), false);
     canvas.lines(inner, [rotation::progress_bar(model, rotation, inner.width)]);
@@ -309,8 +312,9 @@ fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
     })
 }
 
-/// The state of each service in a rotation. If many services are in the same state, they share one item that counts
-/// them. Such items come last.
+/// Returns a short text for each service that says how far it has got in the rotation. If more than
+/// `MAX_NAMED_SERVICES` services are in the same state, they are combined into one text such as
+/// `each of 12 services: waiting`, which goes at the end.
 fn service_states(model: &Model, rotation: &Rotation) -> Vec<Text> {
     let mut names_by_state: Vec<(Text, Vec<&str>)> = Vec::new();
     for service in &rotation.services {

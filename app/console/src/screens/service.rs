@@ -26,11 +26,14 @@ use crate::rows::{Table, selection};
 use crate::theme::Tone;
 use crate::widgets::{SafeText, Text, below, dim, plain, table};
 
-/// A longer command is cut. It is probably a script, which is easier to read in the editor.
+/// The maximum width of a service's command in its settings. A longer command is cut, since it is probably a script
+/// that is easier to read in the editor.
 const MAX_PROGRAM_WIDTH: usize = 50;
-/// If the settings have this many lines, the last hour gets a chart of its own below them.
+/// If the "Settings" section has at least this many lines, the service's restarts and reads in the last hour are drawn
+/// as a separate chart below it, instead of on one line.
 const MIN_HEIGHT_FOR_CHART: u16 = 12;
-/// From this height on, even a long list leaves space for the preview of the selected row.
+/// If the screen has at least this many lines, space is reserved for the preview of the selected service, so that a
+/// long list cannot push it off the screen.
 const MIN_HEIGHT_TO_RESERVE_PREVIEW: u16 = 28;
 /// The maximum height of the explanation of a failure.
 const MAX_FAILURE_HEIGHT: u16 = 6;
@@ -82,7 +85,8 @@ fn draw_wide_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service
     tasks::draw_latest_records(canvas, records_area, model, "Latest", |record| is_about_service(record, name));
 }
 
-/// Whether the record is a change to the service, or a receipt from one of its tasks.
+/// Whether the audit record is about a change to the service, or is a worker's report about a secret file of one of the
+/// service's tasks.
 fn is_about_service(record: &AuditRecord, service_name: &str) -> bool {
     match record.receipt() {
         Some(receipt) => service_of(receipt.task) == service_name,
@@ -146,7 +150,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     draw_settings(canvas, below(area, last_part.bottom() + BLANK_LINE - area.y), model, service);
 }
 
-/// The rows for the Docker Swarm services that use what this service syncs. Empty if it does not sync a Swarm.
+/// If this service syncs secrets into a Docker Swarm, returns table rows for the Swarm's services that use those
+/// secrets. Otherwise the result is empty.
 fn swarm_rows(model: &Model, service: &Service) -> Vec<Vec<Text>> {
     if !copies::swarm::is_sync_service(service) {
         return Vec::new();
@@ -176,7 +181,8 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service:
     }
 }
 
-/// Draws the active tasks, with the axis of their time lines in place of that column's heading. Returns the area below.
+/// Draws the table of a service's active tasks. The heading of its time line column is overwritten with a time axis.
+/// Returns the area below.
 fn draw_tasks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service, table: &Table<'_>) -> Rect {
     let free_area = list::draw_static(canvas, area, format::service_name(service), summary(model, service), table);
     let headings_area = Rect { height: HEADINGS_HEIGHT, ..below(area, TITLE_HEIGHT) };
@@ -262,7 +268,8 @@ fn port_text(port: &Port) -> String {
     }
 }
 
-/// Small charts of the last hour's restarts and reads, on one line. On adjacent lines, they would look like one chart.
+/// Returns two small bar charts side by side, of the service's restarts and of its reads of secrets in the last hour.
+/// They share one line because, one above the other, they would look like a single chart.
 fn inline_activity(model: &Model, service: &Service) -> Text {
     let mut text = Text::default();
     for event in [Event::Restart, Event::Read] {

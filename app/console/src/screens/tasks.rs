@@ -18,9 +18,9 @@ use crate::rows::{Row, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, below, dim, key, plain, strong};
 
-/// How many of the newest audit records are searched for a section of latest records. The search runs for each frame.
+/// `draw_latest_records` searches only this many of the newest audit records, because the search runs for each frame.
 const MAX_RECORDS_SEARCHED: usize = 5_000;
-/// The chart of the last hour needs its title and two rows.
+/// The minimum height of the chart "The last hour": its title, a row for restarts and a row for reads.
 const MIN_ACTIVITY_HEIGHT: u16 = TITLE_HEIGHT + 2;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -39,7 +39,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     axis::draw_over_heading(canvas, tasks_area, ListId::Tasks, &recent_period(model));
 }
 
-/// Draws a task: its state, its problem if it has one, and a branch for each of its files. Returns the area below.
+/// Draws the preview of a task: its state, its problem if it has one, and a small tree of its secret files. Returns the
+/// area below.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &Task) -> Rect {
     let view = &model.cluster;
     let status = task_status(model, task);
@@ -118,7 +119,8 @@ pub fn draw_activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &st
     list::draw_static(canvas, area, "The last hour", dim("one bar per minute"), &table)
 }
 
-/// The name of an event, a bar for each minute, and the total of the minutes for which the console has data.
+/// Builds one row of the chart "The last hour": the kind of event, a bar for each minute, and the total number of
+/// events. If the console lacks data for some minutes, the total says how many minutes it covers.
 fn activity_cells(model: &Model, id: &str, event: Event) -> Vec<Text> {
     let minutes = model.activity.counts_per_minute(id, event);
     let observed_minutes = minutes.iter().flatten().count();

@@ -18,11 +18,12 @@ use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, to_u16};
 
-/// The lines that a long list leaves for the explanation of the selected chain.
+/// The lines that are kept free below a long list for the explanation of the selected row.
 const EXPLANATION_HEIGHT: u16 = 12;
-/// The minimum height of the list, and of the explanations below it.
+/// The minimum height of each of the Why screen's two parts: the list, and the explanations below it.
 const MIN_PART_HEIGHT: u16 = 5;
-/// A further explanation is only started if its title and two lines fit.
+/// The minimum height of one explanation below the list, which is its title and two lines. No more explanations are
+/// drawn once less space is left.
 const MIN_EXPLANATION_HEIGHT: u16 = TITLE_HEIGHT + 2;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -41,7 +42,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         stack(area, [Height::new(MIN_PART_HEIGHT, list_height), Height::new(MIN_PART_HEIGHT, explanations_height)]);
     list::draw(canvas, list_area, model, ListId::Why, "From the grant to the program", chains_summary(&chains));
 
-    // The selected chain is explained first, and then as many other chains with a problem as fit.
+    // Explain the selected row first, and then as many other rows with a problem as fit.
     let selected_key = list.selected.as_ref();
     let selected_chain = chains.iter().find(|chain| Some(&chain.key) == selected_key);
     let other_chains = chains.iter().filter(|chain| chain.problem().is_some() && Some(&chain.key) != selected_key);
@@ -54,7 +55,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     logs::draw_failure_output(canvas, first_lines(free_area, logs::failure_output_height(model)), model);
 }
 
-/// Names what all chains have in common with the first one: their service, their secret, or both.
+/// Returns the title of the Why screen. It names what all rows have in common: their service, their secret, or both.
 fn page_title(first: &Chain<'_>, chains: &[Chain<'_>]) -> String {
     if chains.iter().any(|chain| chain.service != first.service) {
         format!("services that read {}", first.secret)
@@ -65,7 +66,8 @@ fn page_title(first: &Chain<'_>, chains: &[Chain<'_>]) -> String {
     }
 }
 
-/// Counts the incomplete chains, or says that every task has its secret.
+/// Returns the note for the list's heading. It says in how many rows the secret does not get through to the program, or
+/// that every task has its secret.
 fn chains_summary(chains: &[Chain<'_>]) -> Text {
     let incomplete_count = chains.iter().filter(|chain| chain.problem().is_some()).count();
     if incomplete_count > 0 {
@@ -77,7 +79,8 @@ fn chains_summary(chains: &[Chain<'_>]) -> Text {
     }
 }
 
-/// Warns about files of earlier tasks that are not erased yet, because no chain shows them. Returns the area below.
+/// Warns if earlier tasks have left files of these secrets that are not erased yet. The list below covers only current
+/// tasks, so it would not show them. Returns the area below.
 fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let ScreenId::Why { pairs, .. } = model.screen() else { return area };
     let secret_ids: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();
@@ -92,7 +95,8 @@ fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> 
     below(area, 1 + BLANK_LINE)
 }
 
-/// Explains the chain's first problem and its fix, or lists all steps of a complete chain. Returns the area below.
+/// Explains one row of the Why screen. If a step between the grant and the program has a problem, it describes that
+/// step and its fix. Otherwise it lists all steps. Returns the area below.
 fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_selected: bool) -> Rect {
     let Some(problem) = chain.problem() else {
         let inner = canvas.section(area, format!("{}: complete", chain.name), Text::default(), false);
@@ -108,7 +112,7 @@ fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_s
         let Rect { y, height, .. } = canvas.paragraph(advice_area, &problem.advice, Tone::Dim);
         free_area = Rect { y, height, ..free_area };
     }
-    // The key `f` applies only to the selected chain.
+    // The key `f` opens the fix of the selected row, so offer it only in that row's explanation.
     if is_selected && let Some(command) = chain.fix() {
         canvas.lines(free_area, [key("f") + dim("  $ ") + plain(command)]);
         free_area = below(free_area, 1);
@@ -137,6 +141,7 @@ fn draw_complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -
     below(area, used_height)
 }
 
+/// Describes a delivery step that has no problem, after a symbol that shows whether wardroom could verify it.
 fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
     let marker = if chain.is_unverified(link) {
         accent(symbol::UNVERIFIED)
@@ -146,7 +151,8 @@ fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
         good(symbol::GOOD)
     };
     let full_text = chain.text(link);
-    // The file step has two paths. The second one, on the host, consists of ids, so only the details show it.
+    // The text of the file step has two paths: the one that the task sees, and the one on the host. The latter consists
+    // of ids and is hard to read, so leave it to the details.
     let text = match full_text.split_once(", ") {
         Some((path_in_task, _)) if link.step == Step::File => path_in_task,
         _ => &full_text,

@@ -14,7 +14,8 @@ pub enum Border {
 }
 
 impl<G> Canvas<'_, G> {
-    /// Draws a box with a title in its top line, and a note there if it fits. Returns the area inside the border.
+    /// Draws a box with a title at the left of its top border. The note goes at the right of that border, if it fits.
+    /// Returns the area inside the box, which has no height if `area` is too small for a box.
     pub fn draw_box(&mut self, area: Rect, border: Border, title: Text, note: Text) -> Rect {
         if area.width < 6 || area.height < 2 {
             return Rect { height: 0, ..area };

@@ -11,15 +11,17 @@ use super::{SafeText, line, strong, styled};
 use crate::input::LineInput;
 use crate::theme::{Theme, Tint, Tone, symbol};
 
-/// The surface of one frame. `G` collects the layout information that the caller needs after drawing.
+/// The surface on which one frame of the console is drawn. While drawing, screens record in a value of type `G` where
+/// they have put things, because the caller needs that layout afterwards.
 pub struct Canvas<'a, G> {
     buffer: &'a mut Buffer,
     pub theme: Theme,
     /// The position of the terminal's own cursor: the selected row or the focused field.
     pub cursor: Option<Position>,
-    /// Whether text is drawn dimmed instead of in the colours of states, because the data is out of date.
+    /// Whether the data on the screen is out of date. If so, text is dimmed instead of having its usual colour, such as
+    /// green for a healthy state.
     is_faded: bool,
-    /// What the cluster can do. Tables leave out the columns that it cannot fill.
+    /// The features that the connected cluster supports. Tables leave out columns that depend on a missing feature.
     pub capabilities: Capabilities,
     pub geometry: G,
 }
@@ -38,7 +40,8 @@ impl<'a, G> Canvas<'a, G> {
         self.is_faded = is_faded;
     }
 
-    /// Draws something in full colour because it is current, even if the rest of the screen is faded.
+    /// Runs `draw` with dimming turned off. This is for information that is up to date even when the rest of the screen
+    /// is not.
     pub fn unfaded(&mut self, draw: impl FnOnce(&mut Self)) {
         let was_faded = std::mem::take(&mut self.is_faded);
         draw(self);
@@ -54,8 +57,8 @@ impl<'a, G> Canvas<'a, G> {
         *self.buffer.area()
     }
 
-    /// Writes into at most `width` columns, and marks the end of a text that does not fit. Returns the column after the
-    /// text.
+    /// Writes text at `(x, y)`, using at most `width` columns. Text that does not fit is cut and ends with an ellipsis.
+    /// Returns the x coordinate just after the text.
     pub fn text(&mut self, (x, y): (u16, u16), width: u16, text: impl Into<Text>) -> u16 {
         let area = self.area();
         if y < area.y || y >= area.bottom() || x < area.x || x >= area.right() {
@@ -94,8 +97,8 @@ impl<'a, G> Canvas<'a, G> {
         start_x
     }
 
-    /// Writes printable ASCII cell by cell, for secret text that must leave no copy on the heap. Other bytes become
-    /// `?`.
+    /// Writes secret text, such as a key, directly into the screen's cells, so that no temporary string with a copy of
+    /// it is left on the heap. A byte that is not a visible ASCII character is drawn as `?`.
     pub fn secret_ascii(&mut self, (x, y): (u16, u16), width: u16, bytes: &[u8]) {
         let style = self.theme.style(Tone::Strong);
         for (x, byte) in (x..x.saturating_add(width)).zip(bytes) {
@@ -114,12 +117,13 @@ impl<'a, G> Canvas<'a, G> {
         below(area, height)
     }
 
-    /// Highlights a part of a row, such as one symbol. It does not move the terminal's cursor, which would hide it.
+    /// Highlights a part of a row, such as one symbol. The terminal's cursor is not moved there, because the cursor
+    /// would hide the symbol.
     pub fn highlight(&mut self, part: Rect) {
         self.buffer.set_style(part.intersection(self.area()), self.theme.selected());
     }
 
-    /// Colours the background of an area, unless the canvas is faded.
+    /// Colours the background of an area. Does nothing while the screen is dimmed because its data is out of date.
     pub fn tint(&mut self, part: Rect, tint: Tint) {
         if !self.is_faded {
             self.buffer.set_style(part.intersection(self.area()), self.theme.tint(tint));
@@ -180,7 +184,8 @@ impl<'a, G> Canvas<'a, G> {
         }
     }
 
-    /// Draws a title with a thin rule and a note at its end. Returns the area below.
+    /// Draws the heading of a section in the first row of `area`: the title, a horizontal line, and the note at the
+    /// right end. Returns the area below the heading.
     pub fn section(&mut self, area: Rect, title: impl Into<SafeText>, note: Text, focused: bool) -> Rect {
         self.titled_section(area, strong(title), note, focused)
     }
@@ -211,8 +216,8 @@ impl<'a, G> Canvas<'a, G> {
         below(area, 1)
     }
 
-    /// Draws a line that is being typed, and returns the column after it. If the line is too long, shows the part
-    /// around the cursor.
+    /// Draws a one-line text field, and returns the x coordinate just after its text. If the text is too long, the part
+    /// around the cursor is shown.
     pub fn input(&mut self, (x, y): (u16, u16), width: u16, line: &LineInput, focused: bool) -> u16 {
         let (before, after) = line.split_at_cursor();
         // Keep one column free for a cursor after the last character.

@@ -3,11 +3,11 @@
 use super::SafeText;
 use crate::theme::symbol;
 
-/// Shortens a name to at most `width` columns. Its leading words are dropped first, because other names tend to have
-/// the same ones. If that is not enough, the name is also cut in the middle.
+/// Shortens a name to at most `width` columns. Leading words are dropped first, because many names share a prefix such
+/// as `prod_`. If that is not enough, the name is also cut in the middle.
 pub fn shortened(name: &str, width: usize) -> SafeText {
     let suffixes = name.match_indices(['_', '-', '/', '.']).map(|(separator, _)| &name[separator + 1..]);
-    // A suffix without letters, such as the slot number of a task, would not identify anything.
+    // A suffix without letters, such as the `1` of the task name `web.1`, would not identify anything.
     let suffixes = suffixes.filter(|suffix| suffix.contains(char::is_alphabetic));
     let mut text = SafeText::new(name);
     for suffix in suffixes {

@@ -11,7 +11,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use crate::theme::symbol;
 
-/// Longest text that is kept, in characters. A screen shows far less.
+/// The maximum number of characters that are kept of a text. The rest is dropped, since a screen shows far less.
 const LENGTH_MAX: usize = 4096;
 
 /// Text without characters that a terminal would act on, or that would mislead a reader.
@@ -23,8 +23,8 @@ impl SafeText {
         Self(clean(raw).into_owned())
     }
 
-    /// Cleans text that is not a name. Unlike [`Self::new`], it keeps combining accents, and it removes control and
-    /// formatting characters instead of escaping them.
+    /// Sanitizes running text, as opposed to a name. Unlike [`Self::new`], it keeps combining accents, and it removes
+    /// control and formatting characters instead of escaping them.
     pub fn prose(raw: &str) -> Self {
         let characters = raw.chars().filter(|character| !character.is_control() && !is_formatting(*character));
         Self(characters.take(LENGTH_MAX).collect())
@@ -56,7 +56,8 @@ impl SafeText {
         Self(text)
     }
 
-    /// Cuts the text in the middle. Both ends of a long name stay readable, so that two long names cannot look alike.
+    /// Shortens the text to `width` columns by replacing its middle with an ellipsis. Both ends stay readable, which
+    /// helps to tell long names apart.
     pub fn cut_middle(&self, width: usize) -> Self {
         if self.width() <= width {
             return self.clone();
@@ -117,9 +118,11 @@ fn clean(raw: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
-/// Whether a character can be drawn as it is. That excludes every character without a width of its own: C0, C1, DEL,
-/// bidi marks and overrides, zero-width joiners, tag characters and combining marks. It also excludes the line
-/// separators, which have a width but would break a log line.
+/// Whether a character can be drawn without escaping it.
+///
+/// Characters that take up no column are not harmless: control characters, bidirectional marks and overrides,
+/// zero-width joiners, tag characters and combining marks. Nor are Unicode's line separators, which would break a log
+/// line in two.
 fn is_harmless(character: char) -> bool {
     if character.is_ascii() {
         return !character.is_ascii_control();

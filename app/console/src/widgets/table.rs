@@ -1,6 +1,8 @@
-//! Draws tables whose columns are as wide as their content. If there is not enough space, the last column is cut, then
-//! very wide ones, and only then the least important column is dropped. Names that do not fit lose their common prefix.
-//! Dropped columns can be scrolled into view. Empty columns are left out.
+//! Draws tables whose columns are as wide as their content.
+//!
+//! If a table is too wide, its last column is cut first, then any very wide columns, and only then is the least
+//! important column dropped. The user can scroll sideways to see dropped columns. Names that do not fit their column
+//! lose the prefix that they have in common. Empty columns are left out.
 
 use std::ops::Range;
 
@@ -12,15 +14,16 @@ use crate::theme::symbol;
 
 /// The gap between two columns, if there is enough space.
 const GAP: u16 = 3;
-/// Before any column is dropped, the last column is cut down to this width.
+/// When a table is too wide, its last column may be cut down to this width before any column is dropped.
 const LAST_COLUMN_MIN: u16 = 12;
-/// Before any column is dropped, other wide columns are cut down to this width.
+/// When a table is too wide, columns that are wider than this may be cut down to it before any column is dropped.
 const WIDE_COLUMN_MIN: u16 = 32;
 
 #[derive(Clone, Debug)]
 pub struct Column {
     pub title: String,
-    /// The order in which columns are dropped, highest first. Columns with 0 always stay.
+    /// Decides which columns are dropped when the table is too wide. The highest level is dropped first, and a column
+    /// with level 0 is never dropped.
     drop_level: u8,
     is_right_aligned: bool,
     requirement: Requirement,
@@ -38,7 +41,8 @@ impl Column {
         Self::new("")
     }
 
-    /// Lets a narrow table drop the column. Those with the highest level go first.
+    /// Allows the column to be dropped when the table is too wide. Columns with a higher `drop_level` are dropped
+    /// first.
     pub fn optional(self, drop_level: u8) -> Self {
         Self { drop_level, ..self }
     }
@@ -47,17 +51,19 @@ impl Column {
         Self { is_right_aligned: true, ..self }
     }
 
-    /// Leaves the column out on a cluster that does not meet `requirement`, where it would be empty.
+    /// Shows the column only if the cluster has the feature that `requirement` tests for. On other clusters, there
+    /// would be nothing to put in it.
     pub fn requires(self, requirement: Requirement) -> Self {
         Self { requirement, ..self }
     }
 
-    /// Marks the column as a time line. Its cells are drawn to scale, so they are not cut but shrink with the terminal.
+    /// Marks the column as a time line, which is a small chart of events over time. The caller scales the chart to the
+    /// terminal's width, so the column may shrink between frames, and is skipped when wide columns are cut.
     pub fn time_line(self) -> Self {
         Self { is_time_line: true, ..self }
     }
 
-    /// The first word of the title, by which a filter names the column.
+    /// Returns the name by which the user refers to this column in a filter, which is the first word of its title.
     pub fn filter_name(&self) -> &str {
         self.title.split(' ').next().unwrap_or_default()
     }
@@ -66,22 +72,23 @@ impl Column {
 /// The options for drawing a table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options<'a> {
-    /// The widths in the previous frame. No column gets narrower, so that a table does not jump when it scrolls.
+    /// The width of each column in the previous frame. Columns do not shrink below these widths, so that the table does
+    /// not jump around while the user scrolls.
     pub previous_widths: &'a [u16],
     /// The number of columns that are scrolled out of view. The first column never scrolls.
     pub skip: usize,
     /// Titles of the columns that the user has hidden.
     pub hidden: &'a [String],
-    /// Whether a line connects the cells of a row.
+    /// Whether to draw a horizontal line from each cell to the next, so that a row reads as a sequence of steps.
     pub is_linked: bool,
 }
 
 /// Where the columns of a table were drawn.
 #[derive(Clone, Debug, Default)]
 pub struct Layout {
-    /// The widest content of each column so far.
+    /// For each column, the width of the widest content seen so far. Pass it as `previous_widths` for the next frame.
     pub widths: Vec<u16>,
-    /// Whether columns on the right are cut or missing.
+    /// Whether there are more columns that the user can bring into view by scrolling to the right.
     pub has_more: bool,
     pub headings: Vec<Heading>,
     /// The horizontal range of the time line, if the table shows one.
@@ -265,17 +272,19 @@ fn measure_columns(columns: &[Column], rows: &[Vec<Text>], options: Options<'_>)
     }
 
     for (index, (width, column)) in widths.iter_mut().zip(columns).enumerate() {
-        // The last cell of a short row uses the rest of its line, so it does not count for the width of its column.
+        // A row may have fewer cells than the table has columns. Its last cell then spans the rest of the line, so that
+        // cell must not widen the column in which it starts.
         let measured_rows = rows.iter().filter(|row| row.len() > index + 1 || row.len() == columns.len());
         let widest_cell = measured_rows.filter_map(|row| row.get(index)).map(Text::width).max().unwrap_or(0);
         let has_content = column_cells(rows, index).any(|cell| cell.width() > 0);
 
         let mut needed_width = widest_cell.max(SafeText::new(&column.title).width());
         if has_content {
-            // A width of 0 would leave the column out, although short rows have cells in it.
+            // The column may contain only cells that were not measured above. A width of 0 would hide them.
             needed_width = needed_width.max(1);
         } else if !rows.is_empty() && !options.is_linked {
-            // An empty column is left out. In linked rows it stays, because it shows a step that was not reached.
+            // An empty column is left out. The exception is a table whose cells are linked by lines: each of its
+            // columns is a step, and an empty one shows that no row has reached that step.
             needed_width = 0;
         }
         *width = if column.is_time_line { to_u16(needed_width) } else { (*width).max(to_u16(needed_width)) };
@@ -308,7 +317,8 @@ struct FittedTable<'a> {
     columns: &'a [Column],
     rows: &'a [Vec<Text>],
     spacing: Spacing,
-    /// For each column, the length of the prefix that its names may lose if they do not fit.
+    /// For each column, the length in bytes of the prefix that all names in it share. That prefix may be replaced by an
+    /// ellipsis when a name does not fit.
     common_prefix_lengths: Vec<usize>,
     /// The left edge of the table on the screen.
     x: u16,
@@ -362,9 +372,10 @@ impl FittedTable<'_> {
     }
 }
 
-/// Returns the length of the prefix that all names in a column share, or 0 if every cell fits into `width`. A cell may
-/// list several names. Also returns 0 for text with spaces, such as a command, because that would be unrecognizable
-/// without its start.
+/// Returns the length in bytes of the prefix that all names in a column share. A cell may list several names.
+///
+/// Returns 0 if nothing should be removed: either every cell fits into `width`, or the column has text with spaces,
+/// such as a command, which would be unrecognizable without its start.
 fn common_prefix_length(rows: &[Vec<Text>], column_index: usize, width: u16) -> usize {
     let cells: Vec<String> = column_cells(rows, column_index).map(Text::to_plain_string).collect();
     let all_cells_fit = cells.iter().all(|cell| SafeText::new(cell).width() <= usize::from(width));
@@ -379,8 +390,8 @@ fn listed_names(cells: &[String]) -> impl Iterator<Item = &str> {
     cells.iter().flat_map(|cell| cell.split(", ")).filter(|name| name.contains(char::is_alphanumeric))
 }
 
-/// Returns the length of the prefix that a name shares with another name in its column, if both would look the same
-/// when they are cut to `width`. Otherwise returns 0.
+/// Checks whether cutting `cell` to `width` would make it look the same as another name in its column. If so, returns
+/// the length of the prefix that the two names share. Otherwise returns 0.
 fn lookalike_prefix_length(rows: &[Vec<Text>], column_index: usize, cell: &Text, width: usize) -> usize {
     if cell.width() <= width {
         return 0;

@@ -1,4 +1,5 @@
-//! Represents one line of text whose parts have different tones, and draws the charts that fit into one line.
+//! Defines `Text`, one line of text whose parts have different tones (colours), and small charts that fit into one
+//! line.
 
 use std::ops::{Add, Range};
 
@@ -20,7 +21,8 @@ macro_rules! tones {
 tones!(plain Plain, strong Strong, dim Dim, heading Heading, line Line, accent Accent, key Key, good Good,
        warning Warning, bad Bad);
 
-/// Dims an explanation, but highlights the key in one of the form `no secrets yet: press n to create one`.
+/// Styles a hint such as `no secrets yet: press n to create one`. The text is dimmed, and the key to press, if the hint
+/// names one in this form, is highlighted.
 pub fn hint(text: &str) -> Text {
     if let Some((situation, advice)) = text.split_once(": press ")
         && let Some((key_name, purpose)) = advice.split_once(' ')
@@ -107,8 +109,10 @@ impl<T: Into<SafeText>> From<T> for Text {
     }
 }
 
-/// Returns how many of a bar's `width` cells are filled for `part` of `whole`. The bar is empty only if `part` is 0,
-/// and it is full only if `part` is the whole.
+/// Returns how many cells to fill in a progress bar that is `width` cells wide and shows `part` out of `whole`.
+///
+/// The result is rounded down, so that unfinished work does not look complete, but any progress fills at least one
+/// cell.
 fn filled_cells(part: u64, whole: u64, width: usize) -> usize {
     if whole == 0 || width == 0 {
         return 0;
@@ -155,8 +159,10 @@ pub struct Dots {
     pub tone: Tone,
 }
 
-/// Returns one symbol for each item. If there are more than `symbols_max` items, the groups share that many symbols in
-/// proportion, and the total follows as a number. A group that has items always keeps at least one symbol.
+/// Returns one symbol for each item, such as `●●●○` for four tasks.
+///
+/// If there are more than `symbols_max` items, each group gets a proportional share of the symbols, and the total
+/// follows as a number. A group that has items always keeps at least one symbol.
 pub fn dots(groups: &[Dots], symbols_max: usize) -> Text {
     let total: usize = groups.iter().map(|group| group.count).sum();
     let mut symbol_counts: Vec<usize> = groups.iter().map(|group| group.count).collect();
@@ -178,7 +184,8 @@ pub fn dots(groups: &[Dots], symbols_max: usize) -> Text {
     if total > symbols_max { text + plain(format!(" {}", wardroom_view::format::number(total))) } else { text }
 }
 
-/// One row of a time line. What is drawn later covers what was drawn before.
+/// One row of a time line chart. It maps a period of time onto a row of character cells, and whatever is drawn later
+/// overwrites what was drawn before.
 pub struct Track {
     period: Range<i64>,
     cells: Vec<(char, Tone)>,
@@ -215,7 +222,7 @@ impl Track {
         self.fill(last..last, if end.is_some() { symbol::END } else { symbol::NOW }, tone);
     }
 
-    /// Draws a symbol, unless its time is before the period.
+    /// Draws a symbol in the cell for the time `at_ms`. Does nothing if that time is before the start of the time line.
     pub fn mark(&mut self, at_ms: i64, symbol: &str, tone: Tone) {
         if let Some(glyph) = symbol.chars().next()
             && at_ms >= self.period.start
@@ -236,8 +243,8 @@ impl Track {
     }
 }
 
-/// Draws a time span on a time line, from `start` to `end`, or to now if it has no end. The whole line covers
-/// `timeline`.
+/// Returns a time line of `width` cells that covers the period `timeline`, with a single bar on it. The bar runs from
+/// `start` to `end`, or to the right edge if `end` is `None`.
 pub fn span(timeline: Range<i64>, start: i64, end: Option<i64>, width: usize, tone: Tone) -> Text {
     let mut track = Track::new(timeline, width);
     track.span(start, end, tone);

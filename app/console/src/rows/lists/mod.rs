@@ -137,7 +137,7 @@ pub fn table(model: &Model, id: ListId) -> Table<'_> {
     (description(id).table)(model)
 }
 
-/// The titles of a list's columns, without the columns that have none.
+/// Returns the titles of a list's columns. Untitled columns are skipped.
 pub fn titles(model: &Model, id: ListId) -> Vec<String> {
     let columns = table(model, id).columns.into_iter();
     columns.map(|column| column.title).filter(|title| !title.is_empty()).collect()

@@ -22,18 +22,19 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
 use crate::widgets::{Border, Column, Text, below, dim, good, line, plain, styled, table, to_u16, warning};
 
-/// The maximum number of findings on the time line.
+/// The maximum number of findings (problems found by the health checks) that get a time line in the "Deliveries"
+/// section.
 const MAX_FINDINGS: usize = 6;
 const MAX_WAITING_DOTS: usize = 4;
-/// The width of the notes after the time lines.
+/// The width reserved for the note after each time line, such as `none waiting`.
 const NOTE_WIDTH: usize = 18;
 /// The margins of the table of time lines, and the gaps between its columns.
 const TIME_LINE_SPACING: usize = 8;
 const MIN_TIME_LINE_WIDTH: usize = 10;
-/// The deliveries need their title, two time lines and an axis.
+/// The minimum height of the "Deliveries" section: its title, two time lines and an axis.
 const MIN_DELIVERIES_HEIGHT: u16 = TITLE_HEIGHT + 2 + axis::HEIGHT;
 const MIN_GOALS_HEIGHT: u16 = TITLE_HEIGHT + 2;
-/// The width of one column in the table of the checks' goals.
+/// The width of one column in the table that lists what each health check verifies.
 const GOAL_WIDTH: u16 = 60;
 const RECEIVER_KINDS: [(&str, &str); 4] = [
     ("Slack", "a message in a channel"),
@@ -54,7 +55,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else if free_area.height >= MIN_DELIVERIES_HEIGHT {
         draw_deliveries(canvas, free_area, model, monitoring);
         free_area = free_space(canvas, area);
-        // The details of a receiver that works would only repeat its row.
+        // Show the selected receiver's details only if it has a problem. Otherwise they would just repeat its row.
         let selected_receiver = selection::current(model).receiver;
         let works = selected_receiver.is_some_and(|receiver| receiver.error.is_empty() && receiver.dropped == 0);
         if !works && let Some(row_details) = selection::details(model) {
@@ -76,7 +77,8 @@ fn draw_alert_path(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring,
     draw_chain(canvas, area, [ChainBox::new("checks", findings), leader, receivers_box(&monitoring.receivers)])
 }
 
-/// The last box of the alert path. Its border is broken if there is no receiver, or if one is failing.
+/// Builds the box for the receivers in the diagram of an alert's path. Its border is dashed if there is no receiver, or
+/// if one is failing.
 fn receivers_box(receivers: &[Receiver]) -> ChainBox {
     let failing_count = receivers.iter().filter(|receiver| !receiver.error.is_empty()).count();
     let problem = match receivers {
@@ -97,7 +99,7 @@ fn alerting_findings(monitoring: &Monitoring, now_ms: i64) -> impl Iterator<Item
     })
 }
 
-/// A message that a receiver has accepted.
+/// An alert message that was successfully delivered to a receiver, such as a webhook.
 struct SentMessage<'a> {
     at_ms: i64,
     receiver: &'a str,
@@ -202,7 +204,8 @@ fn draw_deliveries(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitorin
     }
 }
 
-/// The period of the time lines: the recent period, extended back to the first delivery or failure of any receiver.
+/// Returns the period that the time lines of alert deliveries cover. It is the last hour, extended back far enough to
+/// include the first known delivery or failure of any receiver.
 fn deliveries_period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
     let recent = recent_period(model);
     let mut start_ms = recent.start;
@@ -217,9 +220,11 @@ fn deliveries_period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
     start_ms..recent.end
 }
 
-/// The name of a receiver, its deliveries and failures drawn on the empty `track`, and a note about waiting messages.
+/// Builds a receiver's row in the "Deliveries" section: its name, a time line of its deliveries and failures, and a
+/// note about waiting messages. `track` is an empty time line to draw on.
 fn receiver_cells(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<Text> {
     let is_failing = !receiver.error.is_empty();
+    // Start with a thin line across the whole time line.
     track.fill(i64::MIN..i64::MAX, symbol::RULE, Tone::Line);
     if is_failing {
         track.fill(receiver.failing_since_ms..model.now_ms, symbol::BROKEN_RULE, Tone::Warning);
@@ -244,7 +249,8 @@ fn receiver_cells(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<T
     vec![plain(&receiver.name), track.text(), note]
 }
 
-/// The name of a finding, a bar for its duration drawn on the empty `track`, and that duration in words.
+/// Builds a finding's row in the "Deliveries" section: its name, a bar for how long it has existed, and that duration
+/// in words. `track` is an empty time line to draw on.
 fn finding_cells(model: &Model, finding: &Finding, mut track: Track) -> Vec<Text> {
     let tone = if finding.severity() == Severity::Failure { Tone::Bad } else { Tone::Warning };
     track.span(finding.since_ms, None, tone);

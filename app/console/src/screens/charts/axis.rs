@@ -14,9 +14,10 @@ pub const HEIGHT: u16 = 1;
 /// The number of columns from the start of one label to the start of the next.
 const LABEL_PITCH: usize = 16;
 const NOW: &str = "now";
-/// The labels of a shorter period include seconds, because minutes would not tell them apart.
+/// If the axis covers less time than this, its labels include seconds. Otherwise neighbouring labels could show the
+/// same minute.
 const MIN_PERIOD_WITHOUT_SECONDS_MS: i64 = 15 * 60_000;
-/// The labels of a period of at least this length show only the day.
+/// If the axis covers at least this much time, its labels show only the date.
 const MIN_PERIOD_WITHOUT_TIMES_MS: i64 = 10 * DAY_MS;
 
 /// Draws the axis into these columns of line `y`.
@@ -36,8 +37,10 @@ pub fn draw_over_heading(canvas: &mut Canvas<'_>, list_area: Rect, id: ListId, p
     draw_for_list(canvas, list_area.y + TITLE_HEIGHT, id, period);
 }
 
-/// The text of an axis that is `width` columns wide, and ends with `now`. Each label begins in the column of its time.
-/// A label is skipped if it repeats the previous one, or if it would come too close to `now`.
+/// Returns the text of a time axis that is `width` columns wide and ends with the word `now`.
+///
+/// Each label starts at the position of the time that it names. A label is skipped if it repeats the previous one, or
+/// if it would come too close to `now`.
 pub fn labels(period: &Range<i64>, width: usize) -> Text {
     let length_ms = period.end.saturating_sub(period.start);
     let format_time = match length_ms {

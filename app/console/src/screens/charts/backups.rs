@@ -20,15 +20,19 @@ use crate::widgets::{Border, Column, Text, accent, below, dim, good, key, plain,
 
 /// The height of the chart: its title, the changes, the backups, the axis and the legend.
 const CHART_HEIGHT: u16 = 5;
-/// From this height on, even a long list leaves space for the chart.
+/// If the screen has at least this many lines, space is reserved for the chart, so that a long list of backups cannot
+/// push it off the screen.
 const MIN_HEIGHT_TO_RESERVE_CHART: u16 = 14;
-/// Without a backup, no change is backed up, so a few examples are enough.
+/// How many recent changes are listed if the cluster has no backup at all. Every change is unprotected then, so a few
+/// examples are enough.
 const MAX_CHANGES_WITHOUT_BACKUP: u16 = 8;
 /// The width of the labels at the left of the chart.
 const LABEL_WIDTH: usize = 10;
-/// The suffixes of the audit actions that change what a backup contains.
+/// An audit record whose action ends in one of these suffixes, such as `secret.rotate`, changes data that backups
+/// contain.
 const CHANGE_SUFFIXES: [&str; 7] = [".create", ".add", ".update", ".rotate", ".revoke", ".rm", ".remove"];
-/// The lines that are reserved for the details of the selected backup, as long as the changes keep their minimum.
+/// The lines that are reserved for the details of the selected backup, provided that `MIN_CHANGES_HEIGHT` lines remain
+/// for the list of changes that are not backed up.
 const DETAILS_HEIGHT: u16 = 7;
 const MIN_CHANGES_HEIGHT: u16 = 4;
 
@@ -78,17 +82,19 @@ fn draw_without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
 
     let changes_area = below(inner, to_u16(rows.len()) + BLANK_LINE);
+    // Without a backup, every change since time 0 is unprotected.
     draw_changes_since(canvas, first_lines(changes_area, TITLE_HEIGHT + MAX_CHANGES_WITHOUT_BACKUP), model, 0);
 }
 
-/// The audit records of successful changes to what a backup contains, newest first.
+/// Returns the audit records of successful changes to data that backups contain, such as secrets and services, newest
+/// first.
 fn changes(model: &Model) -> impl Iterator<Item = &AuditRecord> {
     let successful_records = model.records().rev().filter(|record| record.outcome == "ok");
     successful_records.filter(|record| CHANGE_SUFFIXES.iter().any(|suffix| record.action.ends_with(suffix)))
 }
 
-/// The period of the chart: from a little before the oldest backup until now. The lead time never reaches back before
-/// the creation of the cluster.
+/// Returns the period that the chart of backups covers. It ends now, and starts a little before the oldest backup. That
+/// margin is cut short if it would reach back before the cluster was created.
 fn chart_period(model: &Model) -> Range<i64> {
     let created_at_ms = match &model.cluster.cluster {
         Some(cluster) => cluster.created_at_ms,
@@ -133,7 +139,8 @@ fn draw_chart(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64
     below(inner, used_height)
 }
 
-/// A bar for the number of changes in each column of the track. The time before the oldest loaded record stays empty.
+/// Draws a small bar chart of the number of changes, with one bar for each cell of `track`. The chart is blank for the
+/// time before the oldest audit record that the console has loaded.
 fn change_bars(model: &Model, track: &Track, period: &Range<i64>, width: usize) -> Text {
     let loaded_from_ms = match model.records().next() {
         Some(oldest_record) => oldest_record.at_ms,
@@ -149,7 +156,8 @@ fn change_bars(model: &Model, track: &Track, period: &Range<i64>, width: usize) 
     sparkline(&counts, Tone::Accent)
 }
 
-/// Lists the newest changes after `since_ms`, which no backup contains. Draws nothing if there are none.
+/// Lists the newest changes that were made after `since_ms`, the time of the last backup, and so are not backed up.
+/// Draws nothing if there are none.
 fn draw_changes_since(canvas: &mut Canvas<'_>, area: Rect, model: &Model, since_ms: i64) {
     let max_rows = usize::from(area.height.saturating_sub(TITLE_HEIGHT));
     let mut rows = Vec::new();

@@ -1,4 +1,5 @@
-//! Draws the text of the selected config with its last change marked, and then its readers and its history.
+//! Draws the preview of the selected config: its text with the last change marked, the services that read it, and its
+//! history.
 
 use ratatui::layout::Rect;
 use similar::ChangeTag;
@@ -12,9 +13,10 @@ use crate::screens::{Canvas, secret};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Text, bad, below, dim, good, line, plain, to_u16};
 
-/// The number of unchanged lines above the first change, if the text is too long to be shown from its top.
+/// If a config's text has to be scrolled to show its first changed line, this many unchanged lines stay visible above
+/// it.
 const CONTEXT_LINES: usize = 2;
-/// The lines that a long text leaves for the readers.
+/// The lines that are reserved below a config's text for the services that read it.
 const READERS_HEIGHT: u16 = 7;
 
 /// Draws the preview of the selected config, or explains what a config is if none is selected.
@@ -51,7 +53,7 @@ fn draw_text(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
     used_height
 }
 
-/// The numbers of inserted and deleted lines: `+3 -1`.
+/// Returns the numbers of inserted and deleted lines, as in `+3 -1`.
 fn changed_line_counts(difference: &Difference) -> Text {
     let inserted = difference.lines.iter().filter(|(tag, _)| *tag == ChangeTag::Insert).count();
     let deleted = difference.lines.iter().filter(|(tag, _)| *tag == ChangeTag::Delete).count();
@@ -64,14 +66,14 @@ fn gutter(line_number: Option<usize>) -> Text {
     dim(format!("{number:>3} ")) + line(format!("{} ", symbol::VERTICAL))
 }
 
-/// Draws the lines of both versions, scrolled to the first change. Returns the number of lines drawn.
+/// Draws a diff between two versions of a config, scrolled to the first change. Returns the number of lines drawn.
 fn draw_difference(canvas: &mut Canvas<'_>, area: Rect, difference: &Difference) -> u16 {
     let lines = &difference.lines;
     let first_change = lines.iter().position(|(tag, _)| *tag != ChangeTag::Equal).unwrap_or(0);
     let max_skipped = lines.len().saturating_sub(area.height.into());
     let skipped_count = first_change.saturating_sub(CONTEXT_LINES).min(max_skipped);
 
-    // The numbers are those of the new version, so deleted lines have none.
+    // Line numbers refer to the new version, so deleted lines get none.
     let mut line_number = skipped_count;
     for (row, (tag, text)) in area.rows().zip(&lines[skipped_count..]) {
         if *tag != ChangeTag::Delete {

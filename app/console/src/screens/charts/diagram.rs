@@ -1,4 +1,5 @@
-//! Draws two kinds of small diagrams: a chain of boxes that arrows connect, and a root that fans out into branches.
+//! Draws two kinds of small diagrams. A chain is a row of boxes with arrows between them. A fan is a one-level tree: a
+//! label on the left, with a line to each of several rows on the right.
 
 use ratatui::layout::Rect;
 use wardroom_view::format;
@@ -11,10 +12,10 @@ use crate::widgets::{Border, Column, SafeText, Text, below, dim, line, strong, t
 const MIN_BOX_WIDTH: u16 = 20;
 const MAX_BOX_WIDTH: u16 = 48;
 const ARROW_WIDTH: u16 = 4;
-/// The width of the lines that lead from the root of a fan to one of its rows.
+/// The width of the tree lines, such as `─┬─`, between the label at the root of a fan and its rows.
 const BRANCH_WIDTH: u16 = 3;
 
-/// One box of a chain.
+/// One box in a diagram that shows boxes from left to right with arrows between them.
 pub struct ChainBox {
     title: Text,
     lines: Vec<Text>,
@@ -26,7 +27,7 @@ impl ChainBox {
         Self::with_lines(title, vec![text])
     }
 
-    /// A box with several lines. A separate arrow points to each of them.
+    /// Creates a box with several lines of text. Each line gets its own arrow from the previous box.
     pub fn with_lines(title: impl Into<SafeText>, lines: Vec<Text>) -> Self {
         Self { title: strong(title), lines, border: Border::Solid(Tone::Line) }
     }
@@ -67,8 +68,10 @@ fn arrow() -> Text {
     line(symbol::RULE.to_string().repeat(usize::from(ARROW_WIDTH - 1)) + symbol::RIGHT)
 }
 
-/// Draws `root`, and a branch from it to each row of cells. If fewer than `total` rows are drawn, the last branch
-/// counts the others. Returns the area below.
+/// Draws a one-level tree: the label `root` on the left, and a branch from it to each of the `rows`.
+///
+/// `total` is the number of rows that exist. If not all of them are drawn, the last branch says how many more there
+/// are. Returns the area below the tree.
 pub fn draw_fan(
     canvas: &mut Canvas<'_>,
     area: Rect,
@@ -101,7 +104,7 @@ pub fn draw_fan(
     below(area, to_u16(rows.len()))
 }
 
-/// The lines that lead to the row with this index, in a fan that has `row_count` rows.
+/// Returns the tree lines to draw in front of row `index`, in a tree with `row_count` rows.
 fn fan_branch(index: usize, row_count: usize) -> String {
     let rule = symbol::RULE;
     if row_count == 1 {

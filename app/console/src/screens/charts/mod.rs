@@ -69,7 +69,8 @@ pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// Draws the selected task, and below it the related information that the current screen does not show by itself.
+/// Draws the preview of the selected task. If there is space below it, adds something related that the current screen
+/// does not show yet, such as the task's service or secret.
 fn draw_task(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selection<'_>, task: &Task) {
     let free_area = tasks::draw_preview(canvas, area, model, task);
     if free_area.height < preview::MIN_HEIGHT {

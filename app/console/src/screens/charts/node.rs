@@ -31,11 +31,12 @@ use crate::widgets::{
 };
 
 const MIN_PREVIEW_HEIGHT: u16 = 6;
-/// From this height on, even a long list leaves space for the preview. On a lower screen, the list needs every line.
+/// If the screen has at least this many lines, space is reserved for the preview of the selected node. On a smaller
+/// screen, the preview appears only if the list leaves room for it.
 const MIN_HEIGHT_TO_RESERVE_PREVIEW: u16 = 24;
-/// If more services than this have to be mentioned, they are counted instead of named.
+/// The "If it is lost" section names at most this many services in a sentence. With more, it gives their number.
 const MAX_NAMED_SERVICES: usize = 2;
-/// The maximum number of symbols for the files of a task that has only one row.
+/// The maximum number of file symbols in a task's row. They are used when there is no room for a row per file.
 const MAX_FILE_DOTS: usize = 6;
 /// The height of the activity chart below a worker's box, including the blank line above it.
 const ACTIVITY_HEIGHT: u16 = 4;
@@ -111,7 +112,8 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node)
     }
 }
 
-/// Draws a box with the files that a worker must still erase and with its tasks. A large area also has its activity.
+/// Draws a worker as a box that lists the files that it must still erase, and its tasks. If the area is large enough, a
+/// chart of the worker's recent activity follows below the box.
 fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     let has_activity = area.height >= MIN_SIZE_FOR_ACTIVITY.height && area.width >= MIN_SIZE_FOR_ACTIVITY.width;
     let box_height = if has_activity { area.height - ACTIVITY_HEIGHT } else { area.height };
@@ -157,8 +159,8 @@ fn task_rows(model: &Model, mut tasks: Vec<&Task>, area: Rect) -> Vec<Vec<Text>>
     rows
 }
 
-/// Rows for the files of ended tasks whose erasure the node has not confirmed. If there are more than `max_rows`, the
-/// last row counts the others.
+/// Returns a row for each file that belonged to a finished task, but that the node has not yet confirmed as erased. If
+/// there are more than `max_rows`, the last row says how many are omitted.
 fn pending_erasure_rows(model: &Model, node: &Node, max_rows: usize) -> Vec<Vec<Text>> {
     let view = &model.cluster;
     if model.states.files_of_node(&node.id).erasure_pending == 0 {
@@ -180,9 +182,11 @@ fn pending_erasure_rows(model: &Model, node: &Node, max_rows: usize) -> Vec<Vec<
     rows
 }
 
-/// The name of a task in at most `width` columns, in the colour of its state if that is not good.
+/// Returns the name of a task, shortened to `width` columns. Unless the task is healthy, the name has the colour of its
+/// state.
 fn task_name(model: &Model, task: &Task, width: usize) -> Text {
-    // The name of a global service's task ends with the id of its node, which the box already names.
+    // If a service runs on every node, its tasks are named `SERVICE.NODE_ID`. Drop the id, since the box is already
+    // titled with the node's name.
     let name = match task.name.strip_suffix(task.node_id.as_str()) {
         Some(service_name) => service_name.trim_end_matches('.'),
         None => &task.name,
@@ -272,7 +276,8 @@ fn draw_latest_records(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node:
         return;
     }
 
-    // Only the newest receipt of each file is listed. A rotation causes three, which would push out everything else.
+    // A receipt is a worker's report about one file. A rotation causes three for each file, which would crowd out all
+    // other records, so only the newest receipt of each file is listed.
     let mut listed_files = BTreeSet::new();
     tasks::draw_latest_records(canvas, area, model, "Latest", |record| {
         let is_about_node = record.object == node.hostname && record.action.starts_with("node.");

@@ -13,9 +13,10 @@ use crate::screens::parts::{details, list};
 use crate::screens::{Canvas, preview, tasks};
 use crate::widgets::{Text, below, dim};
 
-/// On a higher screen, the list takes at most three fifths of the lines, and leaves the others to the preview.
+/// Up to this screen height, the list of people may fill the screen. On a taller screen, it takes at most three fifths
+/// of the lines and leaves the rest to the preview.
 const MAX_HEIGHT_FOR_FULL_LIST: u16 = 20;
-/// The height of the line below the list, which names the admins who have no role of their own.
+/// The height of the note below the list, which says who is an admin without being listed, such as root.
 const ADMINS_LINE_HEIGHT: u16 = 1;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -51,9 +52,10 @@ fn is_change_by_person(record: &AuditRecord) -> bool {
     record.actor != "system" && !index::is_routine(record)
 }
 
-/// Draws the services and secrets that the selected row can access, and below them the latest refused calls.
+/// Draws the services and secrets that the selected person or team can access. Below them, it lists the latest API
+/// calls that were refused.
 fn draw_access_and_refusals(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    /// The lines that the tree leaves free below itself.
+    /// The number of lines that are kept free below the tree of services and secrets.
     const RESERVED_HEIGHT: u16 = 2;
 
     let mut refusals_area = area;

@@ -1,5 +1,5 @@
-//! Draws the list of secrets with brackets around the rows that share a prefix, the preview of a folded prefix, and
-//! the versions of several secrets on a common time line.
+//! Draws the list of secrets, with brackets around rows whose names share a prefix. Also draws the preview of a group
+//! of secrets, and a chart of the versions of several secrets over time.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
@@ -22,9 +22,10 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
 use crate::widgets::{Text, below, dim, key, line, strong, styled, table, to_u16};
 
-/// The lines that the time lines must leave for the preview of the selected secret.
+/// The chart of versions over time is drawn only if it leaves this many lines for the preview of the selected secret.
 const PREVIEW_HEIGHT: u16 = 22;
-/// From this height of a fold's preview on, not counting its title, a blank line follows the states of its secrets.
+/// If the preview of a group of secrets has at least this many lines below its title, a blank line separates the counts
+/// by state from the table of secrets.
 const MIN_HEIGHT_FOR_STATES_GAP: u16 = 9;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -41,6 +42,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
+/// Returns the note for the list's heading. For a team member, it explains the bold names. Otherwise, if the list is
+/// grouped by prefix, it says how to close the current group or counts the secrets.
 fn title_note(model: &Model, list: &List) -> Text {
     if let Some(team) = own_team(model) {
         return strong("bold") + dim(format!(": team {} owns it", team.name));
@@ -49,13 +52,14 @@ fn title_note(model: &Model, list: &List) -> Text {
         return Text::default();
     }
     match selection::secret(model).and_then(|secret| prefixes::enclosing_fold(model, &secret.name)) {
-        // The title names the fold around the selected secret, because the row of that fold may be out of view.
+        // Name the group that contains the selected secret, because the group's own row may have scrolled out of view.
         Some((_, fold)) => key("left") + dim(format!(" closes {}*", fold.text)),
         None => dim(format::count(list.total, "secret")),
     }
 }
 
-/// Draws the preview of a folded prefix: how many of its secrets are in each state, and the first of those secrets.
+/// Draws the preview of a group of secrets with a common name prefix: how many of them are in each state, and as many
+/// of the secrets as fit.
 pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row_key: &str, fold: &PrefixFold) {
     let inner = canvas.section(area, format!("{}*", fold.text), dim(prefixes::count_text(model, fold)), false);
     let states_height = draw_flowing(canvas, inner, prefixes::state_counts(model, fold));
@@ -126,8 +130,8 @@ pub fn draw_time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secre
 
 /// Draws a bar for each version on the empty `track`. The current version has the colour of the secret's state.
 fn versions_track(model: &Model, secret: &Secret, mut track: Track) -> Text {
-    // The end of a version shares its cell with the start of the next one. Older versions are drawn later, so that
-    // their ends stay visible.
+    // One version ends in the same screen cell in which the next one starts. Draw from newest to oldest, so that the
+    // end marks are not overwritten.
     for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
         track.span(version.created_at_ms, Some(version.state_since_ms), Tone::Line);
     }
@@ -142,7 +146,7 @@ fn draw_prefix_brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list
     let Some(selected_row) = list.position() else { return };
     let [top_corner, .., bottom_corner] = symbol::CORNERS;
     let height = usize::from(area.height);
-    // The selected row is always visible, so all visible rows are within one page of it.
+    // The selected row is always visible, so no visible row is further from it than the height of the area.
     for row in selected_row.saturating_sub(height)..selected_row + height {
         let Some(line) = canvas.geometry.viewport(ListId::Secrets, list).line_of(row) else { continue };
         let Some(prefix) = prefix_of_row(model, list, row) else { continue };
@@ -154,7 +158,7 @@ fn draw_prefix_brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list
             (true, false) => bottom_corner,
             (false, false) => continue,
         };
-        // A marked row has its check mark in the same cell.
+        // A row that the user has marked shows a check mark in the margin. Do not draw over it.
         if !list.marked.contains(&list.keys[row]) {
             canvas.text((area.x, area.y + to_u16(line)), 1, styled(glyph, Tone::FirstTask));
         }

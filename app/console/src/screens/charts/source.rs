@@ -24,7 +24,8 @@ use crate::widgets::text::{Track, hint};
 use crate::widgets::{Border, Column, Text, accent, below, dim, good, plain, table, warning};
 
 const MAX_FILE_DOTS: usize = 8;
-/// With fewer lines below the diagram, the source's details are left out in favour of the time lines and the history.
+/// If fewer lines than this remain below the diagram, the source's details are left out, so that there is room for the
+/// time lines and the history.
 const MIN_HEIGHT_FOR_DETAILS: u16 = 9;
 
 /// Draws the preview of the selected source, or explains what a source is if none is selected.
@@ -91,8 +92,8 @@ fn draw_validity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &[
     below(area, height + BLANK_LINE)
 }
 
-/// The row for the current value of a secret, with a bar for the elapsed part of its lifetime. `None` if the value does
-/// not expire.
+/// Builds a table row that shows how long a secret's current value is valid, with a bar for the part of its lifetime
+/// that has passed. Returns `None` if the value does not expire.
 fn validity_cells(model: &Model, secret: &Secret, track_width: usize) -> Option<Vec<Text>> {
     let lifetime = secrets::value_created_at_ms(secret)..secrets::expires_at_ms(secret)?;
     let tone = if model.now_ms >= lifetime.end {
@@ -121,8 +122,8 @@ fn validity_cells(model: &Model, secret: &Secret, track_width: usize) -> Option<
     ])
 }
 
-/// Draws three boxes: the source, the managers and the tasks. Each secret that fits is one line through all three.
-/// Returns the area below.
+/// Draws the way of the values as three boxes: the source, the managers and the tasks. Each secret takes up one line
+/// across all three boxes. Returns the area below.
 fn draw_value_paths(
     canvas: &mut Canvas<'_>,
     area: Rect,
@@ -154,7 +155,8 @@ fn draw_value_paths(
     draw_chain(canvas, area, boxes)
 }
 
-/// The name and the current version of a secret, with its time on a wide screen, or a warning if its sync has failed.
+/// Returns a secret's line in the box of the managers: its name and current version, and on a wide screen when that
+/// version was created. It is a warning if the last sync from the source has failed.
 fn stored_version(model: &Model, secret: &Secret) -> Text {
     let name = format!("{} v{}", secret.name, secret.current);
     if !secret.schedule_error.is_empty() {

@@ -25,11 +25,12 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::table::Heading;
 use crate::widgets::{SafeText, Text, bad, below, dim, good, heading, plain, strong, styled, to_u16, warning};
 
-/// The width of the mask for the longest value. The masks of other values are shorter in proportion.
+/// A value is shown as a row of dots whose length is proportional to its size. This is the number of dots for the
+/// largest value.
 const MAX_MASK_WIDTH: u32 = 16;
 /// The minimum height of the legend and the preview below the grid, each with a blank line above it.
 const MIN_HEIGHT_BELOW_GRID: u16 = 7;
-/// A lower screen has only the grid.
+/// With fewer lines than this, only the grid of variables is drawn, without a legend or a preview.
 const MIN_HEIGHT_FOR_PREVIEW: u16 = 13;
 /// The minimum width of an environment's column, which is enough for a symbol in brackets.
 const MIN_COLUMN_WIDTH: u16 = 4;
@@ -74,7 +75,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// The note in the title: the list's settings if it has any, and otherwise how the environments differ.
+/// Returns the note for the heading of the Environments screen. It shows the list's filter and sort order if the user
+/// has set any, and otherwise sums up how the environments differ.
 fn summary(model: &Model, list: &List) -> Text {
     let list_settings = list::settings_note(list, &lists::table(model, ListId::Variables).columns);
     if model.problems_only {
@@ -88,8 +90,8 @@ fn summary(model: &Model, list: &List) -> Text {
     }
 }
 
-/// Counts the missing variables and the shared values. If there are none, counts the variables that the reference
-/// environment does not have.
+/// Says how many variables are missing from some environment, and how many values are reused across environments. If
+/// there are neither, it counts the variables that the reference environment lacks.
 fn differences_note(environments: &Environments) -> Text {
     let missing = bad(format!("{} missing", format::number(environments.missing)));
     let shared = warning(format::count(environments.shared.len(), "shared value"));
@@ -120,7 +122,8 @@ fn legend() -> [Text; 4] {
     ]
 }
 
-/// The index of a column's environment. The list's column 0 has the names of the variables.
+/// Returns the index of the environment that a column shows. Column 0 holds the variable names, so the environments
+/// start at column 1.
 fn environment_index(column: &Heading) -> usize {
     column.column - 1
 }
@@ -204,8 +207,11 @@ fn draw_environment_headings(
     }
 }
 
-/// Chooses the columns to draw within `bounds`: the reference, and as many of the other enabled environments as fit.
-/// Compared with the previous frame, those others scroll as little as is needed to show the selected environment.
+/// Chooses which environments get a column within the x range `bounds`. `enabled` lists those that the user has not
+/// hidden.
+///
+/// The reference environment stays in the first column. If the others do not all fit, they scroll sideways, moving as
+/// little as possible from the previous frame while keeping the `selected` environment visible.
 fn scroll_columns(
     environments: &Environments,
     enabled: &[usize],
@@ -253,7 +259,7 @@ fn place_columns(
     columns
 }
 
-/// Counts the enabled environments that are scrolled out of view, with an arrow for each side.
+/// Returns a hint such as `3 more ▶` that says how many environments are scrolled out of view on each side.
 fn scroll_hint(enabled: &[usize], columns: &[Heading]) -> Text {
     let last_visible = columns.last().map(environment_index).unwrap_or_default();
     let hidden_right = enabled.iter().filter(|index| **index > last_visible).count();
@@ -266,7 +272,8 @@ fn scroll_hint(enabled: &[usize], columns: &[Heading]) -> Text {
     }
 }
 
-/// Draws the selected cell: its state and who can read it, then the variable in all environments, and its history.
+/// Draws the preview of the selected cell of the grid, that is, of one variable in one environment. It shows the
+/// value's state and who can read it, then the same variable in all environments, then its history.
 fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let row = selection::current(model);
     let environments = &model.screen_cache.environments;
@@ -338,8 +345,8 @@ fn access_lines(model: &Model, secret: &Secret) -> Vec<Text> {
     vec![dim("used by  ") + services, dim("read by  ") + plain(people_names.join(", "))]
 }
 
-/// Draws a branch for the variable's value in each environment. `secrets` has one entry for each environment. Returns
-/// the area below.
+/// Draws a small tree with the variable as its root, and a branch that describes its value in each environment.
+/// `secrets` has one entry for each environment. Returns the area below.
 fn draw_all_environments(
     canvas: &mut Canvas<'_>,
     area: Rect,
@@ -355,7 +362,8 @@ fn draw_all_environments(
     draw_fan(canvas, inner, strong(variable), names.len(), branches)
 }
 
-/// The name of an environment, a mask whose width is in proportion to the size of its value, and who set that value.
+/// Builds the row for a variable in one environment: the environment's name, a row of dots whose length reflects the
+/// size of the value, and when and by whom the value was set.
 fn environment_cells(model: &Model, environment: &str, secret: Option<&Secret>, max_size: u32) -> Vec<Text> {
     let name = plain(environment);
     let Some(secret) = secret else { return vec![name, dim("not set")] };

@@ -10,12 +10,15 @@ use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::theme::symbol;
 use crate::widgets::{Text, accent, bad, dim, good, line, plain, warning};
 
-/// The variants are in the order of the legend. The cell of a group of secrets shows the last variant that applies to
-/// any of its secrets.
+/// What a cell of the grant matrix says about one service and one secret.
+///
+/// The legend lists the states in this order. If a row stands for a group of secrets, its cell shows the state that is
+/// declared last among those of its secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CellState {
     Read,
-    /// No task runs, or the workers cannot see whether the file is read.
+    /// The secret is granted, but it is unknown whether it is read: no task is running, or the workers cannot observe
+    /// reads.
     Granted,
     Unread,
     /// At least one task does not have the granted version yet.
@@ -27,8 +30,8 @@ pub enum CellState {
 }
 
 impl CellState {
-    /// The state of a secret for a service, whose active tasks are `tasks`. An edit that the user has marked takes
-    /// precedence over the state in the cluster.
+    /// Determines the state of the cell for `service` and `secret`. `tasks` are the service's active tasks. If the user
+    /// has marked the grant to be added or removed, that is shown instead of its actual state.
     pub fn new(model: &Model, service: &Service, tasks: &[&Task], secret: &Secret) -> Self {
         match model.staged.get(&GrantCell::new(&service.id, &secret.id)) {
             Some(GrantEdit::Add(_)) => return Self::ToAdd,
@@ -102,7 +105,8 @@ pub fn active_tasks<'a>(view: &'a ClusterView, service_id: &str) -> Vec<&'a Task
     view.tasks.owned_by(service_id).filter(|task| format::is_active(task)).collect()
 }
 
-/// The service's grants of one secret. There is one grant for each file that contains the secret.
+/// Returns the service's grants of one secret. There can be several, because a service can get the same secret under
+/// several file names.
 pub fn grants_of_secret<'a>(service: &'a Service, secret: &Secret) -> Vec<&'a Grant> {
     let Some(spec) = &service.spec else { return Vec::new() };
     spec.grants.iter().filter(|grant| grant.secret_id == secret.id).collect()

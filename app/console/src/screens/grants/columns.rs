@@ -18,8 +18,8 @@ use crate::screens::parts::layout::{COLUMN_GAP, MARGIN};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{SafeText, Text, dim, line, strong, styled, to_u16};
 
-/// The distances between columns that are tried, in this order, to give every column a name. With a larger distance,
-/// the names need fewer lines.
+/// The distances from one column to the next that are tried, in this order, until every service's name fits above its
+/// column. The names are staggered over several lines, and need fewer lines if the columns are further apart.
 const NAMED_PITCHES: [u16; 4] = [4, 6, 8, 12];
 const MAX_NAMED_LEVELS: u16 = 8;
 /// The distance between columns that are grouped by stack.
@@ -28,7 +28,7 @@ const STACKED_PITCH: usize = 2;
 const STACK_GAP: usize = 1;
 /// The width that is kept free on the right to count the services that are scrolled out of view.
 const GUTTER_WIDTH: u16 = 12;
-/// How far the highlight of the selected row extends from the position of the last column.
+/// How far the highlight of the selected row extends to the right of the last column's x position.
 const LAST_COLUMN_WIDTH: u16 = 3;
 
 pub struct Column<'a> {
@@ -44,9 +44,10 @@ pub struct Columns<'a> {
     hidden_right: usize,
     /// The index of the selected service in `visible`.
     selected: Option<usize>,
-    /// The number of lines for the names.
+    /// The number of screen lines over which the service names above the columns are staggered.
     levels: u16,
-    /// A label for every column. Empty if the columns are grouped by stack.
+    /// The position of the service name above each column. Empty if the columns are grouped by stack, because only some
+    /// of them are named then.
     all_labels: Vec<Label>,
     area: Rect,
 }
@@ -65,7 +66,8 @@ impl<'a> Columns<'a> {
         Self::grouped_by_stack(canvas, area, left, list, &services, selected)
     }
 
-    /// Places the columns `pitch` cells apart, each with its name. `None` if the columns or the names do not fit.
+    /// Tries to place the columns `pitch` cells apart, each with its service's name above it. Returns `None` if the
+    /// columns or the names do not fit.
     fn with_all_names(
         area: Rect,
         left: u16,
@@ -155,7 +157,8 @@ impl<'a> Columns<'a> {
         self.selected == Some(column)
     }
 
-    /// The number of lines above the first row of the matrix. It does not change while the selection moves.
+    /// Returns the height of the matrix's header, which holds the service names. It does not depend on the selection,
+    /// so the rows stay in place while the user moves around.
     pub fn height(&self) -> u16 {
         const MIN_HEIGHT_FOR_STACK_NAMES: u16 = 6;
         const MIN_HEIGHT_FOR_LONGER_STEMS: u16 = 16;
@@ -165,7 +168,7 @@ impl<'a> Columns<'a> {
         if self.area.height >= min_height { self.levels + 1 } else { self.levels }
     }
 
-    /// The position on the screen at which the rows of the matrix end.
+    /// Returns the x coordinate at which the rows of the matrix end.
     pub fn cells_end(&self) -> u16 {
         match self.visible.last() {
             Some(last) if !self.is_scrolled() => last.x + LAST_COLUMN_WIDTH,
@@ -173,7 +176,7 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// The position on the screen at which the names above the columns end, including a free cell.
+    /// Returns the x coordinate at which the service names above the columns end, including a margin.
     pub fn names_end(&self) -> u16 {
         if self.is_grouped_by_stack() {
             return self.area.right();
@@ -181,14 +184,15 @@ impl<'a> Columns<'a> {
         self.all_labels.iter().map(|label| label.cells().end + MARGIN).max().unwrap_or(self.area.right())
     }
 
-    /// Draws the names above the columns. `granted_columns` are those that have a grant in the selected row.
+    /// Draws the service names above the columns. `granted_columns` are the columns that have a grant in the selected
+    /// row. If the columns are grouped by stack, only those and the selected column are named.
     pub fn draw(&self, canvas: &mut Canvas<'_>, granted_columns: &BTreeSet<usize>) {
         if !self.is_grouped_by_stack() {
             self.draw_labels(canvas, &self.all_labels, self.area.y + self.height());
             return;
         }
 
-        // The selected column comes first, so that its name is not left out for another one.
+        // Names are placed in this order until space runs out, so put the selected column first.
         let other_columns = granted_columns.iter().copied().filter(|column| !self.is_selected(*column));
         let names = self.selected.into_iter().chain(other_columns).map(|column| Name {
             column,
@@ -204,7 +208,8 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// The name above a column. If the columns are grouped by stack, only the selected service keeps its stack prefix.
+    /// Returns the service name to show above a column. If the columns are grouped by stack, the stack's prefix is
+    /// removed to save space, except from the selected service.
     fn service_name(&self, column: usize) -> SafeText {
         let Column { service, x } = self.visible[column];
         if !self.is_grouped_by_stack() {
@@ -219,7 +224,8 @@ impl<'a> Columns<'a> {
         SafeText::new(name).tail(space_on_left.max(space_on_right).saturating_sub(CORNER_WIDTH).into())
     }
 
-    /// Draws each label with a stem that leads down to the line above `bottom`.
+    /// Draws each service name, and a vertical line from the name down to its column. The lines end just above screen
+    /// row `bottom`.
     fn draw_labels(&self, canvas: &mut Canvas<'_>, labels: &[Label], bottom: u16) {
         let [top_left_corner, top_right_corner, ..] = symbol::CORNERS;
         // The highest label is drawn on the first line of the area.
@@ -242,7 +248,8 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Draws the name of each stack with a rule above its columns. A stack with one of `granted_columns` is bold.
+    /// Draws the name of each stack above its columns, followed by a horizontal line that spans them. The name is bold
+    /// if one of the stack's columns is in `granted_columns`.
     fn draw_stack_names(&self, canvas: &mut Canvas<'_>, y: u16, granted_columns: &BTreeSet<usize>) {
         let mut first_column = 0;
         for stack in self.visible.chunk_by(|a, b| stacks::stack_name(a.service) == stacks::stack_name(b.service)) {
@@ -252,7 +259,7 @@ impl<'a> Columns<'a> {
 
             let width = stack.len() * STACKED_PITCH;
             let name = SafeText::new(stacks::stack_name(stack[0].service).unwrap_or("no stack")).cut(width);
-            // The rule has a space before it, and ends above the stack's last column.
+            // The horizontal line starts one space after the name, and ends above the stack's last column.
             let rule = symbol::RULE.to_string().repeat(width.saturating_sub(name.width() + 2));
             let name = if has_grant { strong(name) } else { dim(name) };
             let rule = if rule.is_empty() { Text::default() } else { line(format!(" {rule}")) };
@@ -276,7 +283,8 @@ impl<'a> Columns<'a> {
     }
 }
 
-/// The number of lines for names above columns that are grouped by stack: about a sixth of the area's height.
+/// Returns how many lines the service names may use when the columns are grouped by stack. That is about a sixth of the
+/// area's height.
 fn stacked_levels(area: Rect) -> u16 {
     const MIN_HEIGHT_FOR_TWO_LEVELS: u16 = 10;
     const MAX_LEVELS: u16 = 4;
@@ -284,7 +292,7 @@ fn stacked_levels(area: Rect) -> u16 {
     if area.height < MIN_HEIGHT_FOR_TWO_LEVELS { 1 } else { (area.height / 6).clamp(2, MAX_LEVELS) }
 }
 
-/// The horizontal range within which all labels must stay.
+/// Returns the range of x coordinates within which the service names above the matrix must stay.
 fn label_bounds(area: Rect) -> Range<u16> {
     area.x + MARGIN..area.right().saturating_sub(MARGIN)
 }

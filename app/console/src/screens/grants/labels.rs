@@ -3,15 +3,16 @@
 
 use std::ops::Range;
 
-/// The width of the corner at the top of a stem, plus the space between that corner and the name.
+/// The width that a label needs in addition to the service's name: a corner character that joins the vertical line to
+/// its column, and a space.
 pub const CORNER_WIDTH: u16 = 2;
 
-/// A name that is to be placed above a column.
+/// A service name that is to be placed above its column in the grant matrix.
 #[derive(Clone, Copy, Debug)]
 pub struct Name {
-    /// The index of its column.
+    /// The index of the matrix column that the name belongs to.
     pub column: usize,
-    /// The position of its column on the screen.
+    /// The x coordinate of that matrix column on the screen.
     pub x: u16,
     pub width: u16,
 }
@@ -39,8 +40,8 @@ impl Label {
         !is_cut_at_screen_edge && bounds.start <= cells.start && cells.end <= bounds.end
     }
 
-    /// Whether two labels overlap or have no free cell between them. On the line of the lower label, only the stem of
-    /// a higher label is in the way.
+    /// Whether two labels would overlap, or have no free cell between them. If they are on different lines, only the
+    /// vertical line that leads down from the upper label can collide with the lower one.
     fn touches(self, other: Self) -> bool {
         let [lower, upper] = if self.level <= other.level { [self, other] } else { [other, self] };
         let obstacle = if lower.level == upper.level { upper.cells() } else { upper.name.x..upper.name.x + 1 };
@@ -53,8 +54,9 @@ pub fn place_all(mut names: Vec<Name>, bounds: &Range<u16>, levels: u16) -> Opti
     names.sort_by_key(|name| name.x);
     let mut labels: Vec<Label> = Vec::new();
     for name in names.into_iter().rev() {
-        // Names are placed from right to left. A name that points right goes as low as possible, so that later names
-        // can pass above it. One that points left goes as high as possible, so that later names fit below it.
+        // Names are placed from right to left. A name that extends to the right of its column goes on the lowest
+        // possible line, so that the names placed after it can pass above it. A name that extends to the left goes on
+        // the highest possible line, so that those names fit below it.
         let pointing_right = (0..levels).map(|level| Label { name, level, is_left_of_stem: false });
         let pointing_left = (0..levels).rev().map(|level| Label { name, level, is_left_of_stem: true });
         let mut candidates = pointing_right.chain(pointing_left).filter(|label| label.fits(bounds));

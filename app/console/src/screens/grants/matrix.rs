@@ -17,22 +17,23 @@ use crate::widgets::{SafeText, Text, dim, names, plain, styled, to_u16};
 
 /// The minimum width of the column with the names of the secrets.
 const MIN_NAME_WIDTH: u16 = 12;
-/// The names may be this wide even if that is more than a fifth of the screen.
+/// The column of secret names is normally limited to a fifth of the screen's width. On a narrow screen, that limit is
+/// raised to this width, up to a quarter of the screen.
 const NARROW_SCREEN_NAME_WIDTH: u16 = 20;
-/// The free cells before and after the names, together.
+/// The total padding to the left and right of the column of secret names.
 const NAME_PADDING: u16 = 4;
 /// The width of the arrow before the name of a group, and of the indentation of the group's secrets.
 const GROUP_INDENT: usize = 2;
 /// The height of the last line, which says how many rows are below.
 const FOOTER_HEIGHT: u16 = 1;
 
-/// A secret, or a group of secrets.
+/// One visible row of the grant matrix, which stands for a secret or a group of secrets.
 struct Row<'a> {
     key: &'a str,
-    /// The cells that have a grant or a marked edit, by the index of their column. Empty for an open group, whose
-    /// secrets have their own rows.
+    /// The state of each cell that is not empty, by column index. A cell is empty unless the secret is granted or the
+    /// user has marked it to be. An expanded group has no cells, because its secrets have their own rows.
     cells: BTreeMap<usize, CellState>,
-    /// How many of the row's services are scrolled out of view.
+    /// How many services have a cell in this row, but are scrolled out of view to the left or right.
     hidden_service_count: usize,
 }
 
@@ -40,7 +41,7 @@ struct Row<'a> {
 pub struct Matrix<'a> {
     area: Rect,
     model: &'a Model,
-    /// The list of all rows.
+    /// The list of secrets that provides the rows of the matrix, including those that are not visible.
     secrets: &'a List,
     columns: Columns<'a>,
     name_width: u16,
@@ -109,7 +110,8 @@ impl<'a> Matrix<'a> {
         canvas.text(self.footer_position(), content_width(self.area), self.remaining_rows_note());
     }
 
-    /// Draws as much of the legend as fits into the footer. This is for screens that are too narrow for the panel.
+    /// Draws as much of the legend as fits into the last line of the matrix. This is for screens that are too narrow
+    /// for the side panel, which normally shows the legend.
     pub fn draw_short_legend(&self, canvas: &mut Canvas<'_>) {
         const GAP: &str = "   ";
 
@@ -160,8 +162,10 @@ impl<'a> Matrix<'a> {
         }
     }
 
-    /// Says how many rows are below the visible ones. The granted secrets are listed first, so once all of them have
-    /// been shown, the note counts the remaining secrets that have no grant.
+    /// Returns the note for the footer, which says how many more rows follow below the visible ones.
+    ///
+    /// Granted secrets are listed first. Once the user has scrolled past them, the note instead counts the remaining
+    /// secrets that have no grant, including those that the list omits.
     fn remaining_rows_note(&self) -> Text {
         let (keys_so_far, keys_below) = self.secrets.keys.split_at(self.first_row + self.rows.len());
         let has_granted_row_below = keys_below.first().is_some_and(|key| is_granted(self.model, key));
@@ -172,7 +176,8 @@ impl<'a> Matrix<'a> {
             return dim(format::count(keys_below.len(), "more row"));
         }
 
-        // The row of the closed fold already counts the secrets without a grant.
+        // The ungranted secrets may be collapsed into a row such as `12 not granted`. That row already counts them, so
+        // no note is needed.
         let is_fold_closed = self.secrets.older_rows.is_some() && !self.secrets.shows_older_rows;
         if is_fold_closed && keys_so_far.iter().any(|key| key == OLDER_ROWS_KEY) {
             return Text::default();
@@ -209,8 +214,8 @@ fn name_column_width(area: Rect, model: &Model, secrets: &List) -> u16 {
     to_u16(widest_name).max(MIN_NAME_WIDTH).min(max_width)
 }
 
-/// Computes the cells of the rows with these keys. Only the services that have a grant or a marked edit are visited,
-/// so the cost does not grow with the number of empty cells.
+/// Builds the matrix rows for these row keys. It visits only the services that have a grant, or a change marked by the
+/// user, so the cost does not grow with the number of empty cells.
 fn build_rows<'a>(
     model: &Model,
     secrets: &List,
@@ -245,7 +250,8 @@ fn build_rows<'a>(
     rows
 }
 
-/// The ids of the services that have a grant of the secret, followed by those that have a marked edit for it.
+/// Returns the ids of the services that were granted the secret, followed by those for which the user has marked that
+/// grant to be added or removed. An id may occur twice.
 fn granted_or_marked_services<'a>(model: &'a Model, secret_id: &'a str) -> impl Iterator<Item = &'a String> {
     let granted_ids = model.screen_cache.grants.services.get(secret_id).into_iter().flatten();
     let marked_pairs = model.staged.keys().filter(move |pair| pair.secret_id == secret_id);

@@ -25,13 +25,15 @@ use crate::rows::lists::services::service::grants_table;
 use crate::widgets::{Column, Text, below, dim, plain, table, to_u16, warning};
 use matrix::Matrix;
 
-/// The width that the panel needs beside the matrix.
+/// The minimum width of the side panel that shows the legend and the selected cell. With less space beside the matrix,
+/// the panel is left out.
 const MIN_PANEL_WIDTH: u16 = 44;
 /// The matrix gets five eighths of the screen's height, but at least this many lines.
 const MIN_MATRIX_HEIGHT: u16 = 5;
-/// The height that the tables below the tree need.
+/// The minimum height for the extra tables at the bottom of a large screen: the selected service's secrets, and the
+/// selected secret's history.
 const MIN_RELATED_HEIGHT: u16 = 8;
-/// From this height on, blank lines follow the titles.
+/// If the screen has at least this many lines, a blank line is added below each section title.
 const MIN_SPACIOUS_HEIGHT: u16 = 28;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -46,7 +48,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let is_spacious = area.height >= MIN_SPACIOUS_HEIGHT;
     let inner = below(inner, blank_line_if(is_spacious));
 
-    // The height does not depend on the tree, so that the matrix stays in place while the selection moves.
+    // The tree of readers below the matrix differs in size from secret to secret. The matrix's height must not depend
+    // on it, or the layout would jump whenever the selection moves.
     let matrix_area = first_lines(inner, (inner.height.saturating_mul(5) / 8).max(MIN_MATRIX_HEIGHT));
     let matrix = Matrix::new(canvas, matrix_area, model, services, secrets);
     matrix.draw(canvas);
@@ -68,7 +71,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     draw_selected_row(canvas, free_area, model, selected_key, is_spacious);
 }
 
-/// Lists the marked edits in at most half of the area, on a screen that has no panel. Returns the area below.
+/// Lists the grants that the user has marked to be added or removed, using at most half of the area. This is for
+/// screens that are too narrow for the side panel. Returns the area below.
 fn draw_edits_below_matrix(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     if model.staged.is_empty() {
         return area;
@@ -78,7 +82,8 @@ fn draw_edits_below_matrix(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -
     below(area, height)
 }
 
-/// Draws the details of the selected row, which is a secret, a group, or the fold of the secrets without a grant.
+/// Draws the details of the selected matrix row. That row is a secret, a group of secrets, or the summary row for the
+/// secrets that have no grant.
 fn draw_selected_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model, key: &str, is_spacious: bool) {
     if let Some(secret) = model.cluster.secrets.get(key) {
         tree::draw(canvas, area, model, secret, is_spacious);
@@ -121,7 +126,8 @@ fn draw_related(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model, secret: 
     list::draw_static(canvas, area, &title, Text::default(), &history_table(model, &[secret]));
 }
 
-/// The note in the title: the totals of the whole matrix, or how much of it is shown if it is filtered or sorted.
+/// Returns the note for the screen's heading. It gives the totals of the whole matrix, or says how much of the matrix
+/// is shown if it is filtered or sorted.
 fn summary(model: &Model, services: &List, secrets: &List) -> Text {
     if is_default_view(model, secrets) {
         return dim(grant_totals(model));

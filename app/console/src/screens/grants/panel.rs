@@ -1,4 +1,5 @@
-//! Draws the panel beside the matrix: the legend, and either the selected cell or the effects of the marked edits.
+//! Draws the panel beside the grant matrix. It shows the legend, and either the selected grant or the changes that the
+//! user has marked, with their effects.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Secret, Service, Task};
@@ -34,13 +35,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, legend: &[CellSt
     }
 }
 
-/// Explains one or two states side by side.
+/// Returns one line of the legend, which explains one or two cell states side by side.
 fn legend_line(states: &[CellState]) -> Text {
     let second = states.get(1).map(|state| state.legend()).unwrap_or_default();
     states[0].legend().padded(LEGEND_COLUMN_WIDTH) + second
 }
 
-/// The key of an action, followed by the description. Empty if the action is not available to the user.
+/// Returns a hint that consists of the key for `action`, followed by `description`. It is empty if the action is not
+/// available to the user.
 fn key_hint(model: &Model, action: Action, description: &str) -> Text {
     let offers = keymap::offers(model, keymap::Context::List(keymap::movement_list(model)));
     if let Some(offer) = offers.iter().find(|offer| offer.binding.action == action)
@@ -81,8 +83,10 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
     vec![delivery, reads, dim("on rotation: ") + plain(rotation)]
 }
 
-/// Lists the edits that the user has marked. The effect of each edit goes on a second line if all edits then still fit,
-/// and otherwise on the same line if that is wide enough.
+/// Lists the grants that the user has marked to be added or removed, each with its effect on running tasks.
+///
+/// The effect goes on a second line if there is room for two lines per change. Otherwise it goes on the same line, or
+/// is omitted if that line is too narrow.
 pub fn draw_marked_edits(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let view = &model.cluster;
     let edit_count = model.staged.len();
@@ -119,7 +123,8 @@ pub fn draw_marked_edits(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     canvas.lines(inner, lines);
 }
 
-/// Says what an edit means for the running tasks of its service. Warns before it removes a secret that they read.
+/// Says what adding or removing a grant would mean for the service's running tasks. It is a warning if the secret would
+/// be taken away although a task has read it.
 fn edit_effect(model: &Model, tasks: &[&Task], secret: &Secret, edit: &GrantEdit) -> Text {
     if tasks.is_empty() {
         return dim("no running task");

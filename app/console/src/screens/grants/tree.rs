@@ -1,7 +1,10 @@
 //! Draws the tree of everyone who can read a secret: services with their files and tasks, then people and runners.
 //!
-//! The secret is the root, on the left. A vertical trunk leads from it to one branch for each file and each person. In
-//! this module, a `file` is a slice of the readers that share one grant, with one reader for each task.
+//! The secret is the root, on the left. A vertical line, the trunk, leads from it to one branch for each grant and each
+//! person.
+//!
+//! In this module, a variable named `file` is a slice of readers: all tasks of one service that get the secret under
+//! the same file name.
 
 use std::collections::BTreeSet;
 
@@ -25,12 +28,12 @@ use crate::widgets::{Column, Text, bad, below, dim, line, names, plain, strong, 
 const MAX_NAME_WIDTH: usize = 28;
 /// The minimum width of the line that connects one name to the next, including the spaces around it.
 const CONNECTOR_WIDTH: usize = 4;
-/// The connector between a file and its tasks is longer by this much, because it contains the fork to the tasks.
+/// The extra width of the line between a file name and its tasks, which is needed for the junction at which it splits.
 const TASK_FORK_WIDTH: usize = 2;
 /// The width of the columns after the name of a task: its worker, its version and its last read.
 const TASK_DETAILS_WIDTH: usize = 28;
 
-/// A branch of the trunk: a service with one of its files, or some people.
+/// One branch of the tree of readers. It shows either a service with one of its secret files, or some people.
 struct Branch {
     /// The table cells of each line.
     rows: Vec<Vec<Text>>,
@@ -40,7 +43,8 @@ struct Branch {
     is_dashed: bool,
 }
 
-/// The widths of the names in a detailed branch. Lines connect these names, so they share the table's first column.
+/// The widths of the service, file and task names in the detailed form of the tree. Lines connect these names, so all
+/// three are drawn into the table's first column and have to be aligned by hand.
 #[derive(Clone, Copy)]
 struct Widths {
     service: usize,
@@ -48,13 +52,15 @@ struct Widths {
     task: usize,
 }
 
-/// Draws the tree with a row for each task if that fits, and otherwise with a row for each file.
+/// Draws the tree of everyone who can read the secret. It has a row for each task if that fits, and otherwise one
+/// summary row for each service and file name.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, is_spacious: bool) {
     let readers = readers::find_readers(model, &secret.id);
     let files: Vec<&[Reader<'_>]> = readers.chunk_by(Reader::has_same_file).collect();
     let people = people::with_access_to(model, secret);
 
-    // A narrow screen has no root, so the title line shows the version instead.
+    // A narrow screen has no room for the secret's name and version at the root of the tree, so the version goes into
+    // the heading instead.
     let has_root = area.width >= WIDE;
     let mut note = reader_counts(&readers, &people);
     if !has_root {
@@ -63,7 +69,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     let inner = canvas.section(area, format!("Who can read {}", secret.name), note, false);
 
     let people = people_branches(&people);
-    // A detailed branch has at least two lines, because the second one shows the file's permissions.
+    // In the detailed form, each file takes a line per task, but at least two, because its permissions are shown below
+    // its name.
     let detailed_height = files.iter().map(|file| file.len().max(2)).sum::<usize>() + people.len();
     let has_spare_line = detailed_height + usize::from(HEADINGS_HEIGHT) < usize::from(inner.height);
     let inner = below(inner, blank_line_if(is_spacious && has_spare_line));
@@ -136,7 +143,8 @@ impl Widths {
             widths.service = widths.service.max(plain(format::service_name(service)).width().min(max_name_width));
             widths.file = widths.file.max(plain(&grant.target).width().min(max_name_width));
         }
-        // Only the last task of each file is measured. It has the highest slot, and thus usually the longest name.
+        // Measure only the last task of each file. It has the highest replica number, as in `api.10`, and so usually
+        // the longest name.
         for task in files.iter().filter_map(|file| file.last()?.task) {
             let name_width = format::with_hostnames(&model.cluster, &task.name).len() + 1;
             widths.task = widths.task.max(name_width).min(max_task_width);
@@ -189,7 +197,8 @@ fn line_tone(is_highlighted: bool) -> Tone {
     if is_highlighted { Tone::Accent } else { Tone::Line }
 }
 
-/// A branch for each file, with a row for each task. If `has_gaps` is true, a blank line follows each branch.
+/// Builds the branches of the detailed tree: one for each service and file name, with a row for each task. If
+/// `has_gaps` is true, a blank line follows each branch.
 fn detailed_branches(model: &Model, files: &[&[Reader<'_>]], widths: Widths, has_gaps: bool) -> Vec<Branch> {
     let mut branches = Vec::new();
     for file in files {
@@ -203,8 +212,8 @@ fn detailed_branches(model: &Model, files: &[&[Reader<'_>]], widths: Widths, has
     branches
 }
 
-/// A branch with a single row for each file, followed by the people. If they need more than `height` lines, some are
-/// left out, and the last line counts them.
+/// Builds the branches of the compact tree: a single row for each service and file name, followed by the people. If
+/// they need more than `height` lines, some are left out, and the last line says how many.
 fn compact_branches(
     model: &Model,
     secret: &Secret,
@@ -236,7 +245,8 @@ fn compact_branches(
 
 /// The branches for people. People who have access for the same reason share a branch, as long as their names fit.
 fn people_branches(people: &[Person]) -> Vec<Branch> {
-    // Each group has the joined names, and the first of its people.
+    // Each group is a comma-separated list of names, together with its first person, whose reason for access applies to
+    // all.
     let mut groups: Vec<(String, &Person)> = Vec::new();
     for person in people {
         let group = groups.iter_mut().find(|(names, first)| {
@@ -259,7 +269,8 @@ fn people_branches(people: &[Person]) -> Vec<Branch> {
     branches
 }
 
-/// The start of a detailed branch, up to the fork to its tasks: `web ──── db_password ───`.
+/// Returns the start of a service's branch, up to where it splits into its tasks. For example,
+/// `web ──── db_password ───`.
 fn service_and_file(reader: &Reader<'_>, widths: Widths, is_selected: bool) -> Text {
     let service_tone = if is_selected { Tone::Strong } else { Tone::Plain };
     let rule_tone = line_tone(is_selected);
@@ -268,7 +279,8 @@ fn service_and_file(reader: &Reader<'_>, widths: Widths, is_selected: bool) -> T
     service + " ".into() + file
 }
 
-/// A name of at most `name_width` cells, followed by a rule that ends in the same column for every name.
+/// Shortens a name to `name_width` cells and appends a horizontal line. The line is longer after a shorter name, so
+/// that all such lines end in the same column.
 fn name_with_rule(name: &str, name_width: usize, name_tone: Tone, rule_tone: Tone) -> Text {
     const MIN_RULE_WIDTH: usize = 2;
 
@@ -277,8 +289,8 @@ fn name_with_rule(name: &str, name_width: usize, name_tone: Tone, rule_tone: Ton
     styled(name, name_tone) + " ".into() + rule
 }
 
-/// The rows of a detailed branch, one for each task. The first row names the service and the file, and the second row
-/// has the file's permissions below its name.
+/// Builds the rows of one service's branch, one for each task. The first row also names the service and the file, and
+/// the second shows the file's permissions below the file name.
 fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, is_selected: bool) -> Vec<Vec<Text>> {
     let permissions = dim(readers::permissions(file[0].grant));
     let mut rows = Vec::new();
@@ -303,16 +315,17 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, is_selected: bo
     rows
 }
 
-/// Indents a text to the column of the file's name, and pads it up to the fork to the tasks.
+/// Indents a text so that it starts below the file name, and pads it up to the tree line that leads to the tasks.
 fn align_with_file_name(text: Text, widths: Widths) -> Text {
-    /// The fork, a short rule and a space come between the padding and the task's name.
+    /// The width of the tree line and the space in front of a task's name, as in `├─ `.
     const TASK_PREFIX_WIDTH: usize = 3;
 
     let fork_x = widths.service_column() + widths.file_column() - TASK_PREFIX_WIDTH;
     (Text::default().padded(widths.service_column()) + text).padded(fork_x)
 }
 
-/// The name of a reader's task, its worker, the version that it has, and its last read.
+/// Builds the cells for one task that reads the secret: its name, its worker, the version that it has, and when it last
+/// read the file.
 fn task_cells(model: &Model, reader: &Reader<'_>, name_width: usize) -> Vec<Text> {
     if let Some(user) = &reader.in_swarm {
         return readers::swarm_cells(model, user).into();
@@ -326,7 +339,7 @@ fn task_cells(model: &Model, reader: &Reader<'_>, name_width: usize) -> Vec<Text
     ]
 }
 
-/// A single row that sums up all tasks of a file.
+/// Builds one row that summarizes all tasks of a service that get the secret under the same file name.
 fn compact_row(model: &Model, secret: &Secret, file: &[Reader<'_>], is_selected: bool) -> Vec<Text> {
     let name = names::shortened(format::service_name(file[0].service), usize::from(model.size.width) / 3);
     let mut row = vec![if is_selected { strong(name) } else { plain(name) }];
@@ -334,15 +347,16 @@ fn compact_row(model: &Model, secret: &Secret, file: &[Reader<'_>], is_selected:
     row
 }
 
-/// The offset of the trunk from the left edge. A short rule connects the root to the trunk.
+/// Returns how far from the left edge the tree's vertical line is drawn. It follows the `root` label and a short
+/// horizontal line, or is at the edge if there is no label.
 fn trunk_x(root: &Text) -> usize {
     const ROOT_RULE_WIDTH: usize = 2;
 
     if root.width() == 0 { 0 } else { root.width() + ROOT_RULE_WIDTH }
 }
 
-/// Turns the branches into table rows, with the root and the trunk in front of each row's first cell. The path from
-/// the root to the selected service is highlighted.
+/// Turns the branches into table rows, by putting the root label and the tree's vertical line in front of each row's
+/// first cell. The lines that lead from the root to the selected service are highlighted.
 fn attach_to_trunk(root: &Text, branches: Vec<Branch>) -> Vec<Vec<Text>> {
     let x = trunk_x(root);
     let branch_count = branches.len();
@@ -357,7 +371,8 @@ fn attach_to_trunk(root: &Text, branches: Vec<Branch>) -> Vec<Vec<Text>> {
 
         let start =
             if is_first { root.clone() + horizontal_rule(x - root.width(), joint_tone) } else { Text::default() };
-        // Without a root, the first of several branches starts with a corner.
+        // The first junction normally connects left, to the root label. If there is no such label, it is a corner
+        // instead, or a plain line if this is the only branch.
         let connects_left = is_first && (x > 0 || is_last);
         let joint = symbol::joint(!is_first, !is_last, connects_left, true);
         let dash = if branch.is_dashed { symbol::BROKEN_RULE } else { symbol::RULE };

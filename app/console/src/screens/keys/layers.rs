@@ -20,7 +20,7 @@ use crate::screens::parts::{details, list};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Border, Text, bad, bar, below, dim, key, line, plain, strong, styled, to_u16, warning};
 
-/// The maximum number of lines for each nested box. Higher boxes would only contain more blank lines.
+/// The height of the picture is limited to this many lines for each nested box. More would only add blank lines.
 const MAX_HEIGHT_PER_BOX: u16 = 6;
 /// The lines that are needed besides the boxes: one for the value, and one for the keys of the other versions.
 const CONTENT_HEIGHT: u16 = 2;
@@ -28,40 +28,47 @@ const CONTENT_HEIGHT: u16 = 2;
 const MIN_DETAILS_HEIGHT: u16 = 6;
 /// From this width on, the boxes have wider margins, and the other managers can have boxes of their own.
 const MIN_WIDTH_FOR_SIDE_BOXES: u16 = 70;
-/// The lines that the picture needs in addition to the borders of the other managers' boxes.
+/// The other managers' disk keys get boxes of their own only if the picture has this many lines to spare, after the
+/// borders of those boxes.
 const SIDE_BOXES_EXTRA_HEIGHT: u16 = 5;
 const MIN_SIDE_BOX_WIDTH: u16 = 20;
 const MAX_SIDE_BOX_HEIGHT: u16 = 11;
-/// The columns of the section's title line that hold neither the title nor the note.
+/// The width in the section's heading that is taken by margins, spaces and the horizontal line, and so is not available
+/// for the title and the note.
 const SECTION_TITLE_SPACING: usize = 6;
-/// The columns of a box's top border that hold neither its title nor its note.
+/// The width in a box's top border that is taken by corners, spaces and the line itself, and so is not available for
+/// the title and the note.
 const BOX_TITLE_SPACING: usize = 10;
 /// The maximum number of dots that stand for the hidden value.
 const MAX_VALUE_DOTS: usize = 8;
 
-/// The layers of keys, arranged for drawing.
+/// The picture of nested boxes on the Keys screen. Each box is one layer of encryption, that is, one key.
 struct Picture<'a> {
     model: &'a Model,
     /// The nested layers, from the outside in.
     nested: Vec<Layer>,
-    /// The disk keys of the managers that are not among the nested layers.
+    /// The disk keys of the other managers. Only one manager's disk key is among the nested boxes, and these are drawn
+    /// beside or below it.
     other_disks: Vec<Layer>,
-    /// The key of the selected layer's row, while the list of layers has the focus.
+    /// The row key of the selected box. `None` unless the picture has the focus.
     selected_key: Option<&'a str>,
-    /// The selected theft, while the list of thefts has the focus. The layers that it opens are drawn in red.
+    /// The item that is selected in the list "If this is stolen", while that list has the focus. The layers that a
+    /// thief could decrypt with it are drawn in red.
     theft: Option<&'a Theft>,
 }
 
-/// How the boxes use the available space.
+/// How the nested boxes of keys are laid out in the available space.
 #[derive(Clone, Copy)]
 struct Spacing {
     /// The columns between a border and the content of its box.
     margin: u16,
-    /// Whether the other managers have boxes of their own. Otherwise they share one line.
+    /// Whether the disk keys of the other managers have boxes of their own. Otherwise they are listed together on one
+    /// line.
     has_side_boxes: bool,
-    /// Whether the captions have lines of their own. Otherwise they are written on the bottom borders.
+    /// Whether each box's caption, which says what its key encrypts, is written inside the box. Otherwise it is written
+    /// on the bottom border to save a line.
     are_captions_inside: bool,
-    /// The number of lines that are left over for blank lines.
+    /// The number of lines beyond what the picture needs. They are used as padding.
     spare_lines: u16,
 }
 
@@ -85,8 +92,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// The name and the position of the chosen secret, between the arrows that choose another one. The name is left out if
-/// it does not fit into `width`.
+/// Returns the control with which the user steps through the secrets, such as `◀ db_password  1 of 6 ▶`. The name is
+/// left out if it does not fit into `width`.
 fn secret_selector(model: &Model, width: usize) -> Text {
     let Some(list) = model.list(ListId::KeyValues) else { return Text::default() };
     let (Some(secret), Some(index)) = (values::selected_secret(model), list.position()) else { return Text::default() };
@@ -106,7 +113,8 @@ fn secret_selector(model: &Model, width: usize) -> Text {
 }
 
 impl<'a> Picture<'a> {
-    /// Nests the selected disk key, or the first one if no disk key is selected.
+    /// Arranges the keys for drawing. The disk key that goes among the nested boxes is the selected one, or the first
+    /// manager's if no disk key is selected.
     fn new(model: &'a Model) -> Self {
         let selected_key = if list::is_focused(model, ListId::Keys) { model.selected(ListId::Keys) } else { None };
         let theft = if list::is_focused(model, ListId::Stolen) { stolen::selected(model) } else { None };
@@ -121,6 +129,7 @@ impl<'a> Picture<'a> {
         Self { model, nested, other_disks, selected_key, theft }
     }
 
+    /// Decides which optional parts of the picture fit into `area`, and how many lines are left over.
     fn spacing(&self, area: Rect) -> Spacing {
         let is_wide = area.width >= MIN_WIDTH_FOR_SIDE_BOXES;
         let margin = if is_wide { 2 } else { 1 };
@@ -154,7 +163,8 @@ impl<'a> Picture<'a> {
         let mut row_of_line = vec![NO_ROW; whole_area.height.into()];
         let mut area = whole_area;
         for (depth, layer) in self.nested.iter().enumerate() {
-            // A click selects the innermost box on its line, so inner boxes overwrite the rows of outer ones.
+            // Record which box a mouse click on each screen line selects. That is the innermost box on the line, so
+            // inner boxes overwrite what outer ones have recorded.
             let row = list.and_then(|list| list.keys.iter().position(|key| *key == layer.key));
             for line in row_of_line.iter_mut().skip((area.y - whole_area.y).into()).take(area.height.into()) {
                 *line = row.unwrap_or(NO_ROW);
@@ -187,7 +197,7 @@ impl<'a> Picture<'a> {
         spacing: Spacing,
         inner_box_count: usize,
     ) -> Rect {
-        /// The first spare lines are left to the value.
+        /// This many spare lines are used as padding around the value, before any are used between the boxes.
         const SPARE_LINES_FOR_VALUE: u16 = 2;
 
         let inside_border = self.draw_border(canvas, area, layer, &layer.name, &layer.note);
@@ -204,7 +214,8 @@ impl<'a> Picture<'a> {
             return inner;
         }
 
-        // Further spare lines go above each inner box, from the inside out, and after that also below them.
+        // Use any further spare lines as padding above the inner boxes, starting with the innermost. If there are still
+        // more, pad below the boxes too.
         let min_spare_for_gap_above = SPARE_LINES_FOR_VALUE + to_u16(inner_box_count);
         let min_spare_for_gap_below = min_spare_for_gap_above + 2;
         inner = below(inner, blank_line_if(spacing.spare_lines >= min_spare_for_gap_above));
@@ -221,10 +232,11 @@ impl<'a> Picture<'a> {
         inner
     }
 
-    /// Whether the selected theft gives the thief the key of this layer.
+    /// Whether stealing the item that is selected in the list "If this is stolen" would reveal the key of this layer.
     fn is_opened_by_theft(&self, layer: &Layer) -> bool {
         let Some(theft) = self.theft else { return false };
-        // A thief has only one disk, which is the one among the nested layers.
+        // A theft concerns only one manager's disk. It is shown as the disk in the nested boxes, so the other managers'
+        // disks stay protected.
         let is_nested = self.nested.iter().any(|nested| nested.key == layer.key);
         if !is_nested || !layer.is_exposed_by(theft) {
             return false;
@@ -243,7 +255,7 @@ impl<'a> Picture<'a> {
             let tone = if is_selected { Tone::Accent } else { layer.tone };
             let border = if layer.is_broken { Border::Broken(tone) } else { Border::Solid(tone) };
             let title = layer_symbol(layer) + strong(format!(" {name}"));
-            // A note that does not fit is cut at its semicolon.
+            // If the note does not fit, keep only the part before its semicolon, such as `not on disk`.
             let note_fits = title.width() + note.len() + BOX_TITLE_SPACING <= usize::from(area.width);
             let note = if note_fits { note } else { note.split(';').next().unwrap_or_default() };
             canvas.draw_box(area, border, title, dim(note))
@@ -257,7 +269,8 @@ impl<'a> Picture<'a> {
         inner
     }
 
-    /// Draws the disk keys of the other managers. Returns the area that is left for the nested disk key.
+    /// Draws the disk keys of the managers that are not part of the nested boxes. Returns the area that is left for
+    /// those boxes.
     fn draw_other_disks(&self, canvas: &mut Canvas<'_>, area: Rect, spacing: Spacing) -> Rect {
         if self.other_disks.is_empty() {
             return area;
@@ -284,7 +297,8 @@ impl<'a> Picture<'a> {
         Rect { width: area.width.saturating_sub(width + spacing.margin), ..area }
     }
 
-    /// Draws the value and the caption of the innermost box below it, centred vertically in that box.
+    /// Draws the contents of the innermost box, centred vertically: the secret's masked value, and below it the box's
+    /// caption.
     fn draw_value(&self, canvas: &mut Canvas<'_>, area: Rect, spacing: Spacing) {
         const VALUE_HEIGHT: u16 = 1;
         const MIN_SPARE_LINES_FOR_GAP: u16 = 3;
@@ -319,7 +333,8 @@ fn is_disk_key(layer: &Layer) -> bool {
     layer.hostname.is_some()
 }
 
-/// The width of the other managers' boxes: a quarter of the box around them, within limits.
+/// Returns the width of the boxes for the other managers' disk keys: a quarter of the available width, but at least
+/// `MIN_SIDE_BOX_WIDTH` if there is room.
 fn side_box_width(available_width: u16) -> u16 {
     MIN_SIDE_BOX_WIDTH.max(available_width / 4).min(available_width)
 }
@@ -342,7 +357,8 @@ fn caption(layer: &Layer, width: u16) -> Vec<Text> {
     lines
 }
 
-/// A caption for a single line: the layer's alert if it has one, and otherwise its purpose.
+/// Returns a one-line caption for a key's box: the warning or progress message if the key has one, and otherwise what
+/// the key encrypts.
 fn short_caption(layer: &Layer) -> Text {
     match &layer.alert {
         Some(alert) => styled(alert.text(), alert.tone()),
@@ -378,8 +394,8 @@ fn disks_in_one_line(disks: &[Layer], width: u16) -> Text {
     first_that_fits([with_names.clone() + dim("own disk keys"), with_names], width.into()).unwrap_or(with_count)
 }
 
-/// Lists the keys of the secret's other versions, newest first, as far as they fit. `are_stolen` says that the selected
-/// theft gives the thief all keys that still exist.
+/// Lists the encryption keys of the secret's versions other than the current one, newest first, as far as they fit. If
+/// `are_stolen` is true, the keys that still exist are shown as known to a thief.
 fn other_version_keys(secret: &Secret, are_stolen: bool, width: u16) -> Text {
     let mut text = Text::default();
     let mut has_explained_symbol = false;
@@ -406,8 +422,8 @@ fn other_version_keys(secret: &Secret, are_stolen: bool, width: u16) -> Text {
     if text.width() == 0 { dim("no other version") } else { text }
 }
 
-/// The name and version of the value, for a chip of at most `width` columns. If there is space, they are followed by
-/// dots that stand for the value, or by a warning that a thief can read it.
+/// Returns the label for the value in the innermost box, such as `db_password v4`. If `width` allows, it is followed by
+/// dots that stand for the hidden value, or by a warning that a thief can read it.
 fn value_label(secret: &Secret, is_exposed: bool, width: u16) -> Text {
     let text_width = usize::from(width.saturating_sub(2 * MARGIN));
     let name = strong(display_name(&secret.name)) + plain(format!(" v{}", secret.current));

@@ -13,17 +13,18 @@ use super::parts::list;
 use crate::model::{ListId, Model, ScreenId};
 use crate::widgets::{Text, below};
 
-/// The minimum width for drawing the layers and the thefts side by side.
+/// The minimum width for drawing the nested keys and the list "If this is stolen" side by side.
 const MIN_SIDE_BY_SIDE_WIDTH: u16 = 72;
-/// The height of the upper part if its boxes have no blank lines.
+/// The height of the screen's upper part, the picture of nested keys, when it is drawn without padding.
 const MIN_UPPER_HEIGHT: u16 = 12;
-/// The upper part has no use for more lines than this.
+/// The maximum height of the screen's upper part, the picture of nested keys. More lines would stay empty.
 const MAX_UPPER_HEIGHT: u16 = 35;
 const MIN_TRUSTED_HEIGHT: u16 = 4;
 const MIN_CHANGES_HEIGHT: u16 = TABLE_HEADER_HEIGHT + 1;
-/// On a lower screen, the upper part stays small, and the spare lines go to the certificates.
+/// With fewer lines than this, the picture of nested keys keeps its minimum height, and spare lines go to the list of
+/// certificates.
 const MIN_SPACIOUS_HEIGHT: u16 = 24;
-/// From this height on, key changes are also shown after they have finished.
+/// If the screen has at least this many lines, it also lists the key rotations that have already finished.
 const MIN_HEIGHT_FOR_PAST_CHANGES: u16 = 30;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -46,7 +47,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         stolen::draw(canvas, thefts_area, model);
     } else {
         stolen::draw_list(canvas, thefts_area, model);
-        // While the thefts have the focus, their explanation replaces the lower parts.
+        // There is no room to explain the selected theft below its list. So while that list has the focus, the
+        // explanation takes the place of the certificates and the key changes.
         if model.focused_list() == ListId::Stolen {
             stolen::draw_explanation(canvas, below(area, trusted_area.y - area.y), model);
             return;
@@ -56,12 +58,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     draw_changes(canvas, changes_area, model);
 }
 
-/// Returns the areas of the upper part, of the certificates and tokens, and of the key changes.
+/// Splits the Keys screen into three areas, from top to bottom: the nested keys with the list of thefts, the
+/// certificates and tokens, and the key changes.
 fn split_vertically(area: Rect, model: &Model) -> [Rect; 3] {
     let changes_height = changes_height(model, area);
     let is_spacious = area.height >= MIN_SPACIOUS_HEIGHT;
     if !is_spacious && changes_height == 0 {
-        // Add a blank line below the upper titles and one below the upper part, even if that hides two certificates.
+        // Give the upper part a blank line below its titles and another below itself, even if two fewer certificates
+        // fit.
         let upper_area = Rect { height: MIN_UPPER_HEIGHT + BLANK_LINE, ..area };
         return [upper_area, below(area, upper_area.height + BLANK_LINE), Rect::default()];
     }
@@ -75,7 +79,8 @@ fn split_vertically(area: Rect, model: &Model) -> [Rect; 3] {
     )
 }
 
-/// The number of blank lines below a title of the upper part.
+/// Returns the number of blank lines below the section titles in the upper part of the Keys screen. There is one if
+/// `area` has a line to spare.
 fn gap_below_title(area: Rect) -> u16 {
     blank_line_if(area.height > MIN_UPPER_HEIGHT)
 }
@@ -95,7 +100,8 @@ fn draw_focused_part(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// Returns the areas of the layers and of the thefts. The thefts get a little more than a third of the width.
+/// Splits the upper part of the Keys screen into the picture of nested keys, on the left, and the list "If this is
+/// stolen", which gets a little more than a third of the width.
 fn split_upper_part(area: Rect) -> [Rect; 2] {
     const EXTRA_THEFTS_WIDTH: u16 = 4;
 
@@ -103,8 +109,8 @@ fn split_upper_part(area: Rect) -> [Rect; 2] {
     split_columns(area, area.width.saturating_sub(thefts_width))
 }
 
-/// The height for the key changes. They are listed in full while one is running or the list has the focus. Otherwise
-/// they get a tenth of a high screen, and no lines on a lower one.
+/// Returns the height of the list of key changes. It is shown in full while a change is running or the list has the
+/// focus. Otherwise it gets at most a tenth of a tall screen, and is hidden on a short one.
 fn changes_height(model: &Model, area: Rect) -> u16 {
     let changes = &model.screen_cache.keys.changes;
     let has_running_change = changes.iter().any(|change| !change.is_done());

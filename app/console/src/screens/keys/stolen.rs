@@ -14,10 +14,10 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, below, dim, key, plain, to_u16};
 
 const TITLE: &str = "If this is stolen";
-/// The width that the list needs without its optional bars and nouns.
+/// The width that the list of thefts needs in its narrow form, which has no bars and omits the word "secrets".
 pub const MIN_WIDTH: u16 = 35;
-/// Most explanations fit into this height. It is reserved if the area is high enough, so that the list rarely changes
-/// its height while the selection moves.
+/// The height that is reserved for the explanation of the selected theft, if there is room. Most explanations fit into
+/// it, so the list above rarely changes its height while the selection moves.
 const EXPLANATION_HEIGHT: u16 = 7;
 /// The height for the list's title, its headings and a few rows.
 const MIN_LIST_HEIGHT: u16 = 9;
@@ -56,9 +56,9 @@ pub fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     canvas.lines(inner, explanation.into_lines(inner.height.into()));
 }
 
-/// The wrapped text about one theft.
+/// The explanation of one theft that is shown below the list, already wrapped into lines.
 struct Explanation {
-    /// Why the theft exposes what it does.
+    /// Why a thief could, or could not, read secrets with the stolen item.
     reason: Vec<Text>,
     /// What to do about the theft, starting with a heading.
     advice: Vec<Text>,
@@ -80,8 +80,9 @@ impl Explanation {
         self.reason.len() + usize::from(BLANK_LINE) + self.advice.len()
     }
 
-    /// Joins the reason and the advice. If they exceed `max_height`, the blank line is dropped and the reason is cut,
-    /// down to one line, because the advice matters more.
+    /// Joins the reason and the advice into one text. If that would exceed `max_height` lines, the blank line between
+    /// them is dropped and the reason is shortened, because the advice matters more. At least one line of the reason is
+    /// kept.
     fn into_lines(self, max_height: usize) -> Vec<Text> {
         let fits = self.height() <= max_height;
         let reason_height = max_height.saturating_sub(self.advice.len()).max(1);

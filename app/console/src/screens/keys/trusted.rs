@@ -16,7 +16,7 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, below, dim, line, plain, strong, styled, to_u16};
 
 const HOUR_MS: i64 = time::DAY_MS / 24;
-/// The time at the end of the scale, which is the lifetime of a root certificate.
+/// The longest remaining time that the bars can show. It is the lifetime of a root certificate.
 const LONGEST_MS: i64 = 20 * 365 * time::DAY_MS;
 /// The labels of the axis, with the times that they stand for.
 const TICKS: &[(&str, i64)] = &[
@@ -32,21 +32,22 @@ const MIN_NAME_WIDTH: u16 = 18;
 const REMARK_WIDTH: u16 = 20;
 /// The width of the remaining time, which is written after the bar.
 const TIME_WIDTH: u16 = 9;
-/// If the scale would be narrower than this, there are no bars, and only the remaining time is written.
+/// If less width than this is left for the bars, they are omitted, and only the remaining time is written.
 const MIN_SCALE_WIDTH: u16 = 22;
-/// From this height on, the axis always has a line of its own. Otherwise it may be drawn on the title line.
+/// If the section has at least this many lines, the time axis always gets a line of its own. Otherwise it may have to
+/// share the line of the title.
 const MIN_HEIGHT_FOR_AXIS_LINE: u16 = 8;
 
-/// A row of the tree.
+/// One certificate or join token, as a row in the tree "Who is trusted".
 struct Branch {
     name: Text,
     remark: Text,
-    /// 0 if the certificate or token never expires.
+    /// When the certificate or token expires, or 0 if it never does.
     expires_ms: i64,
     needs_attention: bool,
 }
 
-/// The logarithmic scale of the bars.
+/// The logarithmic scale of the bars that show how long each certificate or token remains valid.
 #[derive(Clone, Copy)]
 struct Scale {
     /// The column at which the bars begin.
@@ -56,7 +57,8 @@ struct Scale {
 }
 
 impl Scale {
-    /// Fits a scale after the names and the remarks. `None` if it is too narrow, or if no expiry dates are known.
+    /// Places the scale in the space to the right of the names and remarks. Returns `None` if that space is too narrow,
+    /// or if the cluster does not report expiry dates.
     fn fit(area: Rect, model: &Model) -> Option<Self> {
         let x = area.x + MARGIN + name_column_width(area) + REMARK_WIDTH + 1;
         let width = width_from(area, x).saturating_sub(TIME_WIDTH);
@@ -77,7 +79,7 @@ impl Scale {
         filled_cells.last().unwrap_or(1)
     }
 
-    /// Each label of the axis, with the column in which a bar for that time ends.
+    /// Returns each label of the axis, such as `1 month`, with the x coordinate at which a bar for that duration ends.
     fn ticks(self) -> impl Iterator<Item = (&'static str, u16)> {
         let ticks = if self.width < MIN_WIDTH_FOR_ALL_TICKS { FEW_TICKS } else { TICKS };
         ticks.iter().map(move |(label, duration_ms)| (*label, self.x + self.bar_width(*duration_ms) - 1))
@@ -148,8 +150,8 @@ fn draw_axis(canvas: &mut Canvas<'_>, y: u16, scale: Scale) {
     }
 }
 
-/// Draws the certificates, followed by the tokens. The two lists scroll as one, and the viewport of the certificates
-/// stores their common offset.
+/// Draws the certificates, followed by the join tokens. They are two lists, but scroll as one. The shared scroll
+/// position is kept in the viewport of the certificates.
 fn draw_tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<Scale>) {
     let (Some(certificates), Some(tokens)) = (model.list(ListId::Certificates), model.list(ListId::Tokens)) else {
         return;
@@ -238,7 +240,7 @@ fn draw_branch(canvas: &mut Canvas<'_>, area: Rect, model: &Model, branch: Branc
         width => styled(symbol::FULL.to_string().repeat(width.into()), bar_tone) + " ".into() + remaining_time,
     };
     let text_end = canvas.text((scale.x, area.y), scale.width + 1 + TIME_WIDTH, text);
-    // Dots continue the ticks of the axis through the empty part of the row.
+    // In the empty part of the row, draw a grid dot below each label of the axis.
     for (_, tick_x) in scale.ticks() {
         if tick_x > text_end {
             canvas.text((tick_x, area.y), 1, line(symbol::NOTHING));

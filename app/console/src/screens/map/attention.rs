@@ -1,4 +1,5 @@
-//! Draws what needs attention, and below it the most important checks that have passed.
+//! Draws the "Needs attention" section below the cluster map: the problems that the health checks have found, and below
+//! them the most important checks that have passed.
 
 use ratatui::layout::Rect;
 use wardroom_view::attention::{Check, ClusterFinding, Severity};
@@ -15,11 +16,13 @@ use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, bad, below, dim, good, key, plain, styled, to_u16, warning, wrap};
 
-/// The offset from the left edge at which the figures of the passed checks are aligned.
+/// How far from the left edge the figure after a passed check, such as `14 of 14`, is drawn, so that the figures line
+/// up.
 const FIGURES_X: u16 = 42;
-/// The columns of a line that are not available for the text of a finding: the margins, its marker, and a spare one.
+/// The part of a line's width that is not available for the text of a finding: both margins, the severity symbol, and
+/// one spare column.
 const FINDING_PADDING: u16 = 2 * MARGIN + MARKER_WIDTH + 1;
-/// The columns that the section's title needs, so that the note does not cover it.
+/// The width that is reserved for the title "Needs attention" when deciding whether a long note fits beside it.
 const TITLE_WIDTH: u16 = 20;
 
 /// A finding that is visible, with its text broken into lines.
@@ -67,7 +70,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         let finding = findings[row];
         let finding_area = below(inner, to_u16(row_of_line.len()));
         row_of_line.extend(std::iter::repeat_n(row, lines.len()));
-        // Without a quorum, the screen is faded because its data is stale. The finding that explains this is current.
+        // Without a quorum, the whole screen is dimmed because its data may be stale. The finding that reports the lost
+        // quorum is up to date, though, so it is drawn in full colour.
         if model.link == Link::Live && finding.check == Check::Quorum {
             canvas.unfaded(|canvas| draw_finding(canvas, finding_area, finding, lines, Tone::Bad));
         } else {
@@ -81,8 +85,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     draw_checks(canvas, checks_area, model);
 }
 
-/// Fits the findings from `first_row` on into `height` lines. The finding in `expanded_row` is wrapped in full. Each
-/// other finding gets one line, and any spare lines are used to wrap them too, starting at the top.
+/// Decides which findings, starting at `first_row`, fit into `height` lines, and wraps their texts.
+///
+/// The finding in `expanded_row` is shown in full, and each other finding gets one line. If lines are left over, the
+/// other findings are shown in full too, starting at the top.
 fn lay_out(
     findings: &[&ClusterFinding],
     first_row: usize,
@@ -128,7 +134,8 @@ fn draw_finding(canvas: &mut Canvas<'_>, area: Rect, finding: &ClusterFinding, l
     }
 }
 
-/// The number of findings that do not fit, and the keys that lead to the findings.
+/// Returns the note for the section's heading: how many findings do not fit, and which keys the user can press to act
+/// on the findings.
 fn title_note(model: &Model, hidden_count: usize, width: u16) -> Text {
     if model.problems.is_empty() {
         return Text::default();
@@ -145,7 +152,8 @@ fn title_note(model: &Model, hidden_count: usize, width: u16) -> Text {
     if can_fix && TITLE_WIDTH + to_u16(long_note.width()) <= width { long_note } else { more + select_hint }
 }
 
-/// The result of a check, and the number or time that it is based on.
+/// A line that reports a passed or failed check, such as `certificates are valid`, with a supporting figure such as
+/// `61 days`.
 struct CheckLine {
     text: Text,
     figure: String,
@@ -161,7 +169,8 @@ fn draw_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// The state of the files, the certificates and the audit log. A broken audit log is listed first.
+/// Returns the lines that sum up the state of the secret files, the certificates and the audit log. If the audit log's
+/// hash chain is broken, that line comes first.
 fn check_lines(model: &Model) -> Vec<CheckLine> {
     let mut lines = Vec::new();
     if let Some(files_line) = files_check(model) {
@@ -223,6 +232,7 @@ fn verified_record_count(model: &Model) -> Option<u64> {
     }
     let newest_sequence = *model.cluster.audit.keys().next_back()?;
     Some(match model.cluster.cluster.as_ref()?.audit_kept {
+        // 0 means that the retention limit is unknown, so count every record ever written.
         0 => newest_sequence,
         retention_limit => newest_sequence.min(retention_limit.into()),
     })

@@ -20,21 +20,25 @@ use crate::screens::parts::text::first_that_fits;
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Border, Text, accent, bad, dim, good, names, plain, strong, styled, to_u16, warning};
 
-/// From this width on, files can have lines of their own.
+/// A card must be at least this wide to list each file on a line of its own.
 const MIN_WIDTH_FOR_FILE_LINES: u16 = 24;
-/// From this width on, a task that does not have the selected secret lists its own secrets.
+/// If a card is at least this wide, a task that does not have the selected secret shows the names of the secrets that
+/// it does have.
 const MIN_WIDTH_FOR_OTHER_SECRETS: u16 = 30;
-/// From this width on, the line of a file also shows its target, if that differs from the name of the secret.
+/// If a card is at least this wide, a secret's line also shows the file name under which the task sees it, if that
+/// differs from the secret's name.
 const MIN_WIDTH_FOR_TARGETS: u16 = 46;
-/// The height of the summary on the last line inside the box.
+/// The height of the summary, such as `5 files in memory`, on the last line inside a worker's card.
 const SUMMARY_HEIGHT: u16 = 1;
 /// The lines of a card that are not available for tasks.
 const FRAME_HEIGHT: u16 = 2 * BORDER + SUMMARY_HEIGHT;
 const MIN_HEIGHT: u16 = 7;
-/// The columns of a task's line that stay free: both margins, and the gap between its left and right text.
+/// The part of a task's line that stays empty: both margins, and the gap between the name on the left and the status on
+/// the right.
 const LINE_SPACING: usize = 4;
 
-/// Which files get a line of their own, from the least to the most detail.
+/// The level of detail of a worker's card, from least to most. It decides which secret files are listed on lines of
+/// their own below their tasks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileLines {
     None,
@@ -45,7 +49,7 @@ pub enum FileLines {
     All,
 }
 
-/// One line inside the box, with a left-aligned and a right-aligned text.
+/// One line inside a worker's card, with a left-aligned and a right-aligned text.
 struct Line {
     left: Text,
     right: Text,
@@ -104,8 +108,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node
     let mut last_line = summary(context, node, width);
     let mut empty_message = dim("no tasks");
 
-    // A small card lists only the tasks that have the selected secret or an unusual state. But once the user has
-    // entered the worker, the selection must be able to reach all of its tasks.
+    // A small card lists only the tasks that have the selected secret or are in an unusual state. But if the focus is
+    // on this worker, all tasks are listed, so that the user can select any of them.
     let is_small = !context.is_spacious || tasks.len() > usize::from(tasks_area.height);
     let needs_all_tasks = context.is_entered(node) || context.is_unreachable(node);
     if let Some(distribution) = &context.distribution
@@ -145,7 +149,7 @@ fn draw_frame(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, no
     inner
 }
 
-/// Counts the worker's files that belong to other secrets than the selected one.
+/// Returns a note such as `4 other files`, which counts the worker's files of secrets other than the selected one.
 pub fn other_files_note(context: &DrawContext<'_>, distribution: &Distribution<'_>, node: &Node) -> Text {
     let states = &context.model.states;
     match states.files_of_node(&node.id).total()
@@ -156,6 +160,8 @@ pub fn other_files_note(context: &DrawContext<'_>, distribution: &Distribution<'
     }
 }
 
+/// Draws the tasks inside a worker's card. If the focus is on this worker, it also records which task is on which line,
+/// so that the mouse can select them.
 fn draw_tasks(
     canvas: &mut Canvas<'_>,
     area: Rect,
@@ -186,7 +192,8 @@ fn draw_tasks(
         let left = if line.task_index.is_some() { shorten_task_name(line.left, left_width) } else { line.left };
         canvas.text((x, y), left_width, left);
 
-        // The states of an unreachable worker's files may be out of date, so only problems are tinted.
+        // An unreachable worker's files may be in a different state by now, so give a background colour only to those
+        // with a problem.
         if let Some(tint) = line.tint
             && (!is_unreachable || tint == Tint::Bad)
         {
@@ -208,13 +215,16 @@ fn draw_tasks(
     }
 }
 
-/// Shortens the name of a task at its start, because its end has the slot number that tells the tasks apart.
+/// Shortens the name of a task by dropping its first words. The end is kept, because the replica number there, as in
+/// `api.2`, is what tells tasks apart.
 fn shorten_task_name(name: Text, width: u16) -> Text {
     Text(name.0.into_iter().map(|(part, tone)| (names::shortened(part.as_str(), width.into()), tone)).collect())
 }
 
-/// The lines of the tasks with the requested files, or with only the files of the selected secret if those are too
-/// many. `None` if no files are requested, or if not even those of the selected secret fit.
+/// Builds a card's lines with the `requested` level of detail, listing files below their tasks.
+///
+/// If that takes too many lines, it falls back to listing only the files of the selected secret. Returns `None` if even
+/// that does not fit, or if no files are requested.
 fn detailed_lines(
     context: &DrawContext<'_>,
     node: &Node,
@@ -248,7 +258,8 @@ fn detailed_lines(
     None
 }
 
-/// One line for each task that fits, scrolled to the selected task, and a last line that counts the other tasks.
+/// Builds a card's lines in compact form, with one line for each task, scrolled so that the selected task is visible.
+/// If not all tasks fit, the last line says how many are missing.
 fn compact_lines(
     context: &DrawContext<'_>,
     node: &Node,
@@ -285,8 +296,8 @@ fn node_status(node: &Node, is_unreachable: bool) -> (Text, Text) {
     }
 }
 
-/// The last line of a card, in the longest wording that fits. It says that the worker is unreachable, that it does not
-/// have the selected secret, or how many files it has.
+/// Returns the last line of a worker's card, in the longest wording that fits into `width`. It says that the worker is
+/// unreachable, that it does not have the selected secret, or how many files it has.
 fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     let model = context.model;
     if context.is_unreachable(node) {
@@ -315,7 +326,8 @@ fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
 
 /// The name of a task, dimmed if a secret is selected that the task does not have.
 fn task_name(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>) -> Text {
-    // The name of a global service's task ends with the id of its node, which the card already names.
+    // If a service runs on every node, its tasks are named `SERVICE.NODE_ID`. Drop the id, since the card is already
+    // titled with the node's name.
     let name = match task.name.strip_suffix(&node.id) {
         Some(service_name) => service_name.trim_end_matches('.'),
         None => task.name,
@@ -344,7 +356,7 @@ fn unusual_task_state(context: &DrawContext<'_>, task: &MapTask<'_>) -> Option<T
     }
 }
 
-/// A label for what a task is doing with its file of the selected secret.
+/// Returns a short label for the state of a task's file of the selected secret, such as `receiving` or `has read it`.
 fn file_status(context: &DrawContext<'_>, file: &File<'_>) -> Text {
     let view = &context.model.cluster;
     match (file.state, file.file_record.reading()) {
@@ -378,8 +390,10 @@ fn has_just_arrived(context: &DrawContext<'_>, file: &File<'_>) -> bool {
     file.state == FileState::Verified && context.animation(&motion).is_some()
 }
 
-/// The background of a file's line. It flashes when the file arrives, and during the first half of the erasure
-/// animation. Otherwise only files of the selected secret and files with a problem are tinted.
+/// Returns the background colour for a file's line on a card.
+///
+/// The line flashes when the file has just arrived, and during the first half of the animation for its erasure. At
+/// other times, only files of the selected secret and files with a problem have a background colour.
 fn file_tint(context: &DrawContext<'_>, file: &File<'_>, is_selected_secret: bool) -> Option<Tint> {
     if has_just_arrived(context, file) {
         Some(Tint::Accent)
@@ -435,7 +449,8 @@ fn other_file_lines(context: &DrawContext<'_>, task: &MapTask<'_>, width: u16) -
     lines
 }
 
-/// The symbol, the name and the version of a file. Only a file of the selected secret is drawn bright.
+/// Builds the line for one secret file on a card: its state symbol, name and version. It is dimmed unless the file is
+/// in memory and belongs to the selected secret.
 fn file_line(context: &DrawContext<'_>, file: &File<'_>, width: u16) -> Line {
     let record = file.file_record;
     let is_selected_secret = context.is_selected_secret(&record.secret_id);
@@ -461,7 +476,8 @@ fn file_line(context: &DrawContext<'_>, file: &File<'_>, width: u16) -> Line {
     Line { left, right, tint: file_tint(context, file, is_selected_secret), task_index: None }
 }
 
-/// A single line for a task. If the task has the selected secret, the line shows its most urgent file of that secret.
+/// Builds a task's line for a card that has no room to list files. If the task has the selected secret, the line shows
+/// the state of that file, or of the most urgent one if there are several.
 fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>, index: usize, width: u16) -> Line {
     let name = task_name(context, node, task);
     let free_width = usize::from(width).saturating_sub(name.width() + LINE_SPACING);
@@ -473,7 +489,8 @@ fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>,
     Line { left: name, right, tint, task_index: Some(index) }
 }
 
-/// The version and the state of a task's file of the selected secret, preceded by a label if that fits.
+/// Returns the status to show beside a task that has the selected secret, such as `● v4`. A label such as `has read it`
+/// is put in front if it fits into `free_width`.
 fn holder_status(context: &DrawContext<'_>, task: &MapTask<'_>, file: &File<'_>, free_width: usize) -> Text {
     let version = format!("v{}", file.file_record.version);
     if let Some(progress) = erasure_animation(context, file) {
@@ -488,7 +505,8 @@ fn holder_status(context: &DrawContext<'_>, task: &MapTask<'_>, file: &File<'_>,
     if label_fits { label + " ".into() + short_status } else { short_status }
 }
 
-/// What the line of a task without the selected secret shows: a pending erasure, an unusual state, or its own secrets.
+/// Returns the status to show beside a task that does not have the selected secret. It is a warning about files that
+/// must be erased, or else the task's state if that is unusual, or else the names of the task's own secrets.
 fn other_task_status(
     context: &DrawContext<'_>,
     node: &Node,

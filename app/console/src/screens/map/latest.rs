@@ -1,4 +1,4 @@
-//! Draws the latest changes, elections and failures.
+//! Draws the "Latest" section below the cluster map, which lists recent changes, leader elections and task failures.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::screens::Canvas;
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, bad, dim, plain, strong, table};
 
-/// Changes that are further apart than this are never combined into one line.
+/// Similar changes are combined into one line, but not if more than this much time lies between them.
 const MAX_RUN_GAP_MS: i64 = 5 * 60_000;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -27,7 +27,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
 }
 
-/// One line of the section.
+/// One line of the "Latest" section: a change, a leader election or a task failure.
 struct Event<'a> {
     at_ms: i64,
     actor: &'a str,
@@ -56,13 +56,14 @@ fn latest_events(model: &Model, max_count: usize) -> Vec<Event<'_>> {
     events
 }
 
-/// The audit records of changes, newest first, without the receipts and other routine records that follow from them.
+/// Returns the audit records of changes, newest first. Routine records, such as a worker's confirmation of a delivery,
+/// are skipped, and so is everything from before the current lesson.
 fn changes(model: &Model) -> impl Iterator<Item = &AuditRecord> {
     model.records().rev().filter(|record| !index::is_routine(record) && !model.is_before_lesson(record.index))
 }
 
-/// The verb and the noun for a line that counts several such records, as in `created 16 secrets`. `None` if records
-/// about different objects must not be combined.
+/// Returns the verb and the noun with which several records of this kind can be summed up, as in `created 16 secrets`.
+/// Returns `None` if this kind of record must not be combined with records about other objects.
 fn verb_and_noun(record: &AuditRecord) -> Option<(&'static str, &'static str)> {
     // Configs and sources are stored as secrets, but must not be counted as secrets.
     if record.outcome != "ok" || record.object.starts_with(CONFIG) || record.object.starts_with(SOURCE) {
@@ -89,8 +90,8 @@ fn belong_to_same_run(newer: &AuditRecord, older: &AuditRecord) -> bool {
     is_repetition || (verb_and_noun(newer).is_some() && verb_and_noun(older).is_some())
 }
 
-/// Groups the newest changes into at most `max_count` runs, each of which becomes one line. Both the runs and their
-/// records are ordered newest first.
+/// Groups the newest changes into at most `max_count` runs of similar, consecutive records. Each run is shown as one
+/// line. Both the runs and their records are ordered newest first.
 fn newest_runs(model: &Model, max_count: usize) -> Vec<Vec<&AuditRecord>> {
     let mut runs: Vec<Vec<&AuditRecord>> = Vec::new();
     for record in changes(model) {
@@ -126,7 +127,8 @@ fn describe_run(model: &Model, run: &[&AuditRecord]) -> Text {
     }
 }
 
-/// Whether the run reaches back to the oldest loaded record while older ones exist, so that it may be even longer.
+/// Whether this run of similar records may really be longer. That is so if it includes the oldest record that the
+/// console has loaded, and older records exist.
 fn may_be_incomplete(model: &Model, run: &[&AuditRecord]) -> bool {
     let (Some(oldest_loaded), Some(oldest_in_run)) = (model.records().next(), run.last()) else { return false };
     oldest_loaded.sequence > 1 && oldest_loaded.sequence == oldest_in_run.sequence

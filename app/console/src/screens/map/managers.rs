@@ -18,27 +18,30 @@ use crate::widgets::{Border, Text, accent, bad, dim, line, plain, strong, styled
 
 const MIN_BOX_WIDTH: u16 = 15;
 const MAX_BOX_WIDTH: u16 = 40;
-/// The limits for the gap between two boxes, which contains their connection.
+/// The minimum and maximum gap between the boxes of two managers. The arrow that connects them is drawn in the gap.
 const MIN_GAP: u16 = 3;
 const MAX_GAP: u16 = 12;
-/// Boxes up to this width get only the minimum gap.
+/// If there is only room for boxes of this width or less, the gaps between them stay at `MIN_GAP`.
 const NARROW_BOX_WIDTH: u16 = 20;
-/// The columns of a box's top border that hold neither its title nor its note.
+/// The width in a box's top border that is taken by corners, spaces and the line itself, and so is not available for
+/// the manager's name and state.
 const TITLE_SPACING: u16 = 9;
-/// A shorter bar would be too coarse to show the state of the log.
+/// The minimum width of the bar that shows how much of the Raft log a manager has. A shorter bar would be too coarse,
+/// so it is left out.
 const MIN_LOG_BAR_WIDTH: usize = 5;
 
-/// The layout of the row of managers, from which the connections to the workers are drawn.
+/// Where the row of managers was drawn. The caller needs this to draw the connections from the leader to the workers.
 pub struct ManagersLayout {
     pub height: u16,
-    /// The column in which the connections leave the leader. `None` if there is no leader.
+    /// The x coordinate at which the connection to the workers leaves the leader's box. `None` if there is no leader.
     pub leader_x: Option<u16>,
     /// Whether the boxes are still sliding to their positions after an election.
     pub is_sliding: bool,
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> ManagersLayout {
-    // Without a leader, the last one stays in the middle, so that the boxes do not move before the election is over.
+    // While there is no leader, the previous leader stays in the middle, so that the boxes do not move until the
+    // election is over.
     let by_name = managers(&context.model.cluster);
     let middle_id = match by_name.iter().find(|manager| manager.is_leader()) {
         Some(leader) => Some(leader.node.id.as_str()),
@@ -92,7 +95,8 @@ fn with_one_in_middle<'a>(by_name: &[Manager<'a>], middle_id: Option<&str>) -> V
     managers
 }
 
-/// If a leader has just been replaced, returns its node id and the progress of the animation.
+/// If the animation for a change of leader is running, returns the node id of the previous leader and the animation's
+/// progress.
 fn election_animation<'a>(context: &DrawContext<'_>, managers: &[Manager<'a>]) -> Option<(&'a str, Progress)> {
     for manager in managers {
         if let Some(progress) = context.animation(&Motion::LeaderReplaced { node_id: manager.node.id.clone() }) {
@@ -102,7 +106,8 @@ fn election_animation<'a>(context: &DrawContext<'_>, managers: &[Manager<'a>]) -
     None
 }
 
-/// The progress of the animation for a new version of the selected secret, if one has just been stored.
+/// Returns the progress of the animation that shows a new version of the selected secret being replicated to the
+/// managers. Returns `None` if that animation is not running.
 fn replication_animation(context: &DrawContext<'_>) -> Option<Progress> {
     let secret_id = context.distribution.as_ref()?.secret.id.clone();
     context.animation(&Motion::Stored { secret_id })
@@ -144,7 +149,8 @@ fn draw_replication_arrow(canvas: &mut Canvas<'_>, area: Rect, context: &DrawCon
     }
 }
 
-/// Draws each manager on its way from its box in `old_order` to its box in `new_order`.
+/// Draws one frame of the animation after an election, in which each manager's box slides from its position in
+/// `old_order` to its position in `new_order`.
 fn draw_sliding(
     canvas: &mut Canvas<'_>,
     context: &DrawContext<'_>,
@@ -179,15 +185,16 @@ fn border(manager: &Manager<'_>) -> Border {
     }
 }
 
-/// Draws the box of one manager. Its state goes to the first place where it fits: the top border, the bottom border,
-/// the line of the log, or the last line.
+/// Draws the box of one manager. The label for its state, such as `in sync`, goes to the first of these places where it
+/// fits: the top border, the bottom border, the line for the Raft log, or the last line.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, manager: &Manager<'_>) {
     let name = raft::manager_name(manager);
     let state = if manager.is_leader() { accent("leader") } else { raft::state_text(context.model, manager) };
     let mut is_state_drawn = to_u16(name.width() + state.width()) + TITLE_SPACING <= area.width;
     let inner = canvas.draw_box(area, border(manager), name, state.clone());
 
-    // Only the right half of the bottom border is free, because the connections to the workers leave from its middle.
+    // The label may use only the right half of the bottom border, because on the leader's box, the line to the workers
+    // starts in the middle of that border.
     let padded_state = Text::from(" ") + state.clone() + " ".into();
     if !is_state_drawn && to_u16(padded_state.width()) + BOX_INSET <= area.width / 2 {
         canvas.text_right_aligned((area.x, area.bottom() - BORDER), area.width - BOX_INSET, padded_state);
@@ -233,8 +240,8 @@ fn is_healthy_voter(manager: &Manager<'_>) -> bool {
     manager.is_reachable() && manager.lag < LAG_WARNING_ENTRIES && !manager.lacks_quorum() && !manager.is_learner
 }
 
-/// A bar that shows how much of the cluster's log this manager has. Even a single missing entry is visible. `None` if
-/// the log is unknown or the bar does not fit.
+/// Returns a bar that shows how much of the cluster's Raft log this manager has. The missing part is rounded up, so
+/// that even a single missing entry is visible. Returns `None` if the manager's log is unknown or the bar does not fit.
 fn log_bar(position: &LogPosition, manager: &Manager<'_>, width: u16) -> Option<Text> {
     let stored_index = position.stored?;
     let index_label = format!(" {}", format::number(stored_index));
@@ -258,7 +265,8 @@ fn last_log_index(position: &LogPosition) -> Text {
     }
 }
 
-/// Draws the versions of the selected secret whose values the manager stores, with the current one highlighted.
+/// Draws the versions of the selected secret that the manager stores, such as `v4 v3 v2 encrypted`, with the current
+/// one highlighted. If the manager lags and lacks the secret's last change, a warning is drawn instead.
 fn draw_versions(
     canvas: &mut Canvas<'_>,
     area: Rect,

@@ -37,16 +37,17 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::text::bar_with_pending;
 use crate::widgets::{Text, bad, below, dim, plain, strong};
 
-/// From this height on, the map has blank lines between its parts, and shows more detail.
+/// If the screen has at least this many lines, the map has blank lines between its parts, and shows more detail.
 const MIN_SPACIOUS_HEIGHT: u16 = 28;
 /// If the machines would get less space than this, only the secrets and the findings are drawn.
 const MIN_MACHINES_SIZE: Size = Size::new(34, 9);
-/// The height that a spacious map reserves for the findings, even if there are few.
+/// On a tall screen, the "Needs attention" section below the map gets at least this many lines, even if there are few
+/// findings.
 const MIN_SPACIOUS_FINDINGS_HEIGHT: u16 = 6;
 /// The width of the title line that is kept for the names of the tabs.
 const TABS_WIDTH: u16 = 36;
 
-/// The free space that another screen must have for a map to be embedded below its content.
+/// Other screens show a map of their secret below their own content, if they have at least this much space left.
 const MIN_EMBEDDED_SIZE: Size = Size::new(80, 13);
 /// Like [`MIN_SPACIOUS_HEIGHT`], but for a map that is embedded in another screen.
 const MIN_SPACIOUS_EMBEDDED_HEIGHT: u16 = 19;
@@ -60,7 +61,7 @@ struct DrawContext<'a> {
     distribution: Option<Distribution<'a>>,
     workers: Vec<&'a Node>,
     swarms: Vec<swarms::SyncedSwarm<'a>>,
-    /// Whether the map has enough lines for blank lines and optional details.
+    /// Whether the map is tall enough for padding between its parts and for optional details.
     is_spacious: bool,
 }
 
@@ -89,7 +90,7 @@ impl<'a> DrawContext<'a> {
         self.model.focused_list() == ListId::Machines && machines::selected(self.model) == Some(machine)
     }
 
-    /// The id of the worker that the user has entered, which means that the focus is on it or on one of its tasks.
+    /// If the focus is on a worker or on one of its tasks, returns the id of that worker.
     fn entered_worker(&self) -> Option<&str> {
         match (self.model.focused_list(), machines::selected(self.model)?) {
             (ListId::Machines | ListId::MachineTasks, Machine::Worker(id)) => Some(id),
@@ -178,7 +179,8 @@ fn draw_secrets_and_machines(canvas: &mut Canvas<'_>, area: Rect, context: &Draw
     let left_width = if context.is_spacious { left.width - MARGIN } else { left.width };
     let left = Rect { height, width: left_width, ..left };
 
-    // A worker that is drawn too small to list its tasks gets a card in place of the secrets while it has the focus.
+    // With many workers, the map has no room to list their tasks. While such a worker has the focus, a box with its
+    // tasks is drawn in place of the list of secrets.
     if !machines.shows_tasks
         && let Some(id) = context.entered_worker()
         && let Some(node) = context.model.cluster.nodes.get(id)
@@ -191,10 +193,10 @@ fn draw_secrets_and_machines(canvas: &mut Canvas<'_>, area: Rect, context: &Draw
     height
 }
 
-/// How the machines were drawn.
+/// What the caller needs to know after the managers and workers have been drawn.
 struct MachinesLayout {
     height: u16,
-    /// Whether the workers are cards that list their tasks.
+    /// Whether each worker was drawn as a box that lists its tasks, rather than in a more compact form.
     shows_tasks: bool,
 }
 
@@ -217,7 +219,8 @@ fn draw_machines(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>)
 /// Draws the findings and the latest events. A wide screen has them side by side, and also lists a few services.
 fn draw_bottom_sections(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     const MIN_LATEST_HEIGHT: u16 = 3;
-    /// If a table of this many services fits, the services are listed unless they would need over half of the space.
+    /// The table of services is drawn only if there is room for at least this many rows. A cluster with more services
+    /// than this gets the table only if they would fill at most half of the free lines.
     const FEW_SERVICES: usize = 6;
 
     if area.width < WIDE {
@@ -244,7 +247,8 @@ fn record_position(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect, sh
     canvas.geometry.machines.push(MachineArea { key: machine.key(), area, drawn_area: area, shows_tasks });
 }
 
-/// The note in the title line. It says what is happening to the selected secret, or else where that secret is.
+/// Returns the note for the map's heading. It says what is happening to the selected secret, such as a rotation, or
+/// else on how many workers that secret is.
 fn headline(context: &DrawContext<'_>, screen_width: u16) -> Text {
     let model = context.model;
     let list_settings = model.list(ListId::Memory).map(|list| list::settings_note(list, &[])).unwrap_or_default();
@@ -295,7 +299,8 @@ fn location_headline(context: &DrawContext<'_>, distribution: &Distribution<'_>,
     let swarm_suffix = if is_in_swarm && distribution.worker_count() > 0 { ", and in a Docker Swarm" } else { "" };
 
     let mut wordings = vec![strong(name) + dim(format!(" is {location}{swarm_suffix}"))];
-    // The number of files alone would be misleading if there are also copies in a Docker Swarm.
+    // Offer the short wording, which gives only the number of files, only if there are no copies in a Docker Swarm. It
+    // would hide those copies.
     if !is_in_swarm {
         wordings.push(strong(name) + dim(format!(" in {files}")));
     }
@@ -330,8 +335,10 @@ fn rotation_headline(model: &Model, rotation: &Rotation, secret_name: &str, widt
     first_that_fits(wordings, width).unwrap_or_else(|| verb + progress_bar(&progress, MIN_BAR_WIDTH, tone))
 }
 
-/// The progress of a rotation, with the tasks of synced Docker Swarms added. They are counted because the task that
-/// syncs a Swarm has the new version long before the Swarm's own tasks do.
+/// Returns the progress of a rotation, counting also the tasks in Docker Swarms to which the secret is synced.
+///
+/// Without them, the rotation would look complete too early, because the task that syncs a Swarm has the new version
+/// long before the Swarm's own tasks do.
 fn progress_including_swarms(model: &Model, rotation: &Rotation) -> rotations::Progress {
     let mut progress = rotations::progress(&model.cluster, rotation);
     for user in swarm::users(model.cluster.unconfirmed_copies.owned_by(&rotation.secret_id)) {

@@ -20,9 +20,10 @@ use crate::screens::parts::{list, tips};
 use crate::theme::symbol;
 use crate::widgets::{Text, bad, below, dim, plain, to_u16};
 
-/// Only this many names determine the width of the column, so that a long list does not slow down each frame.
+/// Only this many secret names are measured to choose the width of the list beside the map, so that a long list does
+/// not slow down each frame.
 const MAX_NAMES_MEASURED: usize = 60;
-/// The columns of a row besides the secret's name: the margins, the gaps and the symbols for its files.
+/// The width that a row needs in addition to the secret's name, for margins, gaps and the symbols for its files.
 const ROW_PADDING: usize = 9;
 const MIN_COLUMN_WIDTH: u16 = 23;
 const MAX_COLUMN_WIDTH: u16 = 44;
@@ -31,7 +32,7 @@ const LABEL_WIDTH: usize = 11;
 const MAX_VERSIONS: usize = 3;
 /// The height of the selected secret's details: the title, the versions, a separating line and three fields.
 const DETAILS_HEIGHT: u16 = 8;
-/// With fewer lines than this, the details are left out.
+/// If fewer lines than this are left below the list, the details of the selected secret are left out.
 const MIN_DETAILS_HEIGHT: u16 = 3;
 const LEGEND_HEIGHT: u16 = 4;
 
@@ -42,7 +43,8 @@ fn list_height(model: &Model) -> u16 {
     if memory::omitted_count(model) > 0 { height.saturating_add(1) } else { height }
 }
 
-/// The width of the column: about a quarter of the screen, and up to a third if the names are long.
+/// Returns the width of the list of secrets beside the map: about a quarter of the screen, and up to a third if the
+/// names are long.
 pub fn column_width(model: &Model, screen_width: u16) -> u16 {
     let ids = model.list(ListId::Memory).map(|list| list.keys.as_slice()).unwrap_or_default();
     let secrets = ids.iter().take(MAX_NAMES_MEASURED).filter_map(|id| model.cluster.secrets.get(id));
@@ -109,7 +111,8 @@ fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// The newest versions of the selected secret, its services, its source, and when it gets a new value.
+/// Returns the details shown below the list for the selected secret: its newest versions, the services that it is
+/// granted to, its external source, and when it gets a new value.
 fn detail_lines(model: &Model, distribution: &Distribution<'_>, width: usize) -> Vec<Text> {
     let secret = distribution.secret;
     let versions = secret.versions.iter().rev().take(MAX_VERSIONS);
@@ -158,7 +161,8 @@ fn version_line(model: &Model, distribution: &Distribution<'_>, version: &Versio
     if text.width() + age.len() < width { text.padded(width - age.len()) + dim(age) } else { text }
 }
 
-/// Says where a version is: in tasks, in files that must be erased, in a Docker Swarm, or at most on the managers.
+/// Says where a version of the selected secret is now: in tasks, in files that must be erased, or in a Docker Swarm. If
+/// it is in none of these, says whether the managers still keep it.
 fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Version) -> Text {
     let view = &model.cluster;
     let secret = distribution.secret;
@@ -195,7 +199,8 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
 }
 
 fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
-    // A Docker Swarm sends no receipts, so its deliveries cannot be verified.
+    // Unlike wardroom's workers, a Docker Swarm does not confirm what it has delivered, so its files cannot be called
+    // verified.
     let verifies = Capabilities::of(&model.cluster).verifies_deliveries;
     [
         (FileState::Verified, if verifies { "verified" } else { "reported by Docker" }),

@@ -1,4 +1,5 @@
-//! Draws each synced Docker Swarm as a box beside the workers, with its services and the versions that they have.
+//! Draws a box beside the workers for each Docker Swarm into which wardroom syncs secrets. The box lists the Swarm's
+//! services and the versions that they have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,24 +22,25 @@ use crate::screens::parts::text::join_texts;
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Border, Text, accent, bad, dim, line, plain, strong, to_u16, warning, wrap};
 
-/// The lines of a box that are not available for services: the border, and the line about the syncing task.
+/// The lines of a Swarm's box that are not available for services: the two borders, and the status line of the task
+/// that syncs the Swarm.
 const FRAME_HEIGHT: u16 = 2 * BORDER + 1;
 /// The height of a box with a single line for its services.
 const MIN_BOX_HEIGHT: u16 = FRAME_HEIGHT + 1;
 /// The width of the arrow from a worker to the box.
 const ARROW_WIDTH: u16 = 2;
-/// From this width on, the compact line of a service describes its tasks in words.
+/// If a Swarm's box is at least this wide, a service's line describes its tasks in words instead of as `×3`.
 const MIN_WIDTH_FOR_TASK_DETAILS: usize = 60;
 
 /// A Docker Swarm into which secrets are synced.
 #[derive(Default)]
 pub struct SyncedSwarm<'a> {
     copies: Vec<(&'a FileRecord, &'a SwarmCopy)>,
-    /// For the name of each service that syncs this Swarm: its running task, if it has one.
+    /// The wardroom services that sync secrets into this Swarm, by name, each with its running task if it has one.
     sync_tasks: BTreeMap<&'a str, Option<&'a Task>>,
 }
 
-/// One line inside a box, with a left-aligned and a right-aligned text.
+/// One line inside a Swarm's box, with a left-aligned and a right-aligned text.
 #[derive(Default)]
 struct Line {
     left: Text,
@@ -46,9 +48,10 @@ struct Line {
     tint: Option<Tint>,
 }
 
-/// Groups all copies that are in Docker Swarms by their Swarm.
+/// Returns the Docker Swarms into which secrets are synced, each with the copies of secrets that it has.
 pub fn synced_swarms(view: &ClusterView) -> Vec<SyncedSwarm<'_>> {
-    // A copy has no Swarm id until it is reported. Until then, it counts for the Swarm of its service's other copies.
+    // A new copy has no Swarm id until the syncing task has reported it. Until then, assume that it goes to the same
+    // Swarm as the other copies made by that sync service.
     let reported_copies = swarm_copies(view).filter(|(_, copy)| !copy.swarm_id.is_empty());
     let swarm_id_by_service: BTreeMap<&String, &String> =
         reported_copies.map(|(_, copy)| (&copy.service, &copy.swarm_id)).collect();
@@ -85,7 +88,7 @@ impl SyncedSwarm<'_> {
     }
 }
 
-/// Draws the boxes below each other, to the right of the workers. Returns their total height.
+/// Draws a box for each Docker Swarm, one below the other, to the right of the workers. Returns their total height.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, workers: &WorkersLayout) -> u16 {
     let visible_count = to_u16(context.swarms.len()).min((area.height / MIN_BOX_HEIGHT).max(1));
     // A single box is at least as high as the workers beside it.
@@ -145,7 +148,8 @@ fn draw_box(
     for (y, line) in (inner.y..status_y).zip(lines) {
         let right_x = canvas.text_right_aligned((x, y), width, line.right);
         canvas.text((x, y), right_x.saturating_sub(x + 1), line.left);
-        // Without a running sync task, the states may be out of date, so only problems are tinted.
+        // If no task is syncing the Swarm, what is known about it may be out of date. So give a background colour only
+        // to the lines with a problem.
         if let Some(tint) = line.tint
             && (is_up_to_date || tint == Tint::Bad)
         {
@@ -169,8 +173,10 @@ fn draw_box(
     height
 }
 
-/// Says what the task that syncs the Swarm is doing. Of several syncing services, one without a running task is
-/// reported first, and then one whose task has an error.
+/// Returns the status line of a Swarm's box, which says what the task that syncs the Swarm is doing.
+///
+/// If several services sync the same Swarm, the line is about the one that is worst off: one without a running task, or
+/// else one whose task has an error.
 fn sync_status(swarm: &SyncedSwarm<'_>) -> Text {
     let most_urgent = swarm.sync_tasks.iter().min_by_key(|(_, task)| task.map(|task| task.error.is_empty()));
     match most_urgent {
@@ -203,8 +209,10 @@ fn problem_lines(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> V
     lines
 }
 
-/// Explains why a service still has an old version, without the advice that follows the reason. Only one reason is
-/// shown and the others are counted, because a single paused node can delay every service.
+/// Returns lines that explain why some Swarm service still has an old version of a secret.
+///
+/// A problem's text has the form `reason; advice`, and only the reason is shown. If there are several reasons, the
+/// first is shown and the others are counted, because a single paused node can delay every service.
 fn rotation_delay_lines(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
     let users = swarm::users(swarm.copies.iter().map(|(file_record, _)| *file_record));
     let outdated_users = users.filter(|user| FileState::in_swarm(view, user.file_record) == FileState::Old);
@@ -220,8 +228,8 @@ fn rotation_delay_lines(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usiz
     wrap(&text, width).into_iter().map(|text| Line { left: warning(text), ..Line::default() }).collect()
 }
 
-/// The Swarm's services, each as a list with one entry for every synced value that it uses. Within a service, the
-/// values of the selected secret come first.
+/// Returns the Swarm's services, the most urgent first. Each service is given as a list with one entry for every synced
+/// secret version that it uses, starting with those of the selected secret.
 fn services_by_urgency<'a>(context: &DrawContext<'_>, swarm: &SyncedSwarm<'a>) -> Vec<Vec<SwarmUser<'a>>> {
     let view = &context.model.cluster;
     let mut users: Vec<SwarmUser<'a>> =
@@ -268,15 +276,17 @@ fn service_name(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> Text {
     if is_bright { plain(&user.service.name) } else { dim(&user.service.name) }
 }
 
-/// Counts the tasks of a service. A task has only one version of each secret, so the tasks of a secret's versions are
-/// added up, and the largest sum is taken.
+/// Returns the number of tasks of a Swarm service, such as `3 tasks`.
+///
+/// `users` only says how many tasks have each version of each secret. A task has one version of a secret, so adding up
+/// a secret's versions counts each task once. The secret with the largest sum gives the result.
 fn task_count(users: &[SwarmUser<'_>]) -> String {
     let secrets = users.chunk_by(|a, b| a.file_record.secret_id == b.file_record.secret_id);
     let sums = secrets.map(|versions| versions.iter().map(|user| u64::from(user.service.tasks)).sum::<u64>());
     format::count(sums.max().unwrap_or(0), "task")
 }
 
-/// The number of tasks that have one value, in short form: `×3`.
+/// Returns how many tasks of a Swarm service have one version of a secret, in the short form `×3`.
 fn task_multiplier(user: &SwarmUser<'_>) -> Text {
     plain(format!("{}{}", symbol::TIMES, user.service.tasks))
 }
@@ -305,8 +315,10 @@ fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmUser<'_>], wi
     lines
 }
 
-/// A single line for a service. It warns about a value of another secret that must be erased, or else shows the
-/// service's versions of the selected secret, or else counts its tasks.
+/// Builds a Swarm service's line for a box that has no room to list its secrets.
+///
+/// If the service has an unselected secret that must be erased, the line warns about that. Otherwise it shows the
+/// service's versions of the selected secret, or its number of tasks if it has none.
 fn compact_service_line(context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Line {
     let view = &context.model.cluster;
     let left = service_name(context, &users[0]);
@@ -328,7 +340,8 @@ fn compact_service_line(context: &DrawContext<'_>, users: &[SwarmUser<'_>], widt
             join_texts(selected.iter().map(|user| version_text(view, user.file_record) + task_multiplier(user)), " ");
     }
 
-    // `Unverified` is the normal state in a Swarm. It gets no tint here, so that the other services stand out.
+    // `Unverified` is the normal state in a Swarm. It gets no background colour, so that services in other states stand
+    // out.
     let states = selected.iter().map(|user| FileState::in_swarm(view, user.file_record));
     let most_urgent = states.filter(|state| *state != FileState::Unverified).min();
     Line { left, right, tint: most_urgent.and_then(FileState::tint) }

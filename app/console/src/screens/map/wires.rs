@@ -11,7 +11,7 @@ use crate::screens::parts::layout::{BORDER, MARGIN, first_lines};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Text, accent, bad, dim, line, styled, to_u16};
 
-/// The end of a connection, above one worker or above the box that contains all workers.
+/// The point at which a line from the leader ends. It is above one worker, or above the box that contains all workers.
 pub struct Endpoint {
     pub x: u16,
     pub has_selected_secret: bool,
@@ -20,22 +20,24 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Whether the connection is highlighted, because the selected secret can currently be delivered on it.
+    /// Whether the line to this worker is highlighted, which it is if the worker has the selected secret and is
+    /// reachable.
     fn is_highlighted(&self) -> bool {
         self.has_selected_secret && !self.is_unreachable
     }
 }
 
-/// The animation for a version of the selected secret that has just been delivered.
+/// The state of the animation in which a new version of the selected secret travels from the leader to a worker.
 #[derive(Clone, Copy)]
 pub struct Delivery {
     pub version: u32,
     pub progress: Progress,
 }
 
-/// The height of the bus and of the arrows below it.
+/// The height of the horizontal line above the workers, together with the arrows that point down from it.
 const BUS_AND_ARROWS_HEIGHT: u16 = 2;
-/// The height of the trunk on a spacious map. Otherwise the bus is directly below the leader.
+/// The height of the vertical line below the leader on a tall map. On a short map, the horizontal line comes directly
+/// below the leader.
 const TRUNK_HEIGHT: u16 = 2;
 
 /// The number of lines between the managers and the workers.
@@ -91,7 +93,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, endpoint
     }
 }
 
-/// Draws the number of the delivered version, centred on the cell of the path that the animation has reached.
+/// Draws one frame of a delivery's animation: a label such as `v4`, at the point that it has reached on `path`, the way
+/// from the leader to the worker.
 fn draw_delivery(canvas: &mut Canvas<'_>, path: &[Position], delivery: Delivery) {
     let position = path[delivery.progress.current_step(path.len())];
     let label = accent(format!("v{}", delivery.version));
@@ -99,9 +102,10 @@ fn draw_delivery(canvas: &mut Canvas<'_>, path: &[Position], delivery: Delivery)
     canvas.chip((position.x.saturating_sub(width / 2), position.y), width, label, Tint::Accent);
 }
 
-/// Describes the connections in words beside the trunk: on its right, unless the left has clearly more space.
+/// Writes a caption, starting with "mutual TLS", beside the vertical line below the leader. It goes on the right,
+/// unless the left has clearly more space.
 fn draw_caption(canvas: &mut Canvas<'_>, area: Rect, trunk_x: u16) {
-    /// How many more columns the left side must have before it is preferred.
+    /// The caption goes on the left only if that side is wider than the right by more than this many columns.
     const RIGHT_SIDE_BIAS: u16 = 3;
 
     let lines = ["mutual TLS", "only to workers whose tasks need it"];
@@ -120,8 +124,8 @@ fn draw_caption(canvas: &mut Canvas<'_>, area: Rect, trunk_x: u16) {
     }
 }
 
-/// Draws the horizontal line that joins the trunk to all endpoints. It is dashed where it leads only to unreachable
-/// workers, and highlighted where it leads to a worker with the selected secret.
+/// Draws the horizontal line that distributes the leader's connection to the workers. It is dashed where it leads only
+/// to unreachable workers, and highlighted where it leads to a worker with the selected secret.
 fn draw_bus(canvas: &mut Canvas<'_>, y: u16, trunk_x: u16, endpoints: &[Endpoint]) {
     let left = endpoints.iter().map(|endpoint| endpoint.x).fold(trunk_x, u16::min);
     let right = endpoints.iter().map(|endpoint| endpoint.x).fold(trunk_x, u16::max);
@@ -142,7 +146,8 @@ fn draw_bus(canvas: &mut Canvas<'_>, y: u16, trunk_x: u16, endpoints: &[Endpoint
     }
 }
 
-/// The cells from the leader to a worker: down the trunk, along the bus, and down the arrow.
+/// Returns the screen positions along the line from the leader to a worker: down from the leader, sideways along the
+/// horizontal line, and down to the worker.
 fn path_to_worker(area: Rect, trunk_x: u16, worker_x: u16) -> Vec<Position> {
     let bus_y = area.bottom() - BUS_AND_ARROWS_HEIGHT;
     let mut path: Vec<Position> = (area.y..bus_y).map(|y| Position::new(trunk_x, y)).collect();

@@ -1,5 +1,5 @@
-//! Draws the workers with as much detail as fits. Each worker is a card with its tasks, a tile with its name, or a
-//! single symbol.
+//! Draws the workers on the cluster map with as much detail as fits. From most to least detail, a worker is drawn as a
+//! card (a box that lists its tasks), as a tile (its name and symbols for its files), or as a single symbol.
 
 use std::collections::BTreeMap;
 
@@ -20,34 +20,36 @@ use crate::widgets::{Border, SafeText, Text, bad, dim, good, line, plain, strong
 
 const MIN_CARD_WIDTH: u16 = 18;
 const MEDIUM_CARD_WIDTH: u16 = 28;
-/// A card of this width rarely has to shorten a name.
+/// The preferred width of a worker's box (card) in a grid. At this width, names rarely have to be shortened.
 const WIDE_CARD_WIDTH: u16 = 38;
 const MAX_CARD_WIDTH: u16 = 76;
-/// The limits for the height of cards in a grid. The smallest card has lines for two tasks.
+/// The minimum and maximum height of a worker's box (card) in a grid. The smallest card has room for two tasks.
 const MIN_CARD_HEIGHT: u16 = 5;
 const MAX_CARD_HEIGHT: u16 = 12;
-/// The minimum number of free columns between two cards or tiles.
+/// The minimum number of blank columns between two workers that are drawn side by side.
 const CELL_GAP: u16 = 1;
-/// From this width for each worker on, cards that are side by side get a wider gap.
+/// If at least this many columns are available per worker, the gap between their boxes is widened.
 const MIN_WIDTH_FOR_WIDE_GAP: u16 = 25;
 
-/// The maximum number of symbols for files on a tile.
+/// The maximum number of file symbols after a worker's name, when the worker is drawn as a tile rather than a box.
 const MAX_TILE_DOTS: usize = 4;
 const MAX_TILE_NAME_WIDTH: usize = 14;
-/// The columns of a tile besides its name and its dots: a marker before the name, a space after it, and the gap.
+/// The width that a tile needs in addition to the worker's name and file symbols: a marker before the name, a space
+/// after it, and the gap to the next tile.
 const TILE_PADDING: usize = 3;
-/// The line of a tile with the worker's name.
+/// The height of the first line of a tile, which shows the worker's name.
 const TILE_NAME_HEIGHT: u16 = 1;
-/// The highest tile has its name, two versions, a count of the other files, and a blank line.
+/// The maximum height of a worker's tile: its name, a line each for two versions of the selected secret, a count of its
+/// other files, and a blank line.
 const MAX_TILE_HEIGHT: u16 = 5;
 
-/// How the workers were drawn.
+/// What the caller needs to know about the drawn workers to add the lines from the leader and the Docker Swarms.
 pub struct WorkersLayout {
     pub height: u16,
     pub has_cards: bool,
     /// Where the connections from the leader end.
     pub endpoints: Vec<Endpoint>,
-    /// The id of the worker at the right edge. `None` if the workers are not side by side.
+    /// The id of the rightmost worker. `None` if the workers are drawn as a grid instead of a single row.
     pub rightmost_id: Option<String>,
 }
 
@@ -73,7 +75,8 @@ impl Grid {
         Self { detail, cell: Size::new(cell_width, 1), cells_per_row: (area.width / cell_width).max(1) }
     }
 
-    /// A grid whose cells are stretched to fill the area, within the limits for their kind of detail.
+    /// Creates a grid with as many workers per row as fit at `min_cell_width`. The cells are then stretched to fill the
+    /// area, with their height kept within the limits for a card or a tile.
     fn stretched(detail: Detail, area: Rect, min_cell_width: u16, worker_count: usize) -> Self {
         let cells_per_row = (area.width / min_cell_width).max(1);
         let mut grid = Self::with_cell_width(detail, area, area.width / cells_per_row);
@@ -90,7 +93,8 @@ impl Grid {
         to_u16(worker_count.div_ceil(self.cells_per_row.into()))
     }
 
-    /// The selectable part of a cell, if the grid starts at the top of `area`: a whole card, or else only one line.
+    /// Returns the screen area that is highlighted when the worker at `column` and `row` of the grid is selected. That
+    /// is its whole card, or only the first line of a tile.
     fn cell_area(self, area: Rect, column: u16, row: u16) -> Rect {
         let x = area.x + column * self.cell.width;
         let y = area.y.saturating_add(row.saturating_mul(self.cell.height));
@@ -161,8 +165,8 @@ fn draw_side_by_side(
     WorkersLayout { height, has_cards: true, endpoints, rightmost_id: workers.last().map(|node| node.id.clone()) }
 }
 
-/// Draws all workers as a grid in one box: first the unreachable ones, then those with the selected secret. If they
-/// do not all fit, the box shows the page with the selected worker.
+/// Draws all workers as a grid inside one box. Unreachable workers come first, then those with the selected secret. If
+/// they do not all fit, they are split into pages, and the page with the selected worker is shown.
 fn draw_in_one_box(
     canvas: &mut Canvas<'_>,
     area: Rect,
@@ -220,14 +224,15 @@ fn draw_in_one_box(
     WorkersLayout { height, has_cards, endpoints: vec![endpoint], rightmost_id: None }
 }
 
-/// The most detailed grid in which all workers fit. If there is none, returns the densest grid, which then has pages.
+/// Returns the most detailed grid in which all workers fit. If none is dense enough, returns a grid with one character
+/// per worker, which the caller splits into pages.
 fn choose_grid(area: Rect, workers: &[&Node]) -> Grid {
     let count = workers.len();
     let name_width = workers.iter().map(|node| node.hostname.len()).max().unwrap_or(0).min(MAX_TILE_NAME_WIDTH);
     let tile_width = to_u16(name_width + MAX_TILE_DOTS + TILE_PADDING);
 
-    // Each candidate has its maximum number of pages. Two pages of names are more useful than one page of symbols,
-    // because the workers with the selected secret are on the first page.
+    // Each candidate is paired with the number of pages that it may take. Two pages of names are preferred to one page
+    // of bare symbols, because the workers that matter, those with the selected secret, are on the first page anyway.
     let candidates = [
         (Grid::stretched(Detail::Card, area, WIDE_CARD_WIDTH, count), 1),
         (Grid::stretched(Detail::Card, area, MEDIUM_CARD_WIDTH, count), 1),
@@ -244,7 +249,8 @@ fn choose_grid(area: Rect, workers: &[&Node]) -> Grid {
     Grid::with_cell_width(Detail::Symbol, area, 1)
 }
 
-/// The combined state of the worker's files of the selected secret. `None` if it has none that are not erased.
+/// Returns the most urgent state among the worker's files of the selected secret. Returns `None` if the worker has no
+/// such file, or has erased them all.
 fn selected_secret_state(context: &DrawContext<'_>, node: &Node) -> Option<FileState> {
     match FileState::most_urgent(context.distribution.as_ref()?.files_on(&node.id)) {
         Some(FileState::Erased) => None,
@@ -252,6 +258,7 @@ fn selected_secret_state(context: &DrawContext<'_>, node: &Node) -> Option<FileS
     }
 }
 
+/// Draws one worker in the grid, as a card, a tile or a single symbol, depending on the grid's level of detail.
 fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node, grid: Grid) {
     if grid.detail == Detail::Card {
         card::draw(canvas, area, context, node, FileLines::None);
@@ -282,7 +289,8 @@ fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, nod
     }
 }
 
-/// The single symbol for a worker. `state` is that of its files of the selected secret.
+/// Returns the one character that stands for a worker in the densest grid. `state` is the state of the worker's files
+/// of the selected secret, if it has any.
 fn worker_symbol(context: &DrawContext<'_>, node: &Node, state: Option<FileState>) -> Text {
     if context.is_unreachable(node) {
         bad(symbol::BAD)
@@ -312,7 +320,8 @@ fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     (Text::from(" ") + name).padded(name_width) + dots
 }
 
-/// Counts the worker's files of the selected secret by version. A tile is too small to name their tasks.
+/// Draws the lines below a worker's name on a tile, such as `v4 in 2 files`. They count the files of the selected
+/// secret by version, since a tile is too small to name the tasks.
 fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node) {
     let Some(distribution) = &context.distribution else { return };
     let mut count_by_version: BTreeMap<u32, usize> = BTreeMap::new();

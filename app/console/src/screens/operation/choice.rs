@@ -1,13 +1,16 @@
-//! Lays out the options of a choice: side by side, one on each row, or only the chosen one and a few that follow it.
+//! Lays out a form field in which the user picks one of several options. Depending on the space, the options are shown
+//! side by side, one on each row, or as just the chosen one and a few that follow it.
 
 use crate::operations::form::Field;
 use crate::screens::parts::text::join_texts;
 use crate::theme::symbol;
 use crate::widgets::{Text, accent, dim, key, plain, warning};
 
-/// The maximum number of options that get a row each, or that are listed after the chosen one.
+/// The maximum number of options that are listed on rows of their own. It also limits how many are previewed after the
+/// chosen option when the field has only one row.
 const MAX_LISTED_OPTIONS: usize = 8;
-/// More options than this never fit on one line, so that layout is not even tried. A choice may have 100,000 options.
+/// With more options than this, they cannot fit side by side, so that layout is not even tried. Trying would be slow,
+/// because a field may have 100,000 options.
 const MAX_SIDE_BY_SIDE: usize = 32;
 const GAP: &str = "   ";
 
@@ -57,8 +60,8 @@ impl Options<'_> {
         }
     }
 
-    /// One option on a row of its own. The chosen row names the keys that change the choice, because users would
-    /// otherwise try up and down, which move to other fields.
+    /// Returns the row for one option, when the options are listed one below the other. The chosen row has a hint that
+    /// Left and Right change the choice. Users would otherwise try Up and Down, which move to other fields.
     fn option_row(&self, index: usize, width: usize) -> Text {
         if self.is_focused && index == self.chosen {
             let with_keys = self.radio_button(index) + GAP.into() + key("left right") + dim(" choose");
@@ -69,7 +72,8 @@ impl Options<'_> {
         self.radio_button(index)
     }
 
-    /// The chosen option between arrows. With the focus, it is followed by the next options that match the search.
+    /// Returns a single row that shows only the chosen option, as in `< api >  2 of 40`. If the field has the focus,
+    /// the next options that match what the user has typed follow.
     fn compact_row(&self, width: usize) -> Text {
         let first = self.first_real_option();
         let count = self.names.len() - first;

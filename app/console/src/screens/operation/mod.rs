@@ -1,5 +1,7 @@
-//! Draws the page of an operation. From top to bottom, it has the form, the plan, the field for the name that confirms
-//! the operation, and the equivalent command line.
+//! Draws the page on which the user prepares and confirms an operation, such as a rotation.
+//!
+//! From top to bottom, it has a form, the plan that says what will happen, a field in which the user types a name to
+//! confirm a dangerous operation, and the equivalent command line.
 
 mod choice;
 mod plan;
@@ -23,29 +25,33 @@ use crate::operations::form::{Field, Input, PathUse};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, styled, to_u16, wrap};
 
-/// The lines that the options of a choice must leave for the plan, while the choice has the focus.
+/// A multiple-choice field of the form lists its options on separate rows only if that leaves this many lines for the
+/// plan. This value applies while the field has the focus.
 const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 8;
-/// The lines that the options of a choice must leave for the plan, while the focus is elsewhere.
+/// Like `PLAN_HEIGHT_WHILE_CHOOSING`, but for a multiple-choice field that does not have the focus.
 const PLAN_HEIGHT: u16 = 18;
 const MIN_PLAN_HEIGHT: u16 = 2;
-/// From this height of the plan on, blank lines set it apart from the form, the verdict and the command line.
+/// If the plan has at least this many lines, blank lines separate it from the form above and from what follows below.
 const MIN_PLAN_HEIGHT_FOR_GAPS: u16 = 6;
-/// The height of the plan's verdict, which is part of the plan's title line if there is one.
+/// The height of the verdict, the one-line summary of whether the plan can go ahead. If the plan has a title, the
+/// verdict shares that line.
 const VERDICT_HEIGHT: u16 = 1;
 /// The maximum number of command lines that are shown for an operation on several objects.
 const MAX_COMMANDS: usize = 3;
-/// A lower page shows only one command line, and leaves the other lines to the plan.
+/// With fewer lines than this, the page shows only the first equivalent command line, to leave more room for the plan.
 const MIN_HEIGHT_FOR_ALL_COMMANDS: u16 = 30;
-/// The columns of a command line for the prompt at its start and the backslash at its end.
+/// The width that a wrapped command line needs for the prompt `$ ` at its start and the backslash at its end.
 const COMMAND_DECORATION_WIDTH: usize = 4;
-/// A plan that is too long shows at most this many lines of its details, until the user scrolls.
+/// If a plan does not fit on the page, at most this many lines of its "In detail" part are shown until the user
+/// scrolls.
 const MAX_INITIAL_DETAILS: usize = 10;
-/// If fewer lines of details fit, none are shown, because they would consist of little more than their title.
+/// If fewer lines than this are left for the plan's "In detail" part, it is not shown until the user scrolls, since
+/// little more than its title would fit.
 const MIN_INITIAL_DETAILS: usize = 4;
 const MIN_LABEL_WIDTH: usize = 8;
 /// The free columns between the labels of the form and its fields.
 const LABEL_GAP: u16 = 3;
-/// The minimum width of the field for the name that confirms an operation.
+/// The minimum width of the field in which the user types a name to confirm a dangerous operation.
 const MIN_NAME_FIELD_WIDTH: u16 = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
@@ -56,7 +62,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let inner = canvas.section(area, title, title_note(model, page), true);
     let width = wrap_width(inner);
 
-    // The parts below the plan are measured first.
+    // Measure the confirmation field and the command lines first, because the form and the plan get the rest.
     let max_commands = if area.height >= MIN_HEIGHT_FOR_ALL_COMMANDS { MAX_COMMANDS } else { 1 };
     let commands = command_lines(page, &model.options.advice, width, max_commands);
     let prompt = confirmation_prompt(page, width);
@@ -82,7 +88,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     }
 }
 
-/// Warns if the operation cannot be undone, and names the context that it runs in.
+/// Returns the note for the page's heading. It warns if the operation cannot be undone, and names the context, that is,
+/// the configured cluster connection, on which it will run.
 fn title_note(model: &Model, page: &OperationPage) -> Text {
     let is_irreversible =
         page.needs_name_confirmation() && page.plan.as_ref().is_some_and(|plan| destroys(&plan.plan.effects));
@@ -109,17 +116,19 @@ fn destroys(plan: &v1::Plan) -> bool {
     plan.steps.iter().any(|step| matches!(step.action(), PlanAction::Destroy | PlanAction::WriteOff))
 }
 
-/// Draws the scrollable plan, and its verdict, which always stays in view. Returns the first line below them.
+/// Draws the scrollable plan of what will happen, and its one-line verdict, which does not scroll. Records in the
+/// geometry how far the plan can be scrolled. Returns the y coordinate below the plan.
 fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
-    // The verdict is part of the title line. A page without a form needs no such title, and a revocation has its own
-    // headings. In these cases, the verdict goes below the plan.
+    // The verdict normally goes into the plan's title line. But there is no such line if the page has no form above the
+    // plan, or for a revocation, which has headings of its own. The verdict then goes below the plan.
     let is_revocation = page.plan.as_ref().is_some_and(|plan| !plan.plan.revoked.is_empty());
     let has_title = !page.page.form.fields.is_empty() && !is_revocation;
     let has_gap_before_verdict = !has_title && !is_revocation && area.height >= MIN_PLAN_HEIGHT_FOR_GAPS;
     let verdict_height = VERDICT_HEIGHT + blank_line_if(has_gap_before_verdict);
     let scroll_height = usize::from(area.height.saturating_sub(verdict_height));
 
-    // A revocation has no verdict. It may use that line too, unless the line is needed to say that more follows.
+    // A revocation has no verdict, so its plan may also use the line that is reserved for one. If the plan has details
+    // to scroll to, though, that line is needed for the hint that says so.
     let full_height = if is_revocation { area.height.into() } else { scroll_height };
     let mut layout = plan::lay_out(page, wrap_width(area), full_height);
     if full_height > scroll_height && !layout.details.is_empty() {
@@ -158,15 +167,17 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     area.bottom()
 }
 
-/// How many lines a plan that is too long shows before the user scrolls. The details are limited, because hundreds of
-/// names would push the verdict far away from the steps.
+/// Returns how many lines of an overlong plan are shown before the user scrolls. `summary_len` is the number of lines
+/// before the details. Only a few details are included, because hundreds of names would push the verdict far away from
+/// the summary.
 fn unscrolled_height(summary_len: usize, max_height: usize) -> usize {
     let details_fit = summary_len + MIN_INITIAL_DETAILS <= max_height;
     let details_len = if details_fit { MAX_INITIAL_DETAILS } else { 0 };
     max_height.min(summary_len + details_len)
 }
 
-/// The shell commands that do the same as the page, wrapped to `width`. Commands beyond `max_commands` are counted.
+/// Returns the shell commands that are equivalent to the operation on this page, wrapped to `width`. If there are more
+/// than `max_commands`, a last line says how many are omitted.
 fn command_lines(page: &OperationPage, advice: &Advice, width: usize, max_commands: usize) -> Vec<Text> {
     if !page.has_command_line() {
         return Vec::new();
@@ -258,7 +269,7 @@ fn draw_form(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Mode
     y
 }
 
-/// The lines that ask the user to type a name to confirm the operation. Empty if no name is needed.
+/// Returns the wrapped prompt `Type NAME to confirm`. It is empty if the operation needs no such confirmation.
 fn confirmation_prompt(page: &OperationPage, width: usize) -> Vec<String> {
     let Some(plan) = &page.plan else { return Vec::new() };
     if !page.needs_name_confirmation() || page.is_refused() || plan.confirmation_name().is_empty() {
@@ -267,7 +278,8 @@ fn confirmation_prompt(page: &OperationPage, width: usize) -> Vec<String> {
     wrap(&format!("Type {} to confirm", plan.confirmation_name()), width)
 }
 
-/// The height of the prompt, its field and the blank line after them, or 0 if there is no prompt.
+/// Returns the height of the confirmation prompt, its input field and the blank line after them, or 0 if there is no
+/// prompt.
 fn confirmation_height(prompt: &[String], width: usize) -> u16 {
     if prompt.is_empty() {
         return 0;
@@ -281,8 +293,8 @@ fn field_fits_beside(prompt: &[String], width: usize) -> bool {
     matches!(prompt, [only_line] if plain(only_line).width() * 2 <= width)
 }
 
-/// Draws the prompt and the field for the name that confirms the operation. The name in the prompt is never cut,
-/// because the user has to type it.
+/// Draws the prompt `Type NAME to confirm` and the input field for that name. The prompt is wrapped rather than cut,
+/// because the user has to see the whole name to type it.
 fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, prompt: &[String]) {
     canvas.lines(area, prompt.iter().map(strong));
     let (x, y) = if field_fits_beside(prompt, wrap_width(area)) {
@@ -316,8 +328,8 @@ fn name_field_width(page: &OperationPage, expected_name: &str) -> u16 {
     to_u16(longest_text + CURSOR_SPACE).max(MIN_NAME_FIELD_WIDTH)
 }
 
-/// The row that offers to run the operation. It appears when the focus has moved past the last field, so that the user
-/// can see where the focus is.
+/// Returns the row that offers to run the operation. It is shown only once the user has moved past the form's last
+/// field, so that the focus has somewhere visible to be.
 fn run_button(model: &Model, page: &OperationPage) -> Option<Text> {
     let form = &page.page.form;
     if form.fields.is_empty() || form.focus < form.visible_indexes().len() || page.needs_name_confirmation() {
@@ -328,12 +340,13 @@ fn run_button(model: &Model, page: &OperationPage) -> Option<Text> {
     Some(key(run_key.name()) + strong(format!(" {label}")))
 }
 
-/// The text for a field that is not a choice. It describes what the field contains, or else how to fill it in. A secret
-/// value is never shown.
+/// Returns the text to show in or beside a form field, other than a multiple-choice field. It describes what the field
+/// contains, or else how to fill it in. A secret value is never shown.
 fn field_hint(model: &Model, page: &OperationPage, field: &Field, is_focused: bool) -> Text {
     match &field.input {
         Input::Hidden(secret) if !secret.is_empty() => {
-            // While the user is still typing, a secret part of the text could be mistaken for the public one.
+            // Some hidden inputs have a part that is safe to show. Show it only after the user has left the field,
+            // because in incomplete input, a secret part could be mistaken for it.
             let public_part = match field.public_part() {
                 Some(part) if !is_focused => format!("{part}  "),
                 _ => String::new(),
@@ -346,7 +359,8 @@ fn field_hint(model: &Model, page: &OperationPage, field: &Field, is_focused: bo
             if let Some(hint) = path_hint(page, field, input.text().trim()) {
                 hint
             } else if field.is_edited {
-                // Next to what the user has typed, an example would look like a part of the input.
+                // The hint is often an example value. Next to what the user has typed, it would look like a part of the
+                // input.
                 Text::default()
             } else {
                 dim(&field.hint)

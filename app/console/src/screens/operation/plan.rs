@@ -1,4 +1,5 @@
-//! Lays out the plan of an operation: its verdict, its warnings, and the objects, grouped by what happens to them.
+//! Lays out the plan that tells the user what an operation will do. It consists of a one-line verdict, any warnings,
+//! and the steps, each of which names an affected object and what happens to it.
 
 use std::collections::BTreeMap;
 
@@ -15,33 +16,37 @@ use crate::screens::parts::text::{horizontal_rule, join_texts, wrap_styled};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, bad, dim, good, key, plain, strong, styled, warning};
 
-/// The maximum width of the column with the subjects of the steps. On a wide screen, the limit is a third of the width.
+/// The maximum width of the column that names the object of each step. On a wide screen, the limit is raised to a third
+/// of the width.
 const MAX_SUBJECT_WIDTH: usize = 26;
 /// The width of the column with the headings, such as `DESTROYS`.
 pub const HEADING_WIDTH: usize = 12;
-/// The free columns after each column of the steps.
+/// The gap between two columns in the table of a plan's steps.
 const STEP_COLUMN_GAP: usize = 3;
-/// The columns of the title line that hold neither the title nor the verdict: spaces and a short rule.
+/// The width in the plan's title line that is taken by spaces and a short horizontal line, and so is not available for
+/// the title and the verdict.
 const TITLE_SPACING: usize = 8;
 /// The width that a hint such as `12 more: pgdn` needs after the verdict.
 const SCROLL_HINT_WIDTH: usize = 16;
-/// A step shows a cross for each affected file, unless there are more files than this.
+/// A step of the plan shows one cross for each secret file that it affects, unless there are more files than this.
 const MAX_FILE_MARKS: usize = 8;
-/// A diagram of grants comes before the steps only if it has at most this many lines.
+/// A plan that changes grants has a diagram of them. The diagram goes above the steps if it has at most this many
+/// lines, and otherwise below them.
 const MAX_LEADING_ROUTES_HEIGHT: usize = 6;
 
 pub const TITLE: &str = "What will happen";
 
-/// Lines that belong together. Blank lines separate the parts of a plan, as far as there is space.
+/// One block of lines in a plan, such as the warnings or the steps. Blank lines separate the blocks if there is space.
 type Part = Vec<Text>;
 
 #[derive(Default)]
 pub struct Layout {
-    /// The most important fact about the plan. Empty if it does not fit beside the title, and is in `lines` instead.
+    /// The one-line summary of whether the plan can go ahead, to be drawn beside the title. If it is too long for that,
+    /// this is empty and `lines` starts with it instead.
     pub verdict: Text,
     /// The warnings, followed by what happens to the objects.
     pub lines: Vec<Text>,
-    /// The steps and the names that `lines` only sums up.
+    /// The full lists of steps and object names, for a plan that is so long that `lines` only gives a summary.
     pub details: Vec<Text>,
 }
 
@@ -57,7 +62,7 @@ pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
         return Layout { lines: vec![dim("preparing the plan ...")], ..Layout::default() };
     };
 
-    // A line with a subject is a step. A line without one is the result of a check.
+    // A line that names an object (its subject) is a step of the plan. The other lines are results of checks.
     let all_steps: Vec<&PlanLine> = overview.text.lines.iter().filter(|line| !line.subject.is_empty()).collect();
     let is_too_long = step_lines(all_steps.clone(), loss_heading(page), width).len() > height;
     let steps = summary::summarize(&all_steps, is_too_long);
@@ -83,7 +88,8 @@ pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
 /// Explains what is wrong with the form, or what it still lacks. `None` if the form is complete.
 fn input_problem(page: &OperationPage, width: usize) -> Option<Vec<Text>> {
     if let Err(error) = &page.operation {
-        // An error in an edited text is a mistake. In any other form, it only means that the form is not complete yet.
+        // If the user has changed a text in an editor, an error is a real mistake. In an ordinary form, it usually just
+        // means that the user has not finished filling it in, so it gets a milder symbol.
         let is_edited = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
         let marker = if is_edited { bad(symbol::BAD) } else { warning(symbol::WAITING) };
         let mut lines: Vec<Text> = error.to_string().lines().flat_map(|line| bullet(&marker, line, width)).collect();
@@ -106,7 +112,8 @@ fn total_height(parts: &[Part]) -> usize {
     parts.iter().map(Vec::len).sum()
 }
 
-/// Joins the parts, with a blank line between them for as long as the result still fits into `height`.
+/// Joins the blocks of a plan into one list of lines. Blank lines are put between them, from the top down, for as long
+/// as the result still fits into `height`.
 fn join_parts(parts: Vec<Part>, height: usize) -> Vec<Text> {
     let mut spare_lines = height.saturating_sub(total_height(&parts));
     let mut lines = Vec::new();
@@ -120,7 +127,8 @@ fn join_parts(parts: Vec<Part>, height: usize) -> Vec<Text> {
     lines
 }
 
-/// The parts of any plan except a revocation. The first part has the results of the checks, and may be empty.
+/// Builds the blocks of lines for the plan of any operation except a revocation. The first block has the results of the
+/// checks, and may be empty.
 fn change_parts(
     page: &OperationPage,
     overview: &Overview,
@@ -159,8 +167,8 @@ fn change_parts(
     parts
 }
 
-/// Returns the verdict if it fits beside the title. Otherwise inserts it at the start of the first part, so that it is
-/// never cut, and returns an empty text.
+/// Returns the plan's one-line verdict if it fits beside the title. Otherwise it would be cut there, so it is wrapped
+/// and inserted at the start of `parts` instead, and an empty text is returned.
 fn place_verdict(page: &OperationPage, overview: &Overview, parts: &mut [Part], width: usize, height: usize) -> Text {
     let (level, sentence) = verdict(page, overview);
     let verdict = level_marker(level) + plain(format!(" {sentence}"));
@@ -172,8 +180,10 @@ fn place_verdict(page: &OperationPage, overview: &Overview, parts: &mut [Part], 
     Text::default()
 }
 
-/// The level and the sentence of the verdict. A plan without problems is only marked as good if the cluster has checked
-/// it, and if it is not so dangerous that the user must type a name.
+/// Returns the one-line verdict on the plan, and the level that decides its symbol.
+///
+/// A plan without problems does not always get the green symbol. The symbol is neutral if the cluster has not checked
+/// the plan, or if the operation is so dangerous that the user must type a name to confirm it.
 fn verdict<'a>(page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a str) {
     let text = &overview.text;
     let changes_nothing = page.operation.as_ref().is_ok_and(|operation| !operation.changes);
@@ -186,8 +196,8 @@ fn verdict<'a>(page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a
     }
 }
 
-/// The parts of a revocation's plan: what it does, and what it leaves behind. If the revocation is blocked, the plan
-/// has only the reasons for that.
+/// Builds the blocks of lines for a revocation's plan: what it does, and where the value will remain. If the revocation
+/// is blocked, there is only one block, with the reasons.
 fn revocation_parts(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, width: usize) -> Vec<Part> {
     let checks = overview.text.lines.iter().filter(|line| line.subject.is_empty());
     let (refusals, warnings): (Vec<&PlanLine>, Vec<&PlanLine>) =
@@ -225,7 +235,8 @@ fn remainder_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> Part {
     part
 }
 
-/// Lists the names of the objects that the steps only count, with a heading for each step.
+/// A step may stand for many objects and give only their number. This lists the names of those objects, under a heading
+/// for each such step.
 fn counted_names(steps: &[PlanLine], width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
     for step in steps.iter().filter(|step| !step.names.is_empty()) {
@@ -235,8 +246,8 @@ fn counted_names(steps: &[PlanLine], width: usize) -> Vec<Text> {
     lines
 }
 
-/// Lists names in one paragraph for each prefix, such as that of a stack. If few names share a prefix, or the prefixes
-/// are too wide, all names form a single paragraph.
+/// Lists names grouped by their prefix, such as `shop_`, with one paragraph for each prefix. If few names share a
+/// prefix, or the prefixes are too wide, all names form a single paragraph.
 fn names_by_prefix(names: &[&str], width: usize) -> Vec<Text> {
     let mut suffixes_by_prefix: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for name in names {
@@ -260,7 +271,7 @@ fn names_by_prefix(names: &[&str], width: usize) -> Vec<Text> {
     lines
 }
 
-/// The text of a check or a step, after the marker for its level.
+/// Wraps the text of a check or a step, and puts a symbol for its severity in front.
 fn check_lines(check: &PlanLine, width: usize) -> Vec<Text> {
     bullet(&level_marker(check.level), &check.text, width)
 }
@@ -293,8 +304,8 @@ fn level_marker(level: CheckLevel) -> Text {
     }
 }
 
-/// The heading for steps with [`Verb::Stops`]. It depends on the command, because an object that loses a secret, a
-/// config or a node does not necessarily stop.
+/// Returns the heading for the plan's steps that have the verb [`Verb::Stops`]. `STOPS` would be wrong for some
+/// commands: a service that loses a secret, a config or a node is affected, but does not necessarily stop.
 fn loss_heading(page: &OperationPage) -> &'static str {
     match page.operation.as_ref().map(|operation| operation.command.noun) {
         Ok("demo") => "BREAKS",
@@ -303,7 +314,8 @@ fn loss_heading(page: &OperationPage) -> &'static str {
     }
 }
 
-/// Counts the objects under each heading, for a plan that is too long to be seen at once. `None` if it has no headings.
+/// Returns a line with a plan's totals, such as `IN ALL  DESTROYS 3  RESTARTS 12`, for a plan that is too long to be
+/// seen at once. Returns `None` if no step has such a heading.
 fn totals_line(steps: &[&PlanLine], loss_heading: &'static str) -> Option<Text> {
     let mut count_by_verb: BTreeMap<Verb, usize> = BTreeMap::new();
     for step in steps.iter().filter(|step| step.verb != Verb::None) {
@@ -353,7 +365,8 @@ fn column_width(cell_widths: impl Iterator<Item = usize>, max_width: usize) -> u
     }
 }
 
-/// The wrapped text of a step. It is dim if the step's heading and subject already say what matters.
+/// Returns the wrapped description of a step in the plan. It is dimmed if the step has no problem and a heading such as
+/// `RESTARTS` already says what happens.
 fn step_description(step: &PlanLine, width: usize) -> Vec<Text> {
     if step.level != CheckLevel::Ok {
         return check_lines(step, width);
@@ -362,7 +375,8 @@ fn step_description(step: &PlanLine, width: usize) -> Vec<Text> {
     wrap_styled(&step.text, width, tone)
 }
 
-/// The name of the step's object, after a cross for each of its affected files.
+/// Returns the name of the object that a step affects. It is preceded by one cross for each affected secret file,
+/// unless there are too many.
 fn step_subject(step: &PlanLine) -> Text {
     let name = styled(&step.subject, if step.verb == Verb::Keeps { Tone::Plain } else { Tone::Strong });
     match step.file_count {

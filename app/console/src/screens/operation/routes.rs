@@ -1,5 +1,5 @@
-//! Lays out the diagram for a change of grants. Each grant is one line, on which wires connect its secret, its service,
-//! its file and its workers.
+//! Lays out the diagram in the plan for a change of grants. Each grant is one row, called a route, in which horizontal
+//! lines (wires) connect the secret, the service, the file name and the workers.
 
 use wardroom_view::format;
 use wardroom_view::plan_text::{Route, RouteChange};
@@ -8,27 +8,28 @@ use crate::screens::parts::layout::rows_that_fit;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, dim, heading, names, plain, strong, styled};
 
-/// The maximum number of lines for the grants that do not change.
+/// The maximum number of lines that the diagram spends on grants that the operation does not change.
 const MAX_UNCHANGED_LINES: usize = 3;
-/// The minimum width of a wire between two columns, including the spaces around it.
+/// The minimum width of the horizontal line between two columns of the diagram, including the spaces around it.
 const WIRE_WIDTH: usize = 5;
-/// The minimum width for the workers and the note after them.
+/// The minimum width of the diagram's last column, which shows the workers and a note such as `taken away`.
 const MIN_WORKERS_WIDTH: usize = "12 workers  taken away".len();
 /// If space is short, the names of services with unchanged grants are shortened, but not below this width.
 const MIN_SHORTENED_NAME_WIDTH: usize = 16;
 
-/// The widths of the columns, each including the wire that follows it.
+/// The column widths of the diagram of grants. Each includes the horizontal line that leads to the next column.
 struct Columns {
     secret: usize,
     service: usize,
-    /// 0 if the column is left out. That is only done if every file has the name of its secret.
+    /// The width of the `FILE` column, or 0 if it is omitted to save space. It is omitted only if every file is named
+    /// after its secret.
     file: usize,
     workers: usize,
 }
 
 impl Columns {
-    /// Fits the columns into `width`. If necessary, first shortens the names of services whose grants do not change,
-    /// and then leaves out the files. Returns `None` if that is not enough.
+    /// Chooses column widths that fit into `width`. If space is short, it first shortens the names of services whose
+    /// grants do not change, and then omits the `FILE` column. Returns `None` if that is not enough.
     fn fit(routes: &[Route], width: usize) -> Option<Self> {
         let secret = max_width(routes, |route| secret_label(route).width()).max("SECRET".len()) + WIRE_WIDTH + 1;
         let mut service = max_width(routes, |route| route.service.len()).max("SERVICE".len()) + WIRE_WIDTH;
@@ -49,7 +50,7 @@ impl Columns {
         Some(Self { secret, service, file, workers: width - secret - service - file })
     }
 
-    /// The column of the vertical line from which the branches of a secret's grants start.
+    /// Returns the x offset of the vertical line that connects the rows of a secret with several grants.
     fn stem_x(&self) -> usize {
         self.secret - WIRE_WIDTH + 1
     }
@@ -63,8 +64,10 @@ fn file_label(route: &Route) -> String {
     if route.pinned == 0 { route.target.clone() } else { format!("{}, pinned to v{}", route.target, route.pinned) }
 }
 
-/// The lines of the diagram. `routes` must start with the grants that do not change. If the diagram does not fit, the
-/// changes are described in words instead, because the user must be able to read their names in full.
+/// Returns the lines of the diagram of grants. In `routes`, the grants that do not change must come first.
+///
+/// If the diagram does not fit into `width`, the changes are described in words instead. Cutting them is not an option,
+/// because the user must be able to read the affected names in full.
 pub fn lines(routes: &[Route], width: usize) -> Vec<Text> {
     if routes.is_empty() {
         return Vec::new();
@@ -107,7 +110,8 @@ fn wire_tone(route: &Route) -> Tone {
     }
 }
 
-/// The text, followed by a wire that fills the rest of its column. The wire of a removed grant is dashed.
+/// Appends a horizontal line to `text` that fills the rest of its column. The line is dashed if the grant is being
+/// removed.
 fn with_wire(text: Text, column_width: usize, route: &Route) -> Text {
     const SPACES_AROUND_WIRE: usize = 2;
 
@@ -116,8 +120,8 @@ fn with_wire(text: Text, column_width: usize, route: &Route) -> Text {
     text + styled(format!(" {wire} "), wire_tone(route))
 }
 
-/// The first column for the grant with this index among the `grant_count` grants of a secret. The first grant has the
-/// name of the secret, and the others branch off below it.
+/// Returns the `SECRET` column for one grant, which is number `index` of the secret's `grant_count` grants. The first
+/// grant shows the secret's name, and the others show a branch of the line that leads down from it.
 fn secret_column(route: &Route, index: usize, grant_count: usize, columns: &Columns) -> Text {
     let rule = symbol::RULE;
     if index > 0 {

@@ -8,10 +8,12 @@ use crate::operations::VersionChange;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, dim, heading, plain, strong, styled};
 
-/// If there are more files than this, they share a single dot.
+/// The plan shows one dot for each file of a version. With more files than this, it shows a single dot and their
+/// number.
 const MAX_DOTS: usize = 8;
 
-/// One line for the state before the rotation, and one for the state after it. Empty if they do not fit.
+/// Returns two lines that show a secret's versions and files, one for before the rotation and one for after it. The
+/// result is empty if they do not fit into `width`.
 pub fn lines(change: &VersionChange, width: usize) -> Vec<Text> {
     let old_name = format!("v{}", change.old);
     let before =
@@ -28,7 +30,8 @@ pub fn lines(change: &VersionChange, width: usize) -> Vec<Text> {
 
 /// Says whether the old version is destroyed or kept, and how many of its files remain on unreachable workers.
 fn old_version_afterwards(change: &VersionChange, name: &str) -> Text {
-    // A rotation destroys the old version only once every task has the new one.
+    // A rotation destroys the old version only once every task has the new one. That cannot happen while some of those
+    // tasks are on unreachable workers.
     let state = if change.destroys_old && change.unreachable_files == 0 {
         bad(format!("{} {name} destroyed", symbol::DESTROYED_KEY))
     } else {

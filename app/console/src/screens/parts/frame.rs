@@ -29,9 +29,10 @@ const TAB_BAR_Y: u16 = 1;
 const MAX_NOTICE_LINES: usize = 4;
 /// The first column of the input line's text, after the margin and the prompt character.
 const INPUT_X: u16 = MARGIN + 1;
-/// The help texts of suggestions are aligned after this column, unless a suggestion reaches beyond it.
+/// In the list of command completions, the help texts are aligned after this x coordinate. A longer completion pushes
+/// its own help text further right.
 const SUGGESTIONS_END_X: u16 = 34;
-/// The lines at the top of the terminal that suggestions never cover.
+/// The lines at the top of the terminal that the list of command completions never covers.
 const LINES_ABOVE_SUGGESTIONS: u16 = 3;
 
 /// Draws the first two lines: the title on the left, the status of the cluster on the right, and the tab bar below.
@@ -132,7 +133,8 @@ fn worker_status(model: &Model, is_wide: bool) -> Option<Text> {
     let ready = members::workers(&model.cluster).filter(|node| node.state() == NodeState::Ready).count();
     let marker = if ready == total { good(symbol::GOOD) } else { bad(symbol::BAD) };
     let status = marker + plain(count_of_total(ready, total, "worker", is_wide));
-    // Workers report only to a leader, so their states are unreliable while the data is stale.
+    // Workers report only to the leader. The data is stale when there is no leader or no connection, and the count may
+    // then be wrong, so dim it.
     Some(if model.stale_since_ms().is_some() { status.dimmed() } else { status })
 }
 
@@ -141,7 +143,7 @@ fn count_of_total(count: usize, total: usize, noun: &str, is_wide: bool) -> Stri
     if is_wide { format!(" {count} of {}", format::count(total, noun)) } else { format!(" {count}/{total} {noun}s") }
 }
 
-/// Returns `live`, or the Raft index and the age of stale data.
+/// Returns the header's note on how current the data is. That is `live`, or for stale data, its Raft index and its age.
 fn data_age(model: &Model, is_wide: bool) -> Text {
     let Some(since_ms) = model.stale_since_ms() else { return good("live") };
     let age = time::elapsed(model.now_ms.saturating_sub(since_ms));
@@ -225,8 +227,8 @@ fn footer_notice(model: &Model) -> Option<Notice> {
     Some(Notice { marker: accent(symbol::INTO), text: tip.to_owned() })
 }
 
-/// The state of the last change or the latest message, whichever is newer. A message about a warning or a failure takes
-/// precedence even if it is older.
+/// Returns the footer's notice about what the user did last: the progress of the last change to the cluster, or the
+/// latest message, whichever is newer. A message about a warning or a failure wins even if it is older.
 fn result_notice(model: &Model) -> Option<Notice> {
     let message = match model.visible_message() {
         Some(message) if !predates_open_operation(model, message.at_ms) => Some(message),
@@ -249,16 +251,17 @@ fn result_notice(model: &Model) -> Option<Notice> {
     Some(Notice { marker: level_marker(message.level), text: format!("{}{repetitions}", message.text) })
 }
 
-/// Whether the page of an operation is open, and was opened after this time. The footer hides results from before
-/// then, because they would look like the result of the open operation.
+/// Whether the page of an operation is open, and was opened after `at_ms`. The footer hides results that are that old,
+/// because the user would take them for results of the operation on the page.
 fn predates_open_operation(model: &Model, at_ms: i64) -> bool {
     model.operation.is_some() && at_ms < model.opened_ms
 }
 
-/// Whether the state of the last change is still relevant on the current screen.
+/// Whether the footer should still show the progress or result of the last change that the user has made.
 fn shows_last_change(model: &Model) -> bool {
     let Some(change) = &model.last_change else { return false };
-    // The page that reveals a new key has its own instructions for the next step.
+    // The page that reveals a new token or key has its own instructions, which a notice in the footer would compete
+    // with.
     if !change.is_visible(model.now_ms) || matches!(model.overlay, Some(Overlay::Reveal(_))) {
         return false;
     }
@@ -303,7 +306,8 @@ pub fn draw_footer(canvas: &mut Canvas<'_>, model: &Model) -> u16 {
     top
 }
 
-/// Draws as many of the available keys as fit, and on the right the position of the selection.
+/// Draws the key bar, the last line of the screen. It shows as many of the available keys as fit, and on the right a
+/// status such as `1 of 5`.
 fn draw_key_bar(canvas: &mut Canvas<'_>, y: u16, model: &Model) {
     let width = canvas.area().width;
     canvas.text_right_aligned((MARGIN, y), width - 2 * MARGIN, dim(key_bar_status(model)));
@@ -325,12 +329,12 @@ struct KeyLabel {
 /// Decides which keys stay in the key bar if not all of them fit. Keys of the last variant are dropped first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
-    /// These keys lead to all other actions, so they are never dropped.
+    /// The keys for the menu and the help. All other actions can be found through them, so they are never dropped.
     Always,
     /// Users are unlikely to guess these keys.
     High,
     Normal,
-    /// Users try these keys without a hint, such as `enter` on a row.
+    /// Keys that users try even without a hint, such as Enter to open a row.
     Low,
 }
 

@@ -1,4 +1,4 @@
-//! Provides the measures and the layout arithmetic that all screens share.
+//! Provides the constants and helper functions with which all screens compute their layout.
 
 use ratatui::layout::Rect;
 
@@ -10,9 +10,9 @@ use crate::widgets::{Text, below, styled, to_u16};
 pub const MARGIN: u16 = 1;
 /// The thickness of the border on one side of a box.
 pub const BORDER: u16 = 1;
-/// The columns from the outer edge of a box to the text inside it.
+/// The distance from the outer edge of a box to the text inside it.
 pub const BOX_INSET: u16 = BORDER + MARGIN;
-/// The columns that a status symbol and the space after it take before a text.
+/// The width of a status symbol in front of a text, including the space after the symbol.
 pub const MARKER_WIDTH: u16 = 2;
 /// The usual number of free columns between two texts on the same line.
 pub const COLUMN_GAP: u16 = 2;
@@ -26,7 +26,8 @@ pub const HEADINGS_HEIGHT: u16 = 1;
 /// The lines above the first row of a table: the title of its section, and its column headings.
 pub const TABLE_HEADER_HEIGHT: u16 = TITLE_HEIGHT + HEADINGS_HEIGHT;
 
-/// From this height on, blank lines separate the parts of a screen even if a list then shows fewer rows.
+/// In an area with at least this many lines, `stack` always puts blank lines between the parts, even if a list then
+/// shows fewer rows.
 const MIN_HEIGHT_FOR_FIXED_GAPS: u16 = 30;
 
 /// The height of an optional blank line: 1 if the condition holds, and otherwise 0.
@@ -64,7 +65,8 @@ pub fn line_at(area: Rect, y: u16) -> Rect {
     Rect { y, height: 1, ..area }
 }
 
-/// The area below a part of this height and the blank line after it. A part of height 0 gets no blank line.
+/// Returns the rest of `area` below a section that is `part_height` lines high, skipping one blank line after the
+/// section. If the section is empty, no line is skipped.
 pub fn below_part(area: Rect, part_height: u16) -> Rect {
     below(area, part_height + blank_line_if(part_height > 0))
 }
@@ -96,7 +98,8 @@ pub struct Height {
 }
 
 impl Height {
-    /// A part never gets more than `preferred` lines, even if `required` is larger.
+    /// Asks for at least `required` lines, and for up to `preferred` lines if there is room. If `required` is the
+    /// larger of the two, `preferred` still limits the height.
     pub fn new(required: u16, preferred: u16) -> Self {
         Self { required, preferred }
     }
@@ -107,8 +110,10 @@ impl Height {
     }
 }
 
-/// Divides an area into parts, from top to bottom. Blank lines separate the parts if all of them still get their
-/// preferred height, and always on a high screen.
+/// Divides an area into parts, from top to bottom, according to the heights that they ask for.
+///
+/// Blank lines separate the parts if every part can still have its preferred height. In a tall area, they do so in any
+/// case.
 pub fn stack<const N: usize>(area: Rect, parts: [Height; N]) -> [Rect; N] {
     let preferred_total: u16 = parts.iter().fold(0, |sum, part| sum.saturating_add(part.preferred));
     let visible_count = parts.iter().filter(|part| part.preferred > 0).count();
@@ -126,8 +131,8 @@ pub fn stack<const N: usize>(area: Rect, parts: [Height; N]) -> [Rect; N] {
     })
 }
 
-/// Returns the height of each part. First each part gets its required lines, in order. Then the remaining lines are
-/// handed out in turns, until none are left or every part has its preferred height.
+/// Shares `free_lines` among the parts, and returns the height of each. First, each part gets its required lines, in
+/// order. The rest are handed out round-robin, until none are left or every part has its preferred height.
 fn distribute_lines<const N: usize>(mut free_lines: u16, parts: [Height; N]) -> [u16; N] {
     let mut heights = [0; N];
     for (height, part) in heights.iter_mut().zip(parts) {
@@ -143,6 +148,7 @@ fn distribute_lines<const N: usize>(mut free_lines: u16, parts: [Height; N]) -> 
                 free_lines -= 1;
             }
         }
+        // No part took a line in this round, so all have their preferred height.
         if free_lines == free_before_turn {
             break;
         }

@@ -19,7 +19,7 @@ use crate::theme::symbol;
 use crate::widgets::text::hint;
 use crate::widgets::{Column, Text, accent, below, dim, line, strong, table, to_u16, warning};
 
-/// A table that is drawn with [`draw_static`] may use this many lines even if that is more than half of its area.
+/// [`draw_static`] normally limits a table to half of its area, but always allows it this many lines.
 const MIN_STATIC_TABLE_HEIGHT: u16 = 8;
 
 /// The height that the whole list needs if each row takes one line, including the title and the column headings.
@@ -49,7 +49,8 @@ pub fn is_focused(model: &Model, id: ListId) -> bool {
     model.focused_list() == id
 }
 
-/// Describes the marks, the filter and the sort order of a list. Empty if the user has set none of them.
+/// Returns a note for a list's heading that says how many rows the user has marked, and which filter and sort order are
+/// set. It is empty if none of these apply.
 pub fn settings_note(list: &List, columns: &[Column]) -> Text {
     let mut note = marks_note(list);
     if !list.filter.is_empty() {
@@ -74,7 +75,8 @@ fn marks_note(list: &List) -> Text {
         return Text::default();
     }
     let marked = format::number(list.marked.len());
-    // A list that is folded by prefix has no filter, so none of its marked rows can be hidden.
+    // A list of secrets that is grouped by prefix has no filter. Marked secrets inside a closed group are still
+    // indicated on the group's row, so they do not count as hidden.
     if list.prefixes.is_empty() {
         let visible_count = list.keys.iter().flat_map(|key| list.marks_of(key)).count();
         if visible_count != list.marked.len() {
@@ -89,7 +91,8 @@ pub fn problems_only_note() -> Text {
     warning("only problems: ! shows all  ")
 }
 
-/// Whether the list still lacks secrets that the cluster left out of its first snapshot, and that are being loaded.
+/// Whether this list shows secrets, and some of them are still being loaded. A large cluster sends only a part of its
+/// secrets at first.
 fn is_loading(model: &Model, id: ListId) -> bool {
     model.cluster.left_out.all > 0 && search::all_secret_ids(model, id).is_some()
 }
@@ -112,7 +115,8 @@ pub fn draw_spaced(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListI
         return;
     }
 
-    // The caller's note is replaced by anything that explains why rows are missing.
+    // If rows are missing because they are still loading or are filtered out, saying so is more important than the
+    // caller's note.
     let settings = settings_note(list, &table.columns);
     let overflows = list.keys.len() + usize::from(header_height) > usize::from(area.height);
     let note = if id == ListId::Secrets && is_loading(model, id) {
@@ -150,7 +154,7 @@ pub fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId,
     let first_row = viewport.scroll_to(list.position(), list.keys.len(), rows_area.height.into());
     let lines = visible_lines(list, table, first_row, rows_area.as_size());
 
-    // A tree replaces the column that names the parent of each row.
+    // If the list is drawn as a tree, hide the column that names each row's group, since the tree already shows that.
     let tree = if is_in_default_order(model, list) { table.tree.as_ref() } else { None };
     let mut hidden_columns = model.hidden_columns.get(&id).cloned().unwrap_or_default();
     if let Some(tree) = tree {
@@ -185,8 +189,8 @@ fn empty_list_message(model: &Model, id: ListId, list: &List, table: &Table<'_>)
     }
 }
 
-/// Draws what is not a cell of the table: marks, the text of the fold row, group headings, and the highlight on the
-/// wrapped lines of the selected row.
+/// Draws the parts of a list that are not table cells: the check marks of marked rows, the summary row that stands for
+/// hidden rows, the group headings, and the highlight on the wrapped lines of the selected row.
 fn draw_decorations(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, table: &Table<'_>, lines: &[Line]) {
     let Some(list) = model.list(id) else { return };
     let selected_row = list.position();
@@ -239,8 +243,8 @@ fn is_in_default_order(model: &Model, list: &List) -> bool {
     list.sort.is_none() && list.filter.is_empty() && !model.problems_only
 }
 
-/// The lines that fit into `size`, starting at `first_row`. If group headings or wrapped lines would push the selected
-/// row out of view, the lines start at a later row.
+/// Returns the screen lines of the list that fit into `size`, starting at `first_row`. If group headings or wrapped
+/// lines would push the selected row out of view, it starts at a later row instead.
 fn visible_lines(list: &List, table: &Table<'_>, first_row: usize, size: Size) -> Vec<Line> {
     let height = usize::from(size.height);
     let selected_row = list.position().unwrap_or(first_row).max(first_row);
@@ -258,8 +262,8 @@ fn visible_lines(list: &List, table: &Table<'_>, first_row: usize, size: Size) -
     lines
 }
 
-/// The lines of the rows from `first_row` on, with a heading before each group, until `size` is full. The lines of the
-/// last row may exceed the height.
+/// Returns the screen lines for the rows from `first_row` on, with a heading before each group. It stops once `size` is
+/// full, but does not cut the last row, so the result may be slightly too long.
 fn lines_from(list: &List, table: &Table<'_>, first_row: usize, size: Size) -> Vec<Line> {
     let shows_groups = list.sort.is_none() && size.height > 1;
     let mut lines = Vec::new();
@@ -328,10 +332,12 @@ fn tree_branch(list: &List, tree: &Tree<'_>, row: usize) -> Option<Text> {
     Some(line(if has_next_sibling { symbol::BRANCH } else { symbol::LAST_BRANCH }))
 }
 
-/// Describes the folded rows: `12 ended tasks (latest 12:04:11): enter shows them`.
+/// Returns the text of the summary row that stands for a list's hidden rows. For example,
+/// `12 stopped tasks (latest 12:04:11): enter shows them`.
 fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> String {
     let Fold { noun, is_past } = table.fold;
-    // A list that has only rows from the past counts as empty, so the text starts with the message for an empty list.
+    // If all rows are past events, such as stopped tasks, the list is effectively empty. Start with its message for
+    // that case, such as `no running task`.
     let has_only_past_rows = is_past && list.keys.first().is_some_and(|key| key == OLDER_ROWS_KEY);
     let empty_message = if has_only_past_rows { table.empty_message } else { "" };
     let separator = if empty_message.is_empty() { "" } else { "; " };
@@ -357,8 +363,8 @@ pub fn draw_static(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text,
     }
 }
 
-/// Like [`draw_static`], but may fill the whole area. Rows from the past, such as ended tasks, are left out. Returns
-/// the number of lines used, which is 0 if not even one row fits.
+/// Like [`draw_static`], but may fill the whole area. Foldable rows, such as stopped tasks, are left out. Returns the
+/// number of lines used, which is 0 if not even one row fits.
 pub fn draw_static_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> u16 {
     let keys = current_row_keys(table);
     let headings_height = if keys.is_empty() { 0 } else { headings_height(table) };
@@ -379,7 +385,7 @@ pub fn draw_static_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, not
     section.height
 }
 
-/// The keys of the table's rows, without the rows from the past, such as ended tasks.
+/// Returns the keys of the table's rows, except for the foldable ones, such as stopped tasks.
 pub fn current_row_keys(table: &Table<'_>) -> Vec<String> {
     table.rows().into_iter().filter(|row| !row.is_foldable).map(|row| row.key.into_owned()).collect()
 }
@@ -395,9 +401,9 @@ pub fn highlight_selected(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list:
     }
 }
 
-/// Draws the only list of a screen, and its remarks below it.
+/// Draws a screen that consists of a single list, with the list's explanatory remarks below it.
 pub fn draw_alone(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    /// The lines that a list with remarks may use for group headings and wrapped rows.
+    /// The extra lines that the list gets for group headings and wrapped rows, which `full_height` does not count.
     const EXTRA_LINES: u16 = 3;
 
     let id = model.focused_list();

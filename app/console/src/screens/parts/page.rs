@@ -15,10 +15,10 @@ pub fn is_spacious_page(area: Rect) -> bool {
     area.height >= MIN_SPACIOUS_PAGE_HEIGHT
 }
 
-/// Draws the first line of an object's page: its tab and name, a summary, and the key that leads back. If the summary
-/// is too long, its last comma-separated items are left out. Returns the area below.
+/// Draws the first line of the page about one object, such as `Secrets › db_password`, followed by a summary and the
+/// hint `esc back`. If the summary is too long, its last comma-separated items are left out. Returns the area below.
 pub fn draw_page_title(canvas: &mut Canvas<'_>, area: Rect, tab: &str, name: &str, mut summary: Text) -> Rect {
-    /// The columns for `esc back`, the gap before it, and the margins.
+    /// The width that is reserved for the hint `esc back`, the gap before it, and the margins.
     const BACK_HINT_WIDTH: u16 = 12;
 
     let title = dim(format!("{tab} {} ", symbol::INTO)) + strong(name) + "   ".into();

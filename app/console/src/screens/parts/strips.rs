@@ -1,5 +1,7 @@
-//! Draws a long list compactly: each row is a single symbol, and the rows of a named group form a strip. One line can
-//! thus show hundreds of rows. The selection moves from symbol to symbol.
+//! Draws a long list compactly, with a single symbol for each row. The symbols of a group, such as the tasks on one
+//! worker, are drawn side by side on a line called a strip.
+//!
+//! One line can thus show hundreds of rows. The selection moves from symbol to symbol.
 
 use std::ops::Range;
 
@@ -10,21 +12,22 @@ use crate::model::{List, ListId};
 use crate::screens::Canvas;
 use crate::widgets::{SafeText, Text, below, heading, to_u16};
 
-/// The columns that are reserved for the note after a strip, if the screen is wide enough.
+/// The width that is reserved for the note after each line of symbols, if the screen is wide enough.
 const NOTE_WIDTH: u16 = 42;
 /// The limits for the width of the column with the names of the groups.
 const MIN_NAME_WIDTH: usize = 8;
 const MAX_NAME_WIDTH: usize = 20;
-/// The columns of a line that hold neither the name nor symbols: the margins and the gaps.
+/// The part of a line's width that is taken by margins and gaps, and so is not available for the group's name and
+/// symbols.
 const SPACING_WIDTH: u16 = 5;
 
-/// Consecutive rows of a list that have a name in common.
+/// Consecutive rows of a list that are drawn together under one name, such as the tasks on one worker.
 pub struct Group {
     name: String,
     rows: Range<usize>,
 }
 
-/// One line of symbols.
+/// One screen line with a symbol for each of `rows`. A group that is too large for one line has several strips.
 #[derive(Debug, PartialEq, Eq)]
 struct Strip {
     group_name: String,
@@ -32,14 +35,14 @@ struct Strip {
     rows: Range<usize>,
 }
 
-/// The layout of a list as strips.
+/// The layout of a list that is drawn compactly, as lines with one symbol for each row.
 pub struct Strips {
     id: ListId,
     lines: Vec<Strip>,
     name_width: u16,
 }
 
-/// Defines how the rows look. Each function takes the key of a row.
+/// Says how to draw a list as lines of symbols. Each of the functions takes the key of a row.
 pub struct StripStyle<'a> {
     pub title: &'a str,
     pub legend: Text,
@@ -47,7 +50,8 @@ pub struct StripStyle<'a> {
     /// How urgently a row needs attention, from 0 for not at all up to `max_urgency`.
     pub urgency: &'a dyn Fn(&str) -> u8,
     pub max_urgency: u8,
-    /// The note after a strip. It describes the strip's selected row, or else its most urgent one.
+    /// Describes a row in words. Each line of symbols is followed by the description of its selected row, or else of
+    /// its most urgent row.
     pub note: &'a dyn Fn(&str) -> Text,
 }
 
@@ -147,6 +151,7 @@ pub fn group_rows(keys: &[String], group_name: impl Fn(&str) -> String) -> Vec<G
     groups
 }
 
+/// Breaks each group into lines of at most `symbols_per_line` rows. Every group starts on a new line.
 fn split_into_strips(groups: &[Group], symbols_per_line: usize) -> Vec<Strip> {
     let mut strips = Vec::new();
     for Group { name, rows } in groups {

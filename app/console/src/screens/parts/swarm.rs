@@ -1,4 +1,4 @@
-//! Draws the table of a synced Docker Swarm's services.
+//! Draws the table of the services in a Docker Swarm into which wardroom syncs secrets.
 
 use ratatui::layout::Rect;
 

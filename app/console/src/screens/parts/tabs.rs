@@ -1,4 +1,5 @@
-//! Draws the tabs of a numbered screen, which serve as the title of its current list.
+//! Draws the row of tabs within a screen, such as `Map  Health  Alerts  Backups`. It serves as the title of the
+//! screen's list.
 
 use ratatui::layout::Rect;
 
@@ -14,7 +15,8 @@ const GAP: &str = "  ";
 pub fn draw_section(canvas: &mut Canvas<'_>, area: Rect, model: &Model, note: Text, has_focus: bool) -> Rect {
     let screen = model.screen();
     let mut tabs = screen.list_tabs(&model.cluster);
-    // The note may say that rows are hidden. If space is short, the other tabs are dropped instead of cutting the note.
+    // If the tabs and the note do not both fit, show only the current tab. The note must not be cut, because it may be
+    // the only sign that a filter is hiding rows.
     let tabs_width: usize = tabs.iter().map(|tab| tab.name.len() + GAP.len()).sum();
     if tabs_width + note.width() > wrap_width(area) {
         tabs.retain(|tab| tab.screen == *screen);

@@ -1,4 +1,5 @@
-//! Decides which log entries are shown and in which columns, and turns them into cells.
+//! Lays out the Raft log as a row of small blocks (cells), one for each entry. Decides which entries are shown, where,
+//! and with which symbol.
 
 use std::ops::RangeInclusive;
 
@@ -10,22 +11,23 @@ use crate::screens::parts::layout::COLUMN_GAP;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, styled, to_u16};
 
-/// From this width on, cells are two columns wide instead of one.
+/// If at least this much width is available for the log, each entry is drawn two characters wide instead of one.
 const MIN_WIDTH_FOR_WIDE_CELLS: u16 = 48;
-/// The free column after each cell.
+/// The gap between two log entries on the screen.
 const CELL_GAP: u16 = 1;
-/// The limits for the width of the bar that sums up the earlier entries.
+/// The minimum and maximum width of the bar that stands for all log entries that are too old to be drawn one by one.
 const MIN_EARLIER_WIDTH: u16 = 2;
 const MAX_EARLIER_WIDTH: u16 = 16;
 
-/// The range of log entries that get a cell each. All earlier entries share a short bar on the left of the cells.
+/// The range of Raft log entries that are drawn one by one. All earlier entries are condensed into a short bar to the
+/// left of them.
 pub struct Window {
     pub indexes: RangeInclusive<u64>,
-    /// The column at which the bar of the earlier entries begins.
+    /// The x coordinate at which the bar for the earlier entries begins.
     pub earlier_x: u16,
-    /// The width of that bar. It is 0 if the whole log fits into the window.
+    /// The width of the bar for the earlier entries. It is 0 if the whole log fits into the window.
     pub earlier_width: u16,
-    /// The distance from one cell to the next.
+    /// The horizontal distance from the start of one drawn entry to the start of the next.
     pitch: u16,
 }
 
@@ -48,7 +50,8 @@ impl Window {
         Self { indexes: last_index + 1 - cell_count..=last_index, earlier_x: x, earlier_width, pitch }
     }
 
-    /// The first column of an entry's cell. For an entry outside the window, returns the nearer end of the window.
+    /// Returns the x coordinate at which the log entry with this index is drawn. For an entry outside the window,
+    /// returns the nearer end of the window.
     pub fn x(&self, index: u64) -> u16 {
         let first_index = *self.indexes.start();
         let cells_before = u16::try_from(index.clamp(first_index, self.indexes.end() + 1) - first_index).unwrap_or(0);
@@ -56,12 +59,12 @@ impl Window {
         self.earlier_x + self.earlier_width + gap + cells_before * self.pitch
     }
 
-    /// The first column after the last cell and its gap.
+    /// Returns the x coordinate just after the last drawn entry and the gap that follows it.
     pub fn right(&self) -> u16 {
         self.x(u64::MAX)
     }
 
-    /// The number of entries before the first cell.
+    /// Returns the number of log entries that are older than the window.
     pub fn earlier_count(&self) -> u64 {
         self.indexes.start() - 1
     }
@@ -74,8 +77,8 @@ impl Window {
         entry_cell(logs, log, index, self.cell_width())
     }
 
-    /// The bar for the entries before the window. Each of its columns stands for an equal share of those entries, and
-    /// looks like the last entry of its share.
+    /// Returns the bar that condenses one manager's log entries from before the window. Each character of the bar
+    /// stands for an equal share of those entries, and shows the state of the last entry in that share.
     pub fn earlier_bar(&self, logs: &Logs<'_>, log: &Log<'_>) -> Text {
         let width = u64::from(self.earlier_width).min(self.earlier_count());
         let mut bar = Text::default();
@@ -86,8 +89,8 @@ impl Window {
         bar
     }
 
-    /// A heading for the cells of each term, with the column at which it starts. The headings tell the terms apart on
-    /// terminals without colours.
+    /// Returns a heading such as `term 4 ────` for each Raft term in the window, with its x coordinate. Terms also
+    /// differ in colour, but the headings work on terminals without colours too.
     pub fn term_headings(&self, logs: &Logs<'_>) -> Vec<(u16, Text)> {
         let indexes: Vec<u64> = self.indexes.clone().collect();
         let mut headings = Vec::new();
@@ -116,7 +119,8 @@ fn entry_cell(logs: &Logs<'_>, log: &Log<'_>, index: u64, width: usize) -> Text 
     slot_cell(logs.slot(log, index), logs.term_of(log, index), width)
 }
 
-/// The cell for an entry in this state. Stored entries have the colour of their term.
+/// Returns the symbol for a log entry in the state `slot`, repeated to `width`. Committed and uncommitted entries have
+/// the colour of their Raft term.
 pub fn slot_cell(slot: Slot, term: Option<u64>, width: usize) -> Text {
     let (symbol, tone) = match slot {
         Slot::Snapshot => (symbol::SNAPSHOT, Tone::Line),

@@ -28,7 +28,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>) {
     table::draw(canvas, inner, &columns, &rows);
 }
 
-/// The row of one manager. A full bar stands for `slowest_us`, so that the bars of all managers can be compared.
+/// Builds the table row for one manager's disk. The bar for its sync time is scaled so that a full bar means
+/// `slowest_us`, which lets the user compare the managers.
 fn disk_cells(manager: &Manager<'_>, slowest_us: u64) -> Vec<Text> {
     let name = plain(&manager.node.hostname);
     let (Some(status), Some(disk)) = (manager.status, disk_status(manager)) else { return vec![name, dim("unknown")] };

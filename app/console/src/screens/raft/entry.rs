@@ -12,7 +12,8 @@ use crate::screens::Canvas;
 use crate::screens::parts::layout::wrap_width;
 use crate::widgets::{Text, dim, key, styled};
 
-/// If more managers than this have an entry, they are counted instead of named.
+/// The heading of a log entry names the managers that have stored it. If there are more than this, it gives their
+/// number.
 const MAX_NAMED_MANAGERS: usize = 2;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, has_focus: bool) {

@@ -18,11 +18,13 @@ use crate::screens::parts::layout::{
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, bad, below, dim, plain, strong, styled, to_u16, warning};
 
-/// Each term gets at least this many columns, so that a short term is visible next to one that lasted for days.
+/// Each Raft term is drawn at least this wide on the time line, so that a short term is visible next to one that lasted
+/// for days.
 const MIN_TERM_WIDTH: u16 = 3;
-/// The maximum number of elections for which the section asks for a line.
+/// The "Leaders" section asks for space to list at most this many elections below its time lines.
 const MAX_ELECTIONS: u16 = 4;
-/// The names take at least the width of the title `Leaders`, because the axis may be drawn on the title line.
+/// The minimum width of the column of manager names, which is the width of the title `Leaders`. The time axis may be
+/// drawn on the title line, and must not overwrite the title.
 const MIN_NAME_WIDTH: u16 = 7;
 const MAX_NAME_WIDTH: u16 = 22;
 
@@ -45,7 +47,8 @@ pub fn height(model: &Model, manager_count: u16, is_spacious: bool) -> u16 {
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>) {
     let mut terms = history::leader_terms(&model.cluster);
-    // An idle leader's last status may be much older than its failure. If the console saw the failure, use that time.
+    // A lost leader's term is taken to end with its last status report, but an idle leader may have sent that long
+    // before it failed. If the console itself saw the leader disappear, that time is more accurate.
     if let Some(last_term) = terms.last_mut()
         && last_term.until_ms.is_some()
         && let Some(failed_at_ms) = model.leadership.gone_since_ms
@@ -104,17 +107,18 @@ fn draw_elections(canvas: &mut Canvas<'_>, area: Rect, model: &Model, terms: &[L
     canvas.lines(area, lines);
 }
 
-/// Maps the newest terms to columns. Each term gets a minimum width, and the remaining columns are shared in proportion
-/// to the durations of the terms.
+/// Maps the most recent Raft terms to x coordinates. Each term gets a minimum width, and the remaining width is shared
+/// in proportion to the terms' durations.
 struct Timeline<'a> {
     terms: &'a [LeaderTerm],
-    /// The first column of each term, followed by the first column after the time line.
+    /// The x coordinate at which each term starts, followed by the x coordinate just after the end of the time line.
     edges: Vec<u16>,
     now_ms: i64,
 }
 
 impl<'a> Timeline<'a> {
-    /// Lays out as many of the newest terms as fit into `width` columns from `x` on. `None` if there is no such term.
+    /// Lays out as many of the newest terms as fit into `width` columns, starting at `x`. Returns `None` if there are
+    /// no terms, or not even one fits.
     fn new(all_terms: &'a [LeaderTerm], x: u16, width: u16, now_ms: i64) -> Option<Self> {
         let max_terms = usize::from(width / MIN_TERM_WIDTH);
         let terms = &all_terms[all_terms.len().saturating_sub(max_terms)..];
@@ -140,7 +144,7 @@ impl<'a> Timeline<'a> {
         self.edges[self.terms.len()]
     }
 
-    /// The column that stands for this time.
+    /// Returns the x coordinate of the time `at_ms` on the time line.
     fn x_at(&self, at_ms: i64) -> u16 {
         let Some(index) = self.terms.iter().rposition(|term| term.from_ms <= at_ms) else { return self.start_x() };
         let from_ms = self.terms[index].from_ms;
@@ -152,8 +156,10 @@ impl<'a> Timeline<'a> {
         self.edges[index] + scale_to_columns(at_ms - from_ms, until_ms - from_ms, term_width.saturating_sub(1))
     }
 
-    /// The column from which an unreachable manager's line is dashed. The time of the failure is only known for a
-    /// leader, whose term it has ended. For other managers, only the end of the line is dashed.
+    /// Returns the x coordinate from which an unreachable manager's time line is drawn dashed.
+    ///
+    /// If the manager was the leader, it failed when its term ended. For any other manager, the time of the failure is
+    /// unknown, so only the last few columns are dashed.
     fn unreachable_from_x(&self, manager: &Manager<'_>) -> u16 {
         if let Some(status) = manager.status
             && status.role == "leader"

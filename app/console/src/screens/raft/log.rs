@@ -17,12 +17,13 @@ use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, strong, styled, to_u16, warning};
 
-/// The limits for the width of the column of names. Every role fits below a name even at the minimum width.
+/// The minimum and maximum width of the column with the managers' names. The minimum is enough for any role that is
+/// shown below a name, such as `unreachable`.
 const MIN_NAME_WIDTH: u16 = 15;
 const MAX_NAME_WIDTH: u16 = 24;
 /// From this width on, the legend uses its longer wording.
 const MIN_WIDTH_FOR_LONG_LEGEND: usize = 66;
-/// The minimum number of free columns between the legend and the fault tolerance on the same line.
+/// The minimum gap between the legend and the note on the same line that says how many managers may fail.
 const LEGEND_GAP: usize = 3;
 /// The lines above the logs: the headings of the terms, and the arrow that points to the selected entry.
 const HEADER_HEIGHT: u16 = 2;
@@ -48,7 +49,8 @@ impl Density {
         blank_line_if(self == Self::Spacious)
     }
 
-    /// The lines below the logs. The label of the commit line and the legend share one line unless space is plentiful.
+    /// Returns the number of lines below the managers' logs. The label `committed N` and the legend share one line,
+    /// except in the spacious layout.
     fn footer_height(self) -> u16 {
         if self == Self::Spacious { 2 } else { 1 }
     }
@@ -61,7 +63,8 @@ impl Density {
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, density: Density) {
-    // The fault tolerance goes next to the legend if it fits there. That frees the title line for the commit rule.
+    // The note on how many managers may fail goes next to the legend if it fits there. That leaves the title line free
+    // to explain when an entry counts as committed.
     let is_spacious = density == Density::Spacious;
     let tolerance = fault_tolerance(&model.cluster);
     let is_tolerance_in_footer =
@@ -82,7 +85,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
         return;
     }
 
-    // The window shows the ends of the logs, unless the user has selected another entry than the screen did by itself.
+    // Show the newest entries, unless the user has selected an entry. The selection that automatically follows the
+    // latest change does not count.
     let selected_index = entries::selected_index(model);
     let user_selection = if selected_index == model.screen_cache.followed_entry { None } else { selected_index };
     let window = fit_window(inner, logs, user_selection.unwrap_or(logs.newest));
@@ -93,7 +97,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
         canvas.text((x, inner.y + 1), 1, strong(symbol::DOWN));
     }
 
-    // The commit line is drawn first, so that it never cuts through the words of a manager's remarks.
+    // Draw the vertical line that marks the commit index first, so that it cannot overwrite the remarks below each log.
     let logs_area = Rect { y: inner.y + HEADER_HEIGHT, height: logs_height, ..inner };
     let commit_label_x = draw_commit_line(canvas, logs_area, logs, &window);
     draw_managers(canvas, logs_area, model, logs, &window, density);
@@ -115,7 +119,8 @@ fn commit_rule(model: &Model) -> Text {
     }
 }
 
-/// Fits a window around the selected entry into the space between the managers' names and their last indexes.
+/// Chooses the range of log entries to draw, so that it includes the selected entry. The entries have to fit between
+/// the managers' names on the left and their last log indexes on the right.
 fn fit_window(area: Rect, logs: &Logs<'_>, selected_index: u64) -> Window {
     let widest_name = logs.all.iter().map(|log| manager_name(&log.manager).width()).max().unwrap_or(0);
     let name_width = (to_u16(widest_name) + COLUMN_GAP).clamp(MIN_NAME_WIDTH, MAX_NAME_WIDTH).min(area.width / 3);
@@ -128,9 +133,11 @@ fn last_index_width(logs: &Logs<'_>) -> u16 {
     to_u16(format::number(logs.newest).len()) + 1
 }
 
+/// Draws the headings above the logs: how many entries come before the window, and the Raft term of those in it.
 fn draw_headings(canvas: &mut Canvas<'_>, y: u16, logs: &Logs<'_>, window: &Window) {
     if window.earlier_count() > 0 {
-        // If the heading is wider than its bar, it extends to the left, into the free space above the names.
+        // The heading `N earlier` may be wider than the bar below it. It then extends to the left, into the free space
+        // above the managers' names.
         let heading = dim(format!("{} earlier", format::number(window.earlier_count())));
         let bar_end = window.earlier_x + window.earlier_width;
         let width = to_u16(heading.width()).max(window.earlier_width).min(MIN_NAME_WIDTH).min(bar_end);
@@ -165,7 +172,8 @@ fn draw_managers(
             let name_area = Rect { width: window.earlier_x - area.x - MARGIN, height: 1, ..manager_area };
             canvas.select(name_area);
         }
-        // A filter hides no log, because the logs are there to be compared. It only limits what can be selected.
+        // All managers are drawn even if the user has set a filter, because their logs are meant to be compared. A
+        // manager that does not match the filter just cannot be selected.
         let row = list.keys.iter().position(|key| *key == log.manager.node.id).unwrap_or(NO_ROW);
         row_of_line.extend(std::iter::repeat_n(row, manager_height.into()));
     }
@@ -245,8 +253,8 @@ fn entry_count(count: u64) -> String {
     if count == 1 { "1 entry".to_owned() } else { format!("{} entries", format::number(count)) }
 }
 
-/// Draws the remarks below a manager's cells, with as many on each line as fit. Lines are broken before the end of the
-/// cells, unless there is only one line.
+/// Draws remarks such as `214 entries behind` below a manager's log, several to a line if they fit. They wrap at the
+/// right end of the log, but may use the full width if `area` has only one line.
 fn draw_remarks(canvas: &mut Canvas<'_>, area: Rect, window: &Window, remarks: Vec<Text>) {
     const SEPARATOR: &str = "; ";
 
@@ -267,8 +275,9 @@ fn draw_remarks(canvas: &mut Canvas<'_>, area: Rect, window: &Window, remarks: V
     }
 }
 
-/// Draws a vertical line after the last committed entry, and its label below the logs. If that entry is outside the
-/// window, the label points in its direction instead. Returns the column at which the label begins.
+/// Draws a vertical line after the last committed entry, and the label `committed N` below the logs. If that entry is
+/// scrolled out of view, the label has an arrow that points towards it instead. Returns the x coordinate at which the
+/// label begins.
 fn draw_commit_line(canvas: &mut Canvas<'_>, logs_area: Rect, logs: &Logs<'_>, window: &Window) -> u16 {
     let x = window.x(logs.committed + 1) - 1;
     let pointer = if logs.committed > *window.indexes.end() {

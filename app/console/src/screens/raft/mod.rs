@@ -21,7 +21,7 @@ use log::Density;
 
 /// The list of entries is left out if it would get fewer lines than this.
 const MIN_ENTRIES_HEIGHT: u16 = 5;
-/// On a lower screen, the selected entry and the leaders get only their most important lines.
+/// With fewer lines than this, the sections about the selected entry and about past leaders are drawn in compact form.
 const MIN_SPACIOUS_HEIGHT: u16 = 25;
 /// The height of a section that has only its title and one line.
 const MIN_SECTION_HEIGHT: u16 = TITLE_HEIGHT + 1;
@@ -31,7 +31,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if logs.newest == 0 {
         draw_without_logs(canvas, area, model);
     } else if model.link == Link::Live {
-        // Without a leader, the data of other screens is stale and faded. The managers still report their logs, though.
+        // Without a leader, the console's data counts as stale and is drawn dimmed. But the managers still report their
+        // logs, so this screen is up to date and keeps its colours.
         canvas.unfaded(|canvas| draw_with_logs(canvas, area, model, &logs));
     } else {
         draw_with_logs(canvas, area, model, &logs);
@@ -39,7 +40,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn draw_with_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>) {
-    /// The lines that the leaders and the blank lines need, in addition to a time line for each manager.
+    /// The lines that the "Leaders" section and the gaps between sections need, in addition to one time line for each
+    /// manager.
     const LEADERS_AND_GAPS_HEIGHT: u16 = 6;
 
     let manager_count = to_u16(logs.all.len());
@@ -62,7 +64,8 @@ fn draw_with_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Log
     let has_entries_list = entries_area.height >= MIN_ENTRIES_HEIGHT;
 
     log::draw(canvas, log_area, model, logs, density);
-    // Without the list of entries, the section of the selected entry shows that list's focus.
+    // If there is no room for the list of entries, the user can still move its selection. The section about the
+    // selected entry then shows the focus marker instead.
     entry::draw(canvas, entry_area, model, logs, !has_entries_list && list::is_focused(model, ListId::Changes));
     leaders::draw(canvas, leaders_area, model, logs);
     disks::draw(canvas, disks_area, logs);
@@ -73,10 +76,10 @@ fn draw_with_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Log
 
 /// The most spacious layout of the logs that leaves enough lines for the other sections.
 fn choose_density(area: Rect, manager_count: u16) -> Density {
-    /// The lines that the other sections need on a spacious screen, in addition to their lines for each manager.
+    /// In the spacious layout, the sections below the logs need this many lines, plus two for each manager.
     const SPACIOUS_SECTIONS_HEIGHT: u16 = 10;
 
-    // Both the leaders and the disks have a line for each manager.
+    // The "Leaders" and "Disks" sections each have a line for every manager.
     let spacious_reserve = 2 * manager_count + SPACIOUS_SECTIONS_HEIGHT;
     let compact_reserve = 2 * MIN_SECTION_HEIGHT;
     if Density::Spacious.section_height(manager_count).saturating_add(spacious_reserve) <= area.height {
@@ -88,8 +91,8 @@ fn choose_density(area: Rect, manager_count: u16) -> Density {
     }
 }
 
-/// Draws the managers and the recent changes while no log is known. That is always the case on a Docker Swarm, which
-/// reports only the roles of its managers.
+/// Draws the Raft screen when no manager's log is known, with just the managers and the recent changes. That is always
+/// the case on a Docker Swarm, which reports only the roles of its managers.
 fn draw_without_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let managers_height = Height::new(table_height(1), list::full_height(model, ListId::Managers));
     let [managers_area, log_area, changes_area] =

@@ -1,4 +1,5 @@
-//! Describes the list of the people and runners that may use the cluster, grouped by team.
+//! Describes the list of operators, grouped by team. An operator is a person, or a runner such as a CI job, that may
+//! use the cluster.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +69,8 @@ const LATEST_RECORDS: usize = 5;
 /// The width of the bar that shows the share of all secrets that somebody can read.
 const BAR_WIDTH: usize = 8;
 
-/// Returns the note about the admins who need no role, and therefore have no row.
+/// Returns a note about those who are admins without being registered as operators, such as root on a manager. They
+/// have no row in the list.
 pub fn unnamed_admins_note(model: &Model) -> Text {
     dim(format!("Also admins: {}.", access::describe_implicit_admins(&model.cluster)))
 }
@@ -91,15 +93,16 @@ fn gather_readable(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Counts the secrets that the operator can read, by owner. `totals` is the number of all secrets of each owner, in the
-/// order of [`owner_index`].
+/// Counts the secrets that the operator can read, separately for each owning team. Both the result and `totals`, which
+/// counts all secrets, have one entry for each team and a last one for the secrets without a team (see
+/// [`owner_index`]).
 fn readable_counts(model: &Model, operator: &Operator, totals: &[usize]) -> Vec<usize> {
     let view = &model.cluster;
     let teams = access::teams(view);
     let team_index = teams.iter().position(|team| team.name == operator.team);
 
-    // Access through a role or a team covers all secrets of an owner, so it is taken from the totals. Only secrets
-    // that are shared with a team, or that match a runner's patterns, are checked one by one.
+    // A role or a team gives access to all secrets of an owner at once, so those counts are copied from `totals`. Only
+    // secrets that are shared with a team, or that match a runner's patterns, are checked one by one.
     let mut counts = vec![0; totals.len()];
     let mut candidate_ids: BTreeSet<&str> = BTreeSet::new();
     match (operator.role(), team_index) {
@@ -122,7 +125,8 @@ fn readable_counts(model: &Model, operator: &Operator, totals: &[usize]) -> Vec<
         }
     }
 
-    // The totals include the credentials of sources, which only admins can read.
+    // The totals include the secrets with which managers log in to external sources. Only admins can read those, so
+    // subtract them again.
     if operator.role() == OperatorRole::Operator {
         for credentials in model.secrets.ids_with_prefix(SOURCE).filter_map(|id| view.secrets.get(id)) {
             let owner = owner_index(teams, &credentials.name);
@@ -186,8 +190,8 @@ fn last_record<'a>(model: &'a Model, operator: &Operator) -> Option<&'a AuditRec
     if record.at_ms >= first_added_ms(model, operator) { Some(record) } else { None }
 }
 
-/// Returns when the operator was first added, before any renewal. Earlier audit records with this name belong to a
-/// previous operator.
+/// Returns when the operator was first added, ignoring later renewals of its certificate or token. Older audit records
+/// with the same name belong to a different operator, which has since been removed.
 fn first_added_ms(model: &Model, operator: &Operator) -> i64 {
     model.screen_cache.audit.operator_added_at_ms.get(&operator.name).copied().unwrap_or(operator.created_at_ms)
 }
@@ -211,7 +215,8 @@ fn expiry_cell(model: &Model, operator: &Operator) -> Cell {
     text.by_time(expires_ms)
 }
 
-/// Returns the name of each removed operator who could read a value that is still current, and the finding about it.
+/// Returns the operators who were removed, but could read a secret value that has not been rotated since. Each item is
+/// the operator's name and the finding that reports this.
 fn removed_operators(model: &Model) -> impl Iterator<Item = (&str, &ClusterFinding)> {
     let findings = model.screen_cache.checklist.iter().filter_map(CheckResult::finding);
     findings
@@ -308,7 +313,8 @@ pub fn table(model: &Model) -> Table<'_> {
     table.grouped(|key| group_heading(model, key)).with_tree("TEAM", |key| Some(view.operators.get(key)?.team.clone()))
 }
 
-/// Returns the heading for the rows that are not below a team: operators without a team, and removed operators.
+/// Returns the heading under which a row is listed: `No team` or `Removed`. Returns `None` for teams and their members,
+/// because a team's own row serves as the heading.
 fn group_heading(model: &Model, key: &str) -> Option<String> {
     match model.cluster.operators.get(key) {
         Some(operator) if team_name(model, operator).is_none() => Some("No team".to_owned()),
@@ -363,7 +369,8 @@ fn rights(model: &Model, operator: &Operator) -> Rights {
     }
 }
 
-/// Returns the details of the selected operator. For a removed operator, they are those of the finding.
+/// Returns the details of the selected operator. If the row is a removed operator, returns the details of the finding
+/// that warns about that operator.
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let Some(operator) = row.operator else { return checks::finding_details(model, row) };
     let Rights { can, cannot } = rights(model, operator);
@@ -388,7 +395,8 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     Some(details.with_technical(vec![("sha256", dim(&operator.certificate_fingerprint))]))
 }
 
-/// Lists the claims that the identity of a runner's CI job must match, as `name=pattern`.
+/// Lists the claims that a CI job's identity token must contain for the job to sign in as this runner, each as
+/// `name=pattern`. The result is empty if the operator needs no such token.
 fn required_claims(operator: &Operator) -> String {
     let Some(identity) = &operator.identity else { return String::new() };
     let claims: Vec<String> = identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect();

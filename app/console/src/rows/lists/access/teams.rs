@@ -1,4 +1,5 @@
-//! Describes the teams, whose rows head the groups in the list of people, and draws the tree of what a team can access.
+//! Describes the teams, which appear as group headings in the list of people. Also draws the access tree, which shows a
+//! team's services and the secrets of each.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +48,7 @@ pub static TEAMS: Description = Description {
     ..Description::new(people::table)
 };
 
-/// The tree lists the secrets that no service reads only if there are at most this many. Otherwise it counts them.
+/// The access tree names a team's unused secrets only if there are at most this many. Otherwise it shows their number.
 const UNREAD_LISTED: usize = 5;
 
 /// Counts the secrets that each team owns, and stores the result in the screen cache.
@@ -58,7 +59,8 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Adds the team's secrets to `owned`, and notes those that none of the team's services reads.
+/// Counts the team's secrets into `owned`. Secrets that are granted to none of the team's services are also counted as
+/// unread, and the names of the first few are kept.
 fn count_owned_secrets(model: &Model, team: &Team, owned: &mut OwnedSecrets) {
     let view = &model.cluster;
     let granted_ids: BTreeSet<&str> =
@@ -113,14 +115,14 @@ fn names_or(names: &[&str], placeholder: &str) -> Text {
 
 /// One branch of the access tree: a service with the secrets that it reads.
 struct Branch<'a> {
-    /// The name of the service, or `no service` for the secrets that none reads.
+    /// The name of the service. The branch that collects the team's unused secrets is labelled `no service`.
     label: &'a str,
     leaves: Vec<Leaf<'a>>,
 }
 
 enum Leaf<'a> {
     Secret(&'a str),
-    /// The number of further secrets, for which there is no space.
+    /// Stands for this many secrets whose names do not fit into the tree.
     Count(usize),
 }
 
@@ -132,8 +134,8 @@ pub enum AccessScope<'a> {
 }
 
 impl<'a> AccessScope<'a> {
-    /// Returns the scope of the selected operator or team. Viewers and runners have none, because they cannot change
-    /// any service.
+    /// Returns what the selected operator or team can read and change. Returns `None` for viewers and runners, because
+    /// they cannot change any service.
     pub fn of_selection(model: &'a Model, row: &Selection<'a>) -> Option<Self> {
         let Some(operator) = row.operator else { return row.team.map(Self::Team) };
         match (operator.role(), access::team_of(&model.cluster, operator)) {
@@ -144,19 +146,19 @@ impl<'a> AccessScope<'a> {
     }
 }
 
-/// Returns the access tree as a property for the details. It returns nothing on a wide screen, which draws the tree
-/// beside the details.
+/// Returns the tree of accessible services and secrets as a property for the details pane. On a very wide screen the
+/// result is empty, because the tree is drawn beside the details there.
 pub fn access_properties(model: &Model, scope: AccessScope<'_>) -> Properties<'static> {
     if model.size.width >= WIDEST {
         return Vec::new();
     }
-    // The other properties need the rest of the screen.
+    // Limit the tree to a fifth of the screen's height, to leave room for the other properties.
     let max_lines = usize::from(model.size.height / 5).max(4);
     labelled("access", access_tree(model, scope, max_lines))
 }
 
-/// Draws the services in the scope, each with its secrets, on at most `max_lines` lines. For a team, the secrets that
-/// none of its services reads follow.
+/// Draws a tree of the services in `scope` and their secrets, using at most `max_lines` lines for them. Further lines
+/// may follow, for a team's unused secrets and for the number of omitted services.
 pub fn access_tree(model: &Model, scope: AccessScope<'_>, max_lines: usize) -> Vec<Text> {
     let mut services = match scope {
         AccessScope::Everything => model.cluster.services.values().collect(),

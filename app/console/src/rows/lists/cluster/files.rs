@@ -1,4 +1,4 @@
-//! Finds the files in the workers' memory that the map shows, and the state of each.
+//! Finds the secret files that workers have in memory, and the state of each, for the cluster map on the first screen.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,8 +12,8 @@ use wardroom_view::{format, members, rotations, secrets};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Text, plain, styled};
 
-/// The state of a file on the map. If a file has records for several versions, the map shows the one whose state comes
-/// first in this enum.
+/// The state in which the cluster map shows a secret file. If several versions of one file are on record, the map shows
+/// the version whose state is declared first here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileState {
     MustBeErased,
@@ -23,13 +23,13 @@ pub enum FileState {
     Arriving,
     /// The file's task is being stopped, and keeps the file until it has exited.
     Stopping,
-    /// The file has the new version of a running rotation, which restarts the task unless its program reads the file in
-    /// time.
+    /// A rotation has delivered the new version, and is waiting for the task's program to read it. If the program does
+    /// not do so in time, the rotation restarts the task.
     Monitored,
     Verified,
-    /// The file is in a synced Docker Swarm, which sends no receipts.
+    /// The value was copied into a Docker Swarm. Unlike a worker, Docker does not confirm what it has stored.
     Unverified,
-    /// The file has the version that a rotation is replacing, or an earlier version that its service has pinned.
+    /// The file has an old version: either a rotation is replacing it, or the service is pinned to that version.
     Old,
     Erased,
 }
@@ -63,9 +63,10 @@ impl FileState {
         }
     }
 
-    /// Derives the state of a copy in a synced Docker Swarm from its record.
+    /// Derives the state of a secret's copy in a Docker Swarm from the record that the managers keep of that copy.
     pub fn in_swarm(view: &ClusterView, copy: &FileRecord) -> Self {
-        // The view of a large cluster may lack the secret, which does not mean that the version is destroyed.
+        // In a large cluster, the console may not have loaded the secret. That must not be mistaken for a destroyed
+        // version.
         let is_destroyed = view.secrets.contains_key(&copy.secret_id)
             && !secrets::is_value_stored(view, &copy.secret_id, copy.version);
         match swarm::copy_of(copy) {
@@ -99,7 +100,7 @@ impl FileState {
         }
     }
 
-    /// Returns the most urgent state among the files, which represents all of them.
+    /// Returns the most urgent state among the files, for showing them all as one symbol.
     pub fn most_urgent(files: &[File<'_>]) -> Option<Self> {
         let by_urgency = [
             Self::MustBeErased,
@@ -126,7 +127,7 @@ fn is_being_replaced(view: &ClusterView, file_record: &FileRecord) -> bool {
         && secrets::is_value_stored(view, &file_record.secret_id, file_record.version)
 }
 
-/// Whether the service of the file's task has pinned the file's version.
+/// Whether the file's service is pinned to this version of the secret, rather than following the current version.
 pub fn is_pinned(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(task) = view.tasks.get(&file_record.task_id) else { return false };
     let Some(spec) = service_spec(view, task) else { return false };
@@ -160,8 +161,8 @@ fn has_outdated_version(view: &ClusterView, file_record: &FileRecord) -> bool {
     view.secrets.get(&file_record.secret_id).is_some_and(|secret| file_record.version < secret.current)
 }
 
-/// Whether the file's erasure only waits for its task to exit. It is false for a revoked version, which has to be
-/// erased at once.
+/// Whether the file is to be erased, but may stay until its task, which is being stopped, has exited. It is false for a
+/// revoked version, which has to be erased at once.
 fn is_stopping(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(task) = view.tasks.get(&file_record.task_id) else { return false };
     let is_task_stopping = task.desired() > TaskState::Running && task.state() <= TaskState::Running;
@@ -176,8 +177,8 @@ pub fn stopping_label(view: &ClusterView, secret_id: &str) -> &'static str {
     if view.rotation_of_secret(secret_id).is_some_and(rotations::is_running) { "restarting" } else { "stopping" }
 }
 
-/// Counts the files of a secret by state. Files of stopping tasks count as waiting, because their erasure is not due
-/// yet.
+/// Counts the files of a secret by state. A file whose task is still being stopped counts as `waiting` instead of
+/// `erasure_pending`, because it does not have to be erased until the task has exited.
 pub fn counts(view: &ClusterView, states: &SecretIndex, secret_id: &str) -> FileCounts {
     let mut counts = states.files_of_secret(secret_id);
     let pending = states.pending_erasures(view, secret_id);
@@ -276,7 +277,7 @@ fn states_in_memory(files: &[File<'_>]) -> Vec<FileState> {
     files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect()
 }
 
-/// Sorts the states like a progress bar, with the verified files first.
+/// Sorts the verified files to the front, so that a row of their symbols reads like a progress bar.
 fn sort_verified_first(states: &mut [FileState]) {
     states.sort_by_key(|state| (*state != FileState::Verified, *state));
 }
@@ -304,7 +305,8 @@ pub fn progress_symbols(files: &[File<'_>], max_width: usize) -> Text {
     let width = max_width.min(states.len());
     let mut text = Text::default();
     for position in 1..=width {
-        // A symbol shows the last of its files, so that the bar is all green only when all files are verified.
+        // Each symbol stands for a run of files, and shows the state of the last one. The verified files are sorted
+        // first, so the bar is all green only when every file is verified.
         let last_index = position * states.len() / width - 1;
         text = text + states[last_index].symbol();
     }

@@ -55,14 +55,15 @@ fn find_node<'a>(model: &'a Model, key: &str) -> Option<&'a Node> {
     model.cluster.nodes.get(Machine::from_key(key)?.node_id())
 }
 
-/// Whether the map shows the node as a worker: it runs tasks, or it no longer does but may still have files.
+/// Whether the cluster map shows the node as a worker. That is so if the node runs tasks, or if it no longer does but
+/// may still have secret files.
 fn is_worker(model: &Model, node: &Node) -> bool {
     let is_gone = node.has_left() || members::is_unreachable_runner(node);
     (node.runs_tasks && !is_gone) || model.states.files_of_node(&node.id).total() > 0
 }
 
-/// Returns the workers sorted by name, with the runners last. On a screen that has the list of machines, [`workers`]
-/// returns the same without sorting again.
+/// Returns the workers sorted by name, followed by the runners, which are temporary workers for a single program. On
+/// the map screen, prefer [`workers`], which reuses the order of the list of machines.
 pub fn sorted_workers(model: &Model) -> Vec<&Node> {
     let mut workers: Vec<&Node> = model.cluster.nodes.values().filter(|node| is_worker(model, node)).collect();
     workers.sort_by_key(|node| (node.runner, Natural(&node.hostname)));
@@ -85,7 +86,8 @@ fn machine_rows(model: &Model) -> Vec<Row<'_>> {
     rows
 }
 
-/// Builds a row that stays listed when the user asks for problems only, because the map would be wrong without it.
+/// Builds a row that stays listed when the user asks to see only problems. It is flagged as a problem for that purpose,
+/// because the map must show every machine and task.
 fn always_visible_row<'a>(key: impl Into<Cow<'a, str>>, name: &'a str) -> Row<'a> {
     Row::new(key, name).problem(true)
 }
@@ -112,8 +114,8 @@ pub struct MapTask<'a> {
     pub is_highlighted: bool,
 }
 
-/// Returns the tasks that the map shows on a worker: active tasks, tasks with files that must be erased, and tasks with
-/// the selected secret, whose files are in `distribution`. The latter come first.
+/// Returns the tasks that the map shows on a worker: active tasks, tasks with files that must be erased, and tasks that
+/// have the selected secret. `distribution` holds the files of that secret. Tasks that have it are sorted first.
 pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, distribution: Option<&Distribution<'a>>) -> Vec<MapTask<'a>> {
     let mut tasks_by_id = BTreeMap::new();
     for task in model.cluster.tasks_on_node(node_id).filter(|task| format::is_active(task)) {

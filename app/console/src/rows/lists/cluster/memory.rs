@@ -23,18 +23,20 @@ use crate::rows::{Cell, Description, Destination, Selection, Table, cells};
 use crate::theme::symbol;
 use crate::widgets::{Column, SafeText, Text, dim, plain};
 
-/// With more secrets in memory than this, the list shows groups. If there would also be more groups than this, it shows
-/// the secrets after all.
+/// If more secrets than this are in memory, the list groups them by name prefix. If that gives more groups than this
+/// too, grouping does not help and the secrets are listed one by one.
 const LISTED_MAX: usize = 60;
 /// The maximum number of secrets that are listed above the groups because they are being rotated or erased.
 const ABOVE_GROUPS_MAX: usize = 8;
-/// Up to this number, each file of a secret has its own symbol.
+/// A secret with at most this many files gets one symbol per file in the `FILES` column.
 const DOTS_MAX: usize = 7;
-/// The maximum number of files whose states are examined for one row. A secret may have thousands.
+/// A rotating secret with more files than this gets a count instead of a progress bar. The bar needs the state of every
+/// file, and a secret may have thousands.
 const EXAMINED_MAX: usize = 200;
-/// The width of a rotation's progress bar. It is that of the column title, so the bar takes no space from the names.
+/// The width of a rotation's progress bar. It equals the width of the heading `FILES`, so the bar does not widen that
+/// column at the expense of the names.
 const PROGRESS_CELLS: usize = 5;
-/// The maximum width of a group's prefix. A longer one would push the number of its secrets out of the column.
+/// The maximum width of the name prefix in a group's row. The number of secrets follows the prefix, and has to fit too.
 const PREFIX_MAX: usize = 14;
 
 pub static MEMORY: Description = Description {
@@ -111,8 +113,10 @@ fn only_in_templates(model: &Model) -> BTreeSet<String> {
     secret_ids.filter(|id| model.states.files_of_secret(id).total() == 0).cloned().collect()
 }
 
-/// Groups the secrets in memory, of which there must be at least one, by the first word in which their names differ.
-/// Returns no groups if there would be too many.
+/// Groups the secrets that are in memory by the first word in which their names differ. For example, `prod_db_user` and
+/// `prod_pay_key` go into the groups `prod_db_` and `prod_pay_`.
+///
+/// Returns no groups if there would be too many. At least one secret must be in memory.
 fn secret_groups(model: &Model) -> Vec<SecretGroup> {
     let ids = &model.secrets.in_memory_ids;
     // The ids are sorted by name, so all names share the common prefix of the first and the last one.
@@ -172,7 +176,8 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
         search::set_rows(model, id, list, max_rows);
         return;
     }
-    // A demo that nobody has touched selects each secret that is rotated. Otherwise only the user moves the selection.
+    // Until the user presses a key in a demo, automatically select whichever secret is being rotated, so that the map
+    // shows the rotation. In all other cases, only the user moves the selection.
     let is_unattended = model.is_demo && !model.has_had_input && model.lesson_state.is_none();
     if is_unattended && let Some(rotating_id) = model.states.ids_in_state(SecretState::Rotating).first() {
         list.selected = Some(rotating_id.clone());
@@ -196,8 +201,8 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     list.set_keys(keys, model.cluster.secret_count());
 }
 
-/// Adds the secret to `keys` if it is missing. The selected secret keeps its position in `list`, and any other secret
-/// is added at the end.
+/// Adds the secret to the row keys in `keys` if it is missing. If it is the selected secret, it is inserted at the
+/// position that it had in `list`. Any other secret is added at the end.
 fn ensure_listed(keys: &mut Rc<Vec<String>>, list: &List, secret_id: &String) {
     if keys.contains(secret_id) {
         return;
@@ -230,7 +235,9 @@ fn grouped_keys(model: &Model) -> Vec<String> {
 }
 
 /// Chooses the secret that is selected initially: one that an operator is rotating, or else the one with the most
-/// files. Automatic rotations are ignored, because a schedule must not decide which secret a key acts on.
+/// files.
+///
+/// Automatic rotations are ignored. Otherwise their timing would decide which secret the user's next key press acts on.
 fn initial_secret(model: &Model) -> Option<String> {
     let rotating_ids = model.states.ids_in_state(SecretState::Rotating);
     if let Some(id) = rotating_ids.iter().find(|id| is_rotated_manually(model, id)) {
@@ -275,7 +282,8 @@ fn files_text(model: &Model, secret_id: &str) -> Text {
         return files::counts_text(counts, is_rotating);
     }
 
-    // A complete progress bar would be mistaken for one symbol per file, so the files are counted instead.
+    // Once all files are verified, the full progress bar would look like the symbols of exactly five files. Show the
+    // number of files instead.
     let files = files::of_secret(&model.cluster, secret_id);
     let are_all_verified = files.iter().all(|file| file.state == files::FileState::Verified || !file.is_in_memory());
     if are_all_verified { files::counts_text(counts, false) } else { files::progress_symbols(&files, PROGRESS_CELLS) }

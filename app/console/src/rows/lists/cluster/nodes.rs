@@ -22,7 +22,7 @@ use crate::widgets::{Column, Text, accent, bad, dim, good, plain, styled, warnin
 
 /// The maximum number of symbols for the tasks or the files of one node.
 const DOTS: usize = 10;
-/// The width that is reserved for all columns other than the time line.
+/// The part of the screen's width that is reserved for the table's other columns when sizing the `LAST HOUR` time line.
 const OTHER_COLUMNS_WIDTH: u16 = 90;
 
 pub static NODES: Description = Description {
@@ -101,7 +101,7 @@ fn node_status(model: &Model, node: &Node) -> Status {
     if node.state() == NodeState::Down {
         return Status::new(symbol::BAD, Tone::Bad, "down");
     }
-    // The console may lose a manager before the leader marks it as down.
+    // A manager can be known to be unreachable before the leader has marked its node as down.
     if model.cluster.unreachable_managers.contains_key(&node.id) {
         return Status::new(symbol::BAD, Tone::Bad, "unreachable");
     }
@@ -113,8 +113,8 @@ fn node_status(model: &Model, node: &Node) -> Status {
     }
 }
 
-/// Shows the status of a node. For an unreachable node it adds for how long, and for a ready manager it shows the
-/// state in Raft instead.
+/// Builds the `STATE` cell of a node. An unreachable node also shows how long it has been unreachable. A ready manager
+/// shows its Raft state, such as `leader`, instead of `ready`.
 fn state_cell(model: &Model, node: &Node, manager: Option<&Manager<'_>>) -> Text {
     let status = node_status(model, node);
     if !node.has_left()
@@ -159,8 +159,8 @@ fn certificate_cell(model: &Model, node: &Node) -> Cell {
     text.by_time(expires_ms)
 }
 
-/// Splits the services that have a task on the node into two lists: those that are known to run on another node too,
-/// and those that are not.
+/// Splits the services that have a task on the node into two lists. The first has the services that are known to run on
+/// another node too. The second has the services that may depend on this node alone.
 pub fn services_by_redundancy<'a>(model: &'a Model, node: &Node) -> (Vec<&'a Service>, Vec<&'a Service>) {
     let view = &model.cluster;
     let ids: BTreeSet<&String> = model.activity.active_tasks(view, &node.id).map(|task| &task.service_id).collect();
@@ -369,7 +369,8 @@ pub fn joined_table(model: &Model) -> Table<'_> {
     .with_empty_message("waiting: each machine appears here as soon as it has joined")
 }
 
-/// Returns the command with which a new machine joins the cluster. wardroom's own command prompts for the token.
+/// Returns the command with which a new machine joins the cluster, or `None` if the connected manager is unknown. It
+/// contains no real token: Docker's command has a placeholder, and wardroom's prompts for the token.
 pub fn join_command(model: &Model) -> Option<String> {
     let address = &model.cluster.nodes.get(model.connected_manager.as_ref()?)?.address;
     Some(if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm {

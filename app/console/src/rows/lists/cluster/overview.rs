@@ -1,4 +1,5 @@
-//! Describes the list of what needs attention, below the map.
+//! Describes the "Needs attention" list below the cluster map, which shows the problems that the health checks have
+//! found.
 
 use wardroom_view::attention::Severity;
 
@@ -14,7 +15,8 @@ use crate::widgets::{Column, Text, bad, dim, plain, warning};
 
 pub static ATTENTION: Description = Description {
     follows_records: true,
-    // The map counts the latest changes, and says whether the hash chain of all audit records is intact.
+    // The map screen needs older audit records to count the latest changes, and to say whether the audit log's hash
+    // chain is intact.
     needs_older_records: true,
     select: |model, row| row.set_finding(&model.cluster, model.problems.iter().find(|finding| finding.name == row.key)),
     details: checks::finding_details,
@@ -44,8 +46,8 @@ pub const LESSONS: Binding = Binding::new("lessons", &[char_key('L')], Action::S
 pub const ALL_CHECKS: Binding =
     Binding::new("checks", NO_KEY, Action::Checks).menu("all checks").help("include passed and muted checks");
 
-/// Returns the fix command of the most severe finding. The fix key opens it while the secrets beside the map have the
-/// focus.
+/// Returns the command that fixes the most severe problem, if there is one. The key `f` opens this command while the
+/// focus is on the list of secrets beside the map.
 pub fn first_fix(model: &Model) -> Option<String> {
     let finding = model.problems.first()?;
     if finding.is_summary() || finding.command.is_empty() { None } else { Some(finding.command.clone()) }

@@ -56,8 +56,8 @@ pub fn legend(model: &Model) -> Text {
     texts.reduce(|legend, entry| legend + "   ".into() + entry).unwrap_or_default()
 }
 
-/// Draws the last hour of a node. Each stage covers the earlier ones. Outages are drawn last, so that even a short one
-/// stays visible.
+/// Draws a node's last hour as a time line: when it was up, drained, the leader, or down. These are painted over each
+/// other in that order, so that even a short outage stays visible.
 pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize) -> Text {
     let period = recent_period(model);
     let lifetime = period.start.max(node.created_at_ms)..period.end;
@@ -103,8 +103,8 @@ fn draw_outages(track: &mut Track, model: &Model, node: &Node, recorded_period: 
     }
 }
 
-/// If the node is unreachable, returns since when. For a manager that is not marked as down yet, that is the time of
-/// its last status.
+/// Returns the time at which the node became unreachable, or `None` if it is reachable or the time is unknown. For a
+/// manager that is not marked as down yet, the time of its last status report is used.
 pub fn unreachable_since_ms(model: &Model, node: &Node) -> Option<i64> {
     if members::is_down(node) {
         return Some(node.state_since_ms);
@@ -116,8 +116,8 @@ pub fn unreachable_since_ms(model: &Model, node: &Node) -> Option<i64> {
     if last_status_ms > 0 { Some(last_status_ms) } else { None }
 }
 
-/// Returns since when it is known whether the node was up. Only nodes that run tasks send heartbeats, so nothing is
-/// known about the past of other managers.
+/// Returns the time from which the console knows whether the node was up or down. Only nodes that run tasks send
+/// heartbeats, so for a manager that runs no tasks, this is the present moment.
 fn state_known_since_ms(model: &Model, node: &Node) -> i64 {
     if !node.runs_tasks {
         return model.now_ms;
@@ -125,7 +125,7 @@ fn state_known_since_ms(model: &Model, node: &Node) -> i64 {
     node.state_since_ms.min(complete_records_since_ms(model))
 }
 
-/// Returns the time from which the console has every audit record, without gaps.
+/// Returns the time since which the console has every audit record. Of the time before, it has only some records.
 fn complete_records_since_ms(model: &Model) -> i64 {
     let records_with_gaps =
         if let OlderRecords::Read(read) = &model.older_records { read.earlier_change_count } else { 0 };

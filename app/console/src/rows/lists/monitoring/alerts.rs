@@ -1,4 +1,5 @@
-//! Describes the list of the receivers of alerts, and of the forwarders of audit records.
+//! Describes the list on the Alerts tab. It shows the receivers, such as webhooks, to which alerts are sent, and the
+//! forwarders, which copy the audit log to another system.
 
 use wardroom_api::Labeled;
 use wardroom_api::v1::{Forwarder, Receiver};
@@ -49,10 +50,11 @@ pub static ALERTS: Description = Description {
     ..Description::new(table)
 };
 
-/// The maximum number of mutes that are listed below the table.
+/// The maximum number of muted findings that are listed below the table.
 const MAX_MUTES: usize = 3;
 
-/// The prefix of a forwarder's row key. It cannot collide with a receiver, whose name never contains a slash.
+/// The prefix of the row key of an audit log forwarder. Such a key cannot be mistaken for the name of an alert
+/// receiver, which never contains a slash.
 const FORWARDER: &str = "forwarder/";
 
 fn find_receiver<'a>(model: &'a Model, key: &str) -> Option<&'a Receiver> {
@@ -64,7 +66,7 @@ fn find_forwarder<'a>(model: &'a Model, key: &str) -> Option<&'a Forwarder> {
     model.cluster.monitoring.as_ref()?.forwarders.iter().find(|forwarder| forwarder.name == name)
 }
 
-/// Whether the leader has a finding that this forwarder has stopped.
+/// Whether the leader's health checks report that this forwarder has stopped forwarding the audit log.
 fn has_stopped(model: &Model, forwarder: &Forwarder) -> bool {
     let Some(monitoring) = &model.cluster.monitoring else { return false };
     let finding_name = Check::AuditForwarding.finding_name(&forwarder.name).text;

@@ -1,4 +1,5 @@
-//! Describes the list of the audit records, newest first, with each burst of similar records folded into one row.
+//! Describes the list of audit records, newest first. A burst, which is a quick succession of similar records, is
+//! collapsed into one row that the user can expand.
 
 use std::net::SocketAddr;
 
@@ -50,11 +51,12 @@ pub static AUDIT: Description = Description {
     ..Description::new(table)
 };
 
-/// A burst is a run of at least `BURST_MIN` records with the same actor, action and outcome, each at most
-/// `BURST_GAP_MS` after the previous one.
+/// The minimum number of records in a burst. A burst is a run of records with the same actor, action and outcome, which
+/// the list collapses into one row.
 const BURST_MIN: usize = 4;
+/// The maximum time between two consecutive records of a burst.
 const BURST_GAP_MS: i64 = 60_000;
-/// The maximum number of records that the details of a burst or of a change list.
+/// The maximum number of related audit records that are listed in the details of a row.
 const RECORDS_LISTED: usize = 20;
 
 /// Builds the index of the audit records in the screen cache.
@@ -62,7 +64,8 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     screen_cache.audit = index::AuditIndex::build(model.records());
 }
 
-/// Counts the records of the current view for each bar of the audit chart.
+/// Counts the audit records in each time interval of the bar chart above the list, and stores the counts in the screen
+/// cache. Only records of the chosen view (changes, everything or refused) are counted.
 fn gather_counts(model: &Model, screen_cache: &mut ScreenCache) {
     let oldest_ms = model.records().next().map(|oldest| oldest.at_ms).unwrap_or_default();
     screen_cache.audit_step = AuditStep::for_history(model.now_ms.saturating_sub(oldest_ms));
@@ -73,7 +76,8 @@ fn gather_counts(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Whether the current view of the audit log includes the record.
+/// Whether the record belongs to the view that the user has chosen on the audit screen: changes, everything or refused
+/// calls. If the user asks for problems only, that takes precedence.
 fn is_in_view(model: &Model, record: &AuditRecord) -> bool {
     if model.problems_only {
         return record.outcome != "ok";
@@ -89,7 +93,7 @@ pub fn record_row(record: &AuditRecord) -> Row<'_> {
     Row::new(record.sequence.to_string(), &record.object).at(record.at_ms).problem(record.outcome != "ok")
 }
 
-/// Describes what was done, without the actor, such as `rotated db_password to v8`.
+/// Describes what an audit record says was done, without saying who did it. For example, `rotated db_password to v8`.
 pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
     let sentence = history::describe_record(&model.cluster, record);
     plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.suffix.replace("->", symbol::TO))
@@ -103,12 +107,12 @@ pub fn record_line(model: &Model, record: &AuditRecord) -> Text {
         + sentence(model, record)
 }
 
-/// The parsed filter of the audit list. It consists of the terms that `audit ls --filter` accepts, and of other words
-/// to search for.
+/// The filter that the user has typed on the audit screen, parsed. It consists of terms such as `who=ben`, which
+/// `audit ls --filter` accepts too, and of plain words to search for.
 pub struct Search {
     terms: Terms,
     words: Filter,
-    /// The error of the last term that has an invalid value.
+    /// If a term of the filter has an invalid value, the error to show. Of several errors, only the last is kept.
     pub error: Option<TermError>,
 }
 
@@ -127,6 +131,7 @@ impl Search {
         Self { terms, words: Filter::new(&words.join(" ")), error: mistake }
     }
 
+    /// Whether the record passes both parts of the filter: the terms such as `who=ben`, and the plain words.
     fn matches(&self, model: &Model, record: &AuditRecord) -> bool {
         let view = &model.cluster;
         if !self.terms.matches(record, |id| Some(view.nodes.get(id)?.hostname.as_str())) {
@@ -160,7 +165,8 @@ fn set_rows(model: &Model, _: ListId, list: &mut List, max_rows: usize) {
         records_in_view(model).filter(|record| search.matches(model, record)).take(max_rows).collect();
     list.has_more = records.len() == max_rows;
 
-    // A user who searches, or asks for everything, wants to see each record.
+    // Bursts of similar records are normally collapsed into one row. But a user who has typed a filter, or has chosen
+    // the view "everything", wants to see each record.
     let folds_bursts = list.filter.is_empty() && *model.screen() != ScreenId::Audit(AuditView::Everything);
     list.folds.clear();
     let keys = if folds_bursts {
@@ -176,14 +182,16 @@ fn records_in_view(model: &Model) -> impl Iterator<Item = &AuditRecord> {
     model.records().rev().filter(|record| is_in_view(model, record))
 }
 
-/// Returns the row keys for the records, with one row for each burst. A burst never spans two days.
+/// Returns the row keys for the records, collapsing each burst of similar records into one row. The collapsed rows are
+/// also registered in `list.folds`. A burst never spans two days.
 fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
     let mut keys = Vec::new();
     for day in newest_first.chunk_by(|a, b| time::start_of_day(a.at_ms) == time::start_of_day(b.at_ms)) {
         let (automatic, others): (Vec<_>, Vec<_>) =
             day.iter().copied().partition(|record| is_automatic_rotation(record));
         let mut runs: Vec<&[&AuditRecord]> = others.chunk_by(|newer, older| continues_burst(older, newer)).collect();
-        // All automatic rotations of a day form one run, at the position of the newest of them.
+        // All automatic rotations of a day are collapsed together, even if other records lie between them. Their row
+        // goes where the newest of them would be.
         if let Some(newest) = automatic.first() {
             let position = runs.partition_point(|run| run[0].sequence > newest.sequence);
             runs.insert(position, &automatic);
@@ -195,8 +203,10 @@ fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
     keys
 }
 
-/// Appends the row keys for a run of similar records. A burst, or two or more automatic rotations, get a fold row, and
-/// their records are listed only while that fold is open.
+/// Appends the row keys for a run of similar records to `keys`.
+///
+/// A run of at least `BURST_MIN` records, or of at least two automatic rotations, gets one summary row, which is
+/// registered in `list.folds`. Its records are listed only while the user has expanded that row.
 fn push_run(list: &mut List, keys: &mut Vec<String>, run: &[&AuditRecord]) {
     if let [_, .., oldest] = run
         && (run.len() >= BURST_MIN || is_automatic_rotation(oldest))
@@ -213,7 +223,8 @@ fn push_run(list: &mut List, keys: &mut Vec<String>, run: &[&AuditRecord]) {
     keys.extend(run.iter().map(|record| record.sequence.to_string()));
 }
 
-/// Whether the record is of a rotation that the managers started, by a schedule or after a change in the source.
+/// Whether this audit record is about a rotation that the managers started on their own, either on a schedule or
+/// because the value changed in an external source.
 pub fn is_automatic_rotation(record: &AuditRecord) -> bool {
     record.actor == "system" && record.action == "secret.rotate" && record.outcome == "ok"
 }
@@ -223,7 +234,7 @@ fn continues_burst(older: &AuditRecord, newer: &AuditRecord) -> bool {
     is_similar && newer.at_ms.saturating_sub(older.at_ms) <= BURST_GAP_MS
 }
 
-/// If the row with this key is a burst, returns the sequence numbers of its records, newest first.
+/// If the row with this key is a collapsed burst of similar records, returns their sequence numbers, newest first.
 fn burst_sequences<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
     Some(model.list(ListId::Audit)?.folds.get(key)?)
 }
@@ -268,7 +279,7 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
     Some(vec![time, who, what + accent(format!(" and {others}")), dim(burst_hint(model, key))])
 }
 
-/// Tells the user how to open or close the burst with this key.
+/// Returns the hint that tells the user how to expand or collapse the group of similar records with this row key.
 fn burst_hint(model: &Model, key: &str) -> &'static str {
     let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_folds.contains(key));
     if model.size.width < WIDE {
@@ -280,8 +291,10 @@ fn burst_hint(model: &Model, key: &str) -> &'static str {
     }
 }
 
-/// Returns the text of a record's last column. The view of changes hides receipts, so it sums up those that the record
-/// has caused. Otherwise the note is the address of a remote caller, if the screen is wide enough.
+/// Returns the note in the last column of an audit record's row.
+///
+/// The "changes" view hides the receipts with which workers confirm a change, so there the note sums up the receipts
+/// that this record has caused. Otherwise it is the address of a remote caller, if the screen is wide enough.
 fn record_note(model: &Model, record: &AuditRecord) -> String {
     let is_narrow = model.size.width < WIDE;
     if *model.screen() == ScreenId::Audit(AuditView::People)
@@ -292,7 +305,7 @@ fn record_note(model: &Model, record: &AuditRecord) -> String {
     if is_narrow || !is_remote(record) {
         return String::new();
     }
-    // Only the details show the port.
+    // Omit the port to save space. The record's details still show it.
     match record.from.parse::<SocketAddr>() {
         Ok(address) => format!("from {}", address.ip()),
         Err(_) => format!("from {}", record.from),
@@ -319,7 +332,8 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     Some(Details::new(title, record_properties(model, record)).with_technical(technical_properties(model, record)))
 }
 
-/// Whether the record contains the hash of the previous record. Returns `None` if the console does not have that one.
+/// Whether the record contains the correct hash of the previous record, as the audit log's hash chain requires. Returns
+/// `None` if the console has not loaded the previous record.
 fn is_chained(model: &Model, record: &AuditRecord) -> Option<bool> {
     let previous = model.record(record.sequence.checked_sub(1)?)?;
     Some(previous.hash == record.previous)
@@ -347,6 +361,7 @@ fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static>
     properties
 }
 
+/// Returns the properties of an audit record that only the full details page shows, such as its hash.
 fn technical_properties(model: &Model, record: &AuditRecord) -> Properties<'static> {
     let object = format::with_hostnames(&model.cluster, &record.object);
     let chain = match is_chained(model, record) {

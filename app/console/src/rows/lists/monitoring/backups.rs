@@ -47,7 +47,7 @@ pub static BACKUPS: Description = Description {
     ..Description::new(table)
 };
 
-/// The key includes the time, because two backups can be of the same Raft index.
+/// Returns the key of a backup's row. It includes the time, because two backups can be taken at the same Raft index.
 fn row_key(backup: &BackupRecord) -> String {
     format!("{}/{}", backup.index, backup.at_ms)
 }
@@ -95,7 +95,7 @@ fn revoked_values_text(model: &Model, backup: &BackupRecord, format_names: fn(&[
     if names.is_empty() { dim("none") } else { warning(format!("{} {}", symbol::WARNING, format_names(&names))) }
 }
 
-/// Lists up to two names. Of more names, it shows the first and counts the others.
+/// Shortens a list of names. One or two names are shown in full, and more become `db_password and 2 more`.
 fn abbreviate_names(names: &[String]) -> String {
     match names {
         [first, others @ ..] if others.len() > 1 => format!("{first} and {} more", format::number(others.len())),

@@ -1,4 +1,5 @@
-//! Describes the checklist: the findings, then those that are muted, then the checks that have passed.
+//! Describes the list on the Health tab. It shows the problems that the health checks have found (findings), then the
+//! muted findings, then the checks that have passed.
 
 use wardroom_view::alerts;
 use wardroom_view::attention::{CheckResult, ClusterFinding, all_findings, checklist};
@@ -22,7 +23,7 @@ pub static CHECKS: Description = Description {
     ..Description::new(table)
 };
 
-/// The width of the first column, `! warning`, with the gap after it.
+/// The width of the first column, which shows a severity such as `! warning`, including the gap after it.
 const SEVERITY_WIDTH: u16 = 12;
 
 /// Fills the checklist in the screen cache: active findings first, then muted findings, then passed checks.
@@ -85,7 +86,8 @@ pub fn details(model: &Model, key: &str) -> Option<Details> {
     let details = match find_line(model, key)? {
         CheckResult::Passed(check) => Details::new("Passed", vec![("check", plain(check.goal()))])
             .with_technical(vec![("name", dim(check.name()))]),
-        // The row already shows the cause, so only the details page repeats it.
+        // The finding's row already says what is wrong and why. So put that among the technical properties, which only
+        // the full details page shows.
         CheckResult::Failed(finding) => Details::new("What to do", fix_properties(model, finding))
             .with_technical([cause_properties(finding), name_properties(finding)].concat()),
     };
@@ -103,7 +105,7 @@ fn cause_properties(finding: &ClusterFinding) -> Properties<'static> {
     vec![("what", plain(&finding.what)), ("why", plain(&finding.why))]
 }
 
-/// Returns the fix of a finding, its start time and its mute.
+/// Returns the properties that tell the user how to fix a finding, since when it exists, and whether it is muted.
 fn fix_properties(model: &Model, finding: &ClusterFinding) -> Properties<'static> {
     let mute = finding.mute.as_ref().map(|mute| alerts::describe_mute(&model.cluster, mute));
     vec![

@@ -1,5 +1,5 @@
-//! Describes the list of the values, certificates, tokens and backups that are due, each as a bar on a shared time
-//! line.
+//! Describes the list of upcoming due dates: when secret values, certificates and tokens must be renewed, and when the
+//! next backup is due. Each is drawn as a bar on a shared time line.
 
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::About;
@@ -48,10 +48,11 @@ const WEEK_MS: i64 = 7 * DAY_MS;
 const WEEKS: usize = 13;
 /// The width of a date on the axis, including the gap after it.
 const DATE_WIDTH: usize = 8;
-/// The width that is reserved for the other columns.
+/// The part of the screen's width that is reserved for the text columns. The time line gets the rest.
 const TEXT_WIDTH: usize = 78;
 
-/// Whether somebody has to renew the item soon. It is false for items that are renewed automatically.
+/// Whether an item that is due at `at_ms` has to be renewed by hand soon, or is overdue. It is false for items that are
+/// renewed automatically.
 pub fn is_soon(model: &Model, at_ms: i64, renewal: Renewal) -> bool {
     renewal == Renewal::Manual && at_ms.saturating_sub(model.now_ms) < WARNING_PERIOD_MS
 }
@@ -60,7 +61,7 @@ fn find_due<'a>(model: &'a Model, key: &str) -> Option<&'a DueItem> {
     model.screen_cache.calendar.items.iter().find(|due| due.key == key)
 }
 
-/// The scale that all bars share. It starts at the current time, and is measured in character cells.
+/// The time axis that all bars in the list of due dates share. It starts at the current time.
 #[derive(Clone, Copy)]
 struct TimeLine {
     now_ms: i64,
@@ -82,7 +83,8 @@ impl TimeLine {
         DATE_WIDTH.div_ceil(self.cells_per_week)
     }
 
-    /// Returns the index of the cell for a time. It is 0 for a past time, and may be beyond the end of the time line.
+    /// Returns how many character cells from the left the time `at_ms` lies. The result is 0 for a past time, and may
+    /// be beyond the end of the time line.
     fn cell_index(self, at_ms: i64) -> usize {
         let hours = usize::try_from(at_ms.saturating_sub(self.now_ms) / (DAY_MS / 24)).unwrap_or(0);
         hours.saturating_mul(self.cells_per_week) / (7 * 24)
@@ -101,8 +103,8 @@ impl TimeLine {
         axis
     }
 
-    /// Draws a bar from now to the due date, and then a dot below each later date of the axis. If the due date is
-    /// beyond the time line, the bar ends in an arrow.
+    /// Draws a bar from now to the item's due date. If that date is beyond the end of the time line, the bar ends in an
+    /// arrow. After the bar, grid dots mark the dates of the heading.
     fn bar(self, due: &DueItem, tone: Tone) -> Text {
         let last_cell = self.width() - 1;
         let due_cell = self.cell_index(due.at_ms);
@@ -161,7 +163,8 @@ fn rows(model: &Model) -> Vec<Row<'_>> {
     items.map(|due| Row::new(&due.key, &due.name).problem(is_soon(model, due.at_ms, due.renewal))).collect()
 }
 
-/// Says how long it is until the due date. Unlike the bar, the text is not green if there is plenty of time.
+/// Says how long it is until the due date. The text is coloured like the item's bar, except that it is plain instead of
+/// green when there is plenty of time.
 fn time_left_text(model: &Model, due: &DueItem) -> Text {
     let tone = match urgency_tone(model, due) {
         Tone::Good => Tone::Plain,

@@ -1,4 +1,5 @@
-//! Describes the two lists of the Leak screen: who had the leaked value, and the steps that close the leak.
+//! Describes the two lists of the Leak screen, which helps to respond to a leaked secret. One shows who had the leaked
+//! value, and the other the steps that make the value useless.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -42,11 +43,12 @@ pub static HOLDERS: Description = Description {
     ..Description::new(holders_table)
 };
 
-/// The row key of the step that deletes the backups.
+/// The row key of the step that tells the operator to delete the backups that contain the leaked value.
 const BACKUPS: &str = "backups";
-/// A holder's name above this length counts as long, however wide the screen is.
+/// The name of a service that had the leaked value counts as long above this length, even on a wide screen.
+/// `HoldersLayout` drops columns to make room for long names.
 const LONG_NAME: usize = 30;
-/// The indexes of two columns in the list of holders.
+/// The positions of the `TIMELINE` and `WHERE` columns in the table of those who had the leaked value.
 const TIME_LINE_COLUMN: usize = 1;
 const WHERE_COLUMN: usize = 3;
 
@@ -61,13 +63,13 @@ const ACTIONS: &[Binding] = &[
         .help("write the report to a Markdown file"),
 ];
 
-/// Traces the leaked value through the audit records, and stores its exposure in the screen cache. After a revocation,
-/// it also stores how that has disrupted services.
+/// Works out from the audit records who had the leaked value, and stores the result in the screen cache. If the value
+/// has been revoked, it also stores the problems that this has caused, such as failing services.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let ScreenId::Leak { secret: name, version, .. } = model.screen() else { return };
     let view = &model.cluster;
     screen_cache.leaked_id = view.secret_named(name).map(|secret| secret.id.clone());
-    // With only some of the records, holders would be missing.
+    // Wait until all audit records are loaded. Otherwise the analysis could miss services that had the value.
     if model.has_all_records() && is_secret_loaded(model, name) {
         let records: Vec<&AuditRecord> = model.records().collect();
         let leaked = LeakedVersion::find(view, name, *version, &records);
@@ -86,7 +88,8 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Whether the console has loaded the secret with this name, or has loaded all secrets and knows that it is missing.
+/// Whether the console knows if a secret with this name exists. That is so once it has loaded either this secret or all
+/// secrets.
 pub fn is_secret_loaded(model: &Model, name: &str) -> bool {
     model.cluster.left_out.all == 0 || model.cluster.secret_named(name).is_some()
 }
@@ -96,11 +99,12 @@ fn leaked_secret(model: &Model) -> Option<&Secret> {
     model.cluster.secrets.get(model.screen_cache.leaked_id.as_ref()?)
 }
 
-/// Somebody or something that had the value, or could read it.
+/// Somebody or something that had the leaked value, or could read it.
 enum Exposed<'a> {
     /// A service or runner that received the value.
     Holder(&'a Holder),
-    /// A holder whose files are erased, but whose programs have read the value and are still running.
+    /// A service that needs a restart: its files are erased, but its programs have read the value and are still
+    /// running.
     Running(&'a Holder),
     /// An operator who had access to the value.
     Reader(&'a Reader),
@@ -108,8 +112,8 @@ enum Exposed<'a> {
     Backups(&'a Exposure),
 }
 
-/// Returns the period that the time lines cover. It starts with the creation of the value or its first recorded
-/// delivery, whichever is earlier, and ends now.
+/// Returns the period that the time lines on the Leak screen cover. It starts when the value was created or first
+/// delivered, whichever is earlier, and ends now.
 pub fn exposure_period(model: &Model) -> Range<i64> {
     let start = model.screen_cache.exposure.as_ref().and_then(earliest_time_ms).unwrap_or(model.now_ms);
     start..model.now_ms.max(start + 1)
@@ -120,6 +124,7 @@ fn earliest_time_ms(exposure: &Exposure) -> Option<i64> {
     delivery_times.chain([exposure.created_at_ms]).filter(|at_ms| *at_ms > 0).min()
 }
 
+/// Builds the table of the services, people and backups that had the leaked value or could read it.
 pub fn holders_table(model: &Model) -> Table<'_> {
     let exposed = model.screen_cache.exposure.as_ref().map(list_exposed).unwrap_or_default();
     let layout = HoldersLayout::of(model);
@@ -138,7 +143,8 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     .with_empty_message("no delivery was recorded")
 }
 
-/// Lists the holders of the value, then the operators who could read it, then the backups.
+/// Lists the services and runners that received the leaked value, then the operators who could read it, then the
+/// backups that contain it.
 fn list_exposed(exposure: &Exposure) -> Vec<Exposed<'_>> {
     let services_to_restart: BTreeSet<&String> =
         exposure.steps.iter().flat_map(|step| &step.services_to_restart).collect();
@@ -165,8 +171,8 @@ fn exposed_row<'a>(exposed: &Exposed<'_>) -> Row<'a> {
     }
 }
 
-/// Decides which columns the list of holders has. Names and states matter most, so if a name is long, the time line
-/// gets narrower and other columns are omitted.
+/// Decides which columns fit into the table of those who had the leaked value. Names and states matter most, so if a
+/// name is long, the time line gets narrower and other columns are omitted.
 #[derive(Clone, Copy)]
 struct HoldersLayout {
     screen_width: u16,
@@ -196,13 +202,14 @@ impl HoldersLayout {
         }
     }
 
-    /// Takes one item for each column, and keeps those of the visible columns.
+    /// Given one item for each possible column, returns only the items of the visible columns.
     fn keep_visible<T>(self, items: Vec<T>) -> Vec<T> {
         items.into_iter().enumerate().filter(|(column, _)| self.is_visible(*column)).map(|(_, item)| item).collect()
     }
 }
 
-/// Builds the cells of a row in the list of holders. `track` is an empty time line to draw on.
+/// Builds the cells of one row in the table of those who had the leaked value. `track` is an empty time line to draw
+/// on.
 fn exposed_cells(exposed: &Exposed<'_>, track: Track) -> Vec<Cell> {
     match exposed {
         Exposed::Holder(holder) => holder_cells(holder, track),
@@ -222,7 +229,8 @@ fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     };
     track.span(holder.from_ms, holder.until_ms(), tone);
 
-    // The state names the machines that still have the value. If those are all machines, they are not repeated.
+    // The `STATE` cell names the machines that still have the value. Leave the `WHERE` cell empty if it would only
+    // repeat those names.
     let mut machines = Cell::from_column(&WHERE, holder, &());
     if holder.describe_state().ends_with(&machines.text.to_plain_string()) {
         machines = Text::default().into();
@@ -236,6 +244,8 @@ fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     ]
 }
 
+/// Builds the row for a service whose files are erased, but which must be restarted because its programs may still have
+/// the leaked value in memory.
 fn running_holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     track.span(holder.from_ms, None, Tone::Warning);
     cells![
@@ -268,14 +278,14 @@ fn backups_cells(exposure: &Exposure, mut track: Track) -> Vec<Cell> {
     cells![count, track.text(), state, Text::default(), Text::default()]
 }
 
-/// A row in the list of steps. It is either a step that closes the leak, or a further task for the operator, such as
-/// deleting backups.
+/// A row in the Leak screen's list of steps. It is either a `Step` from the analysis of the leak, or a follow-up job
+/// for the operator, such as deleting backups.
 pub struct StepRow<'a> {
     key: &'static str,
     pub title: String,
     pub text: String,
     pub step: Option<&'a Step>,
-    /// The further task, if the row is not a step.
+    /// The follow-up job that the row shows. It is set exactly when `step` is `None`.
     pub remainder: Option<Remainder>,
 }
 
@@ -300,8 +310,8 @@ impl StepRow<'_> {
         self.step.is_some_and(|step| step.is_done)
     }
 
-    /// Returns the symbol for the row's state. A warning means that the operator has to act, and the waiting symbol
-    /// that the step completes without a command of its own.
+    /// Returns the symbol for the state of this step. An open step gets a warning if the operator has a command to run,
+    /// and a waiting symbol if it has no command.
     fn symbol(&self) -> Text {
         let Some(step) = self.step else { return warning(symbol::WARNING) };
         if step.is_done {
@@ -329,12 +339,12 @@ fn was_opened_by_revocation(model: &Model) -> bool {
     matches!(model.screen(), ScreenId::Leak { is_result: true, .. })
 }
 
-/// Builds the list of steps, including the further tasks for the operator.
+/// Builds the rows of the Leak screen's list of steps, including follow-up jobs such as deleting backups.
 pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     let Some(exposure) = &model.screen_cache.exposure else { return Vec::new() };
     let mut steps: Vec<&Step> = exposure.steps.iter().collect();
     if shows_revocation_result(model) {
-        // After a revocation, replacing and delivering the value are listed only while they are open.
+        // After a revocation, hide the steps "replace the value" and "deliver the new value" once they are done.
         steps.retain(|step| !step.is_done || !matches!(step.goal, Goal::Replaced | Goal::Delivered));
         // Without a current version, there is nothing to deliver.
         if leaked_secret(model).is_none_or(|secret| secret.current == 0) {
@@ -344,7 +354,8 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     }
     let mut rows: Vec<StepRow<'_>> = steps.into_iter().map(StepRow::from).collect();
 
-    // Disruptions come before the first open step, because restarting a program without a value would only stop it.
+    // Problems caused by the revocation, such as a missing value, are listed before the first open step. That step may
+    // restart a program, which could not start again while the secret has no value.
     let first_open = rows.iter().position(|row| !row.is_done()).unwrap_or(rows.len());
     rows.splice(first_open..first_open, model.screen_cache.disruptions.iter().cloned().map(StepRow::from));
     if let Some(step) = delete_backups_step(model, exposure) {
@@ -353,7 +364,7 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     rows
 }
 
-/// Returns the task of deleting the backups that still contain the value, if there are any.
+/// Returns a step that tells the operator to delete the backups that still contain the value, if there are any.
 fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<Remainder> {
     let backups = exposure.remaining_backups();
     if backups.is_empty() {
@@ -369,7 +380,8 @@ fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<Remainder> 
     })
 }
 
-/// Returns the task of setting a new value, if the secret has no current version but is still granted to services.
+/// Returns a step that tells the operator to set a new value, if the secret has no current version but is still granted
+/// to services.
 fn new_value_step(model: &Model, name: &str) -> Option<Remainder> {
     let secret = model.cluster.secret_named(name)?;
     let service_count = model.cluster.services_granted(&secret.id).count();
@@ -385,7 +397,8 @@ fn new_value_step(model: &Model, name: &str) -> Option<Remainder> {
     })
 }
 
-/// Returns the task of checking the services that had the value and are now failing, if there are any.
+/// Returns a step that tells the operator to check the services that had the value and are now failing, if there are
+/// any.
 fn failed_services_step(model: &Model, exposure: &Exposure) -> Option<Remainder> {
     let view = &model.cluster;
     let mut failures = Vec::new();
@@ -438,7 +451,8 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     }
 }
 
-/// Returns the command of the selected step. If that has none, returns the command of the next step to take.
+/// Returns the command of the selected step. If the selected step has no command, returns that of the next step to
+/// take.
 fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
     match selected_step(model) {
         Some(StepRow { remainder: Some(remainder), .. }) => Some(remainder.command),
@@ -455,7 +469,8 @@ fn focused_step(model: &Model) -> Option<&Step> {
     selected_step(model)?.step
 }
 
-/// Returns the page that restarts all services of the selected step, if the step has more than one.
+/// Returns a page that restarts all services that the selected step names. Returns `None` if there are fewer than two,
+/// or if the list of steps does not have the focus.
 pub fn restart_page(model: &Model) -> Option<Page> {
     let services = &focused_step(model)?.services_to_restart;
     if services.len() <= 1 {

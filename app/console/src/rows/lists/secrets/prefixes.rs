@@ -1,5 +1,6 @@
-//! Folds a long list of secrets by the prefixes of their names. If an open fold is still long, it is folded again by
-//! the next word.
+//! Makes a long list of secrets manageable by collapsing secrets with a common name prefix into one row, such as
+//! `prod.*`. Such a group is called a fold. If the user opens a fold that is still long, its secrets are folded again
+//! by the next word of their names.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,17 +16,20 @@ use crate::rows::Cell;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, dim, plain, styled};
 
-/// Up to this many secrets are listed without folds.
+/// A list of up to this many secrets is shown in full, without grouping them by name prefix.
 const LISTED_MAX: usize = 60;
-/// The minimum number of secrets in a fold.
+/// The minimum number of secrets that must share a name prefix to be collapsed into one row.
 const FOLDED_MIN: usize = 4;
-/// If folding leaves more rows than this, the names have too little in common, and the list stays flat.
+/// If grouping by name prefix still leaves more rows than this, the names have too little in common, and the secrets
+/// are listed without groups.
 const ROWS_MAX: usize = 2_000;
-/// The names in a fold repeat its prefix only up to this length. A longer prefix is replaced by an ellipsis.
+/// Inside an open group, each name starts with the group's prefix. If that prefix is longer than this, it is shown as
+/// an ellipsis.
 const REPEATED_MAX: usize = 18;
 const INDENT: &str = "  ";
 
-/// The row of a fold shows the first of these states that one of its secrets is in.
+/// The states of a secret, most important first. The row of a group of secrets shows the first state in this list that
+/// any of them is in.
 const STATES_BY_IMPORTANCE: [SecretState; 8] = [
     SecretState::Erasing,
     SecretState::Failed,
@@ -37,7 +41,8 @@ const STATES_BY_IMPORTANCE: [SecretState; 8] = [
     SecretState::Revoked,
 ];
 
-/// Sets the rows of the list with folds. Returns false, and sets nothing, if the list should stay flat.
+/// Sets the rows of `list` to the secrets grouped by name prefix. Returns false, and changes nothing, if there are too
+/// few secrets or their names have too little in common.
 pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     if model.cluster.secret_count().saturating_sub(model.secrets.config_count()) <= LISTED_MAX {
         return false;
@@ -53,9 +58,10 @@ pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     true
 }
 
-/// One row of a folded list. Indexes refer to all secrets, sorted by name.
+/// One row in a list of secrets that is grouped by name prefix. The numbers are positions in the list of all secrets,
+/// sorted by name.
 enum Part<'a> {
-    /// The secrets in this range, whose names all begin with this lower-case prefix.
+    /// A group of the secrets in this range. Their names all begin with the given lower-case prefix.
     Fold(&'a str, Range<usize>),
     Secret(usize),
 }
@@ -102,17 +108,18 @@ fn prefix_with_next_word(name: &str, common_length: usize) -> Option<&str> {
     Some(&name[..=common_length + word_length])
 }
 
-/// Collects the row keys of a folded list, and registers its folds in the list.
+/// Collects the row keys of a list of secrets that is grouped by name prefix. Also records each group (fold) in
+/// `list.prefixes`.
 struct RowBuilder<'a> {
     model: &'a Model,
     list: &'a mut List,
-    /// The name of the selected secret, in lower case. The folds around it are opened, so that it is never hidden.
+    /// The name of the selected secret, in lower case. The groups that contain it are opened, so that it stays visible.
     selected_name: String,
     keys: Vec<String>,
 }
 
 impl RowBuilder<'_> {
-    /// Adds a row for each part. `depth` is the number of folds around them.
+    /// Adds a row for each secret or group in `parts`. `depth` is the number of groups in which they are nested.
     fn add_parts(&mut self, parts: Vec<Part<'_>>, depth: usize) {
         for part in parts {
             match part {
@@ -127,7 +134,8 @@ impl RowBuilder<'_> {
         let secrets = &self.model.secrets;
         let ids = &secrets.ids[range.clone()];
         let key = group_key(prefix);
-        // Natural order mixes names with `a1_` and `a01_`, so a prefix can occur twice. Only the first run is folded.
+        // The same prefix can come up twice, because natural sort order interleaves names such as `a1_x` and `a01_y`.
+        // Row keys must be unique, so only the first run becomes a group.
         if self.list.prefixes.contains_key(&key) {
             self.keys.extend_from_slice(ids);
             return;
@@ -157,7 +165,8 @@ impl RowBuilder<'_> {
 /// Sums up the states, files and due dates of the secrets in a fold.
 fn summarize_fold(model: &Model, prefix: &str, range: Range<usize>) -> PrefixFold {
     let entries = &model.secrets.entries()[range.clone()];
-    // The row shows all that the names have in common, spelled as in the first name.
+    // Label the group with the longest prefix that its names share. `prefix` is in lower case, so take the spelling
+    // from the first secret's name.
     let length = common_prefix_length(entries).max(prefix.len());
     let first_secret = model.cluster.secrets.get(&model.secrets.ids[range.start]);
     let text = first_secret.and_then(|secret| secret.name.get(..length)).unwrap_or(prefix).to_owned();
@@ -175,7 +184,7 @@ fn summarize_fold(model: &Model, prefix: &str, range: Range<usize>) -> PrefixFol
     fold
 }
 
-/// Returns the folds in the list of secrets, by row key.
+/// Returns the groups of secrets with a common name prefix that the list of secrets shows, by row key.
 fn folds(model: &Model) -> Option<&BTreeMap<String, PrefixFold>> {
     Some(&model.list(ListId::Secrets)?.prefixes)
 }
@@ -184,7 +193,7 @@ pub fn find_fold<'a>(model: &'a Model, key: &str) -> Option<&'a PrefixFold> {
     folds(model)?.get(key)
 }
 
-/// Returns the selected row in the list of secrets if it is a fold.
+/// Returns the selected group in the list of secrets, or `None` if the selected row is not a group.
 pub fn selected_fold(model: &Model) -> Option<&PrefixFold> {
     find_fold(model, model.selected(ListId::Secrets)?)
 }
@@ -194,11 +203,12 @@ pub fn enclosing_fold<'a>(model: &'a Model, name: &str) -> Option<(&'a String, &
     find_open_fold(model, name, usize::MAX)
 }
 
-/// Returns the innermost open fold that contains the name and has a depth below `depth_limit`, with its row key.
+/// Returns the innermost open group whose prefix matches `name`, with its row key. Only groups that are nested less
+/// than `depth_limit` levels deep are considered.
 fn find_open_fold<'a>(model: &'a Model, name: &str, depth_limit: usize) -> Option<(&'a String, &'a PrefixFold)> {
     let list = model.list(ListId::Secrets)?;
     let name = name.to_lowercase();
-    // The keys are sorted, so in reverse order a longer prefix comes before the shorter prefixes of the same name.
+    // A prefix such as `prod.db.` sorts after `prod.`, so searching backwards finds the innermost group first.
     list.open_folds
         .iter()
         .rev()
@@ -213,8 +223,10 @@ pub fn secret_ids_in_fold<'a>(model: &'a Model, key: &'a str) -> impl Iterator<I
     prefix.into_iter().flat_map(|prefix| model.secrets.ids_with_prefix(prefix))
 }
 
-/// Returns the indentation of a secret's name inside `fold`, or at the top level. It is one level deeper than that of
-/// the folds beside it, so that the name lines up with their names after their arrows.
+/// Returns the indentation for the name of a secret that is inside `fold`, or at the top level for `None`.
+///
+/// The row of a group starts with an arrow and a secret's row does not, so secrets are indented one more level to line
+/// up with the groups beside them.
 pub fn secret_indent(model: &Model, fold: Option<&PrefixFold>) -> Text {
     match fold {
         Some(fold) => indent(fold.depth + 2),
@@ -243,8 +255,8 @@ fn is_loading(model: &Model) -> bool {
     model.cluster.left_out.all > 0
 }
 
-/// Says how many of the fold's secrets are in each state, the most important state first. Returns nothing while
-/// secrets are still being loaded, because the counts would be wrong.
+/// Returns a text such as `● 12 in use` for each state that the group's secrets are in, the most important first. The
+/// result is empty while secrets are still being loaded, because the counts would be wrong.
 pub fn state_counts(model: &Model, fold: &PrefixFold) -> Vec<Text> {
     if is_loading(model) {
         return Vec::new();

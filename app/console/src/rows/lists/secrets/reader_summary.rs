@@ -1,4 +1,5 @@
-//! Sums up the tasks that have the same file of a secret, for screens that have no space for a row per task.
+//! Summarizes in one row all tasks of a service that receive a secret under the same file name. This is for screens
+//! that have no space for a row per task.
 
 use std::collections::BTreeSet;
 
@@ -20,17 +21,18 @@ const WORKERS_NAMED: usize = 3;
 /// The maximum number of cells that [`cells`] returns.
 pub const MAX_CELLS: usize = 4;
 
-/// Whether the programs of some tasks have read any version of a secret.
+/// Whether any program in a set of tasks has read a secret's file, in any version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
     /// A program has read it. The value is the time of the latest read.
     Last(i64),
-    /// All files are watched, and no program has read one.
+    /// The workers are watching all of the files for reads, and no program has read one.
     None,
     Unknown,
 }
 
 impl Reads {
+    /// Determines from the workers' reports whether, and when last, any of the tasks has read the secret.
     pub fn of(view: &ClusterView, tasks: &[&Task], secret_id: &str) -> Self {
         let all_files = tasks.iter().flat_map(|task| secrets::file_records_of_task(view, task));
         let files: Vec<_> = all_files.filter(|file| file.secret_id == secret_id).collect();
@@ -43,8 +45,8 @@ impl Reads {
     }
 }
 
-/// Whether this version of the secret is revoked or destroyed. The number 0 means that there is no current version,
-/// which counts as revoked if the secret has ever had one.
+/// Whether version `number` of the secret is revoked or destroyed. Callers pass 0 if the secret has no current version.
+/// That counts as revoked, unless the secret has never had a version.
 pub fn is_revoked(secret: &Secret, number: u32) -> bool {
     if number == 0 {
         return !secret.versions.is_empty();
@@ -53,8 +55,8 @@ pub fn is_revoked(secret: &Secret, number: u32) -> bool {
     matches!(state, Some(VersionState::Revoked | VersionState::Destroyed))
 }
 
-/// Sums up the readers of one file in up to four cells: the tasks, their version, their workers and their last read.
-/// Trailing cells that do not apply are omitted.
+/// Summarizes the tasks that read one secret file in up to four cells: a symbol per task, the version, the workers, and
+/// the time of the last read. Trailing cells that do not apply are omitted. `readers` must not be empty.
 pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text> {
     let view = &model.cluster;
     let grant = readers[0].grant;
@@ -83,7 +85,8 @@ pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text
     ]
 }
 
-/// Shows the version that the tasks should have. If not all of them have verified it, the text says how many have.
+/// Shows the version that the tasks should have. If its delivery to some of them is not verified yet, the text counts
+/// those that have it, as in `v4 in 2 of 3`.
 fn version_text(secret: &Secret, version: u32, verified_count: usize, task_count: usize) -> Text {
     if is_revoked(secret, version) {
         bad(format!("{} revoked", symbol::BAD))

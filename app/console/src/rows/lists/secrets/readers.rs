@@ -21,11 +21,12 @@ use crate::theme::symbol;
 use crate::widgets::names;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
 
-/// If the name of some service is longer than this, task names do not repeat the names of their services.
+/// If any service in the list has a name longer than this, task names are shortened, for example from `api.1` to `1`.
 const REPEATED_MAX: usize = 14;
-/// The name of a service is shortened to a quarter of the screen, but not below this width.
+/// A long service name is shortened to a quarter of the screen's width, but never to less than this.
 const NAME_MIN: usize = 20;
-/// With more files than this, the list has one row for each file instead of one for each task.
+/// If a secret is granted under more service and file name combinations than this, the list has one summary row for
+/// each combination instead of one row for each task.
 const FILES_WITH_TASKS: usize = 6;
 
 pub static READERS: Description = Description {
@@ -49,8 +50,8 @@ pub static READERS: Description = Description {
     ..Description::new(|model| table(model, model.screen().object_id()))
 };
 
-/// One reader of a secret's file: a task, or a service in a synced Docker Swarm. If both `task` and `in_swarm` are
-/// `None`, it stands for a service that has the grant but no active task.
+/// One consumer of a secret: a task, or a service in a Docker Swarm to which wardroom syncs the secret. If both `task`
+/// and `in_swarm` are `None`, it stands for a service that was granted the secret but has no active task.
 #[derive(Clone, Copy)]
 pub struct Reader<'a> {
     pub service: &'a Service,
@@ -60,7 +61,8 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Returns the row key, `SERVICE_ID/TASK_ID/FILE`. For a service in a Docker Swarm, its name and version follow.
+    /// Returns the row key, `SERVICE_ID/TASK_ID/FILE`. For a service in a Docker Swarm, that service's name and the
+    /// version of its secret are appended.
     fn key(&self) -> String {
         let task_id = self.task.map(|task| task.id.as_str()).unwrap_or_default();
         let swarm_suffix = match self.in_swarm {
@@ -70,7 +72,7 @@ impl Reader<'_> {
         format!("{}/{task_id}/{}{swarm_suffix}", self.service.id, self.grant.target)
     }
 
-    /// Whether both readers belong to the same file of the same service.
+    /// Whether both readers belong to the same service, and get the secret under the same file name.
     pub fn has_same_file(&self, other: &Self) -> bool {
         self.service.id == other.service.id && self.grant.target == other.grant.target
     }
@@ -140,7 +142,7 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
 /// Builds a table with one row for each reader, in which the tasks branch off their file.
 fn tree_table<'a>(model: &'a Model, readers: &[Reader<'a>]) -> Table<'a> {
     let layout = TreeLayout::of(readers);
-    // The file and the task share a column, in which a branch connects them.
+    // The file name and the task share one column, so that a tree line can be drawn from the file to its tasks.
     let file_and_task = format!("{:<1$}TASK", files_heading(readers), layout.file_width + 4);
     let columns = vec![
         Column::new("SERVICE"),
@@ -168,7 +170,7 @@ fn summary_table<'a>(model: &'a Model, secret: &'a Secret, readers: &[Reader<'a>
         Column::new("LAST READ").optional(1).requires(|cluster| cluster.tracks_reads),
         Column::new("ON ROTATION").optional(2),
     ];
-    // File names are worth a column only if some differ from the name of the secret.
+    // A file is usually named after its secret. Show a column of file names only if some file is not.
     let shows_files = readers.iter().any(|reader| reader.grant.target != secret.name);
     if shows_files {
         columns.push(Column::new(files_heading(readers)).optional(4));
@@ -196,10 +198,10 @@ fn summary_cells(model: &Model, secret: &Secret, readers: &[Reader<'_>], shows_f
     cells
 }
 
-/// The measurements that all rows of the tree share.
+/// The layout decisions that apply to all rows in the tree of a secret's readers.
 #[derive(Clone, Copy)]
 struct TreeLayout {
-    /// The width of the longest file name, or of their heading.
+    /// The width of the longest file name, or of the column heading above the file names if that is wider.
     file_width: usize,
     /// Whether some service has a long name, so that other texts have to be shorter.
     is_brief: bool,
@@ -215,7 +217,7 @@ impl TreeLayout {
     }
 }
 
-/// The position of a reader in the tree.
+/// Where a row lies in the tree of services, files and tasks. This decides which lines and labels the row gets.
 #[derive(Clone, Copy)]
 struct TreePosition {
     is_first_of_service: bool,
@@ -224,6 +226,7 @@ struct TreePosition {
     is_last_of_file: bool,
 }
 
+/// Pairs each reader with its position in the tree. The readers must be sorted by service and file.
 fn with_positions<'a>(readers: &[Reader<'a>]) -> Vec<(Reader<'a>, TreePosition)> {
     let mut positioned = Vec::new();
     for service_readers in readers.chunk_by(|a, b| a.service.id == b.service.id) {
@@ -242,7 +245,8 @@ fn with_positions<'a>(readers: &[Reader<'a>]) -> Vec<(Reader<'a>, TreePosition)>
 fn reader_cells(model: &Model, reader: &Reader<'_>, position: TreePosition, layout: TreeLayout) -> Vec<Cell> {
     let service_name = format::service_name(reader.service);
     let grant = reader.grant;
-    // The first row of a file shows its name, and the second row its permissions.
+    // A file takes up one row for each of its tasks. The first row shows the file's name, and the second its
+    // permissions.
     let file = match position.index {
         0 => plain(&grant.target),
         1 => dim(permissions(grant)),
@@ -258,7 +262,7 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, position: TreePosition, layo
     let Some(task) = reader.task else { return cells![strong(service_name), file + dim("   no running task")] };
 
     let mut delivery = Delivery::of(model, reader, task);
-    // Beside long names, there is space only for the symbol of the delivery.
+    // If service names are long, there is space only for the version and its symbol, so drop the explanation.
     if layout.is_brief && model.size.width < WIDEST {
         delivery.verification = Text::default();
     }
@@ -289,7 +293,8 @@ fn horizontal_rule(width: usize) -> String {
     std::iter::repeat_n(symbol::RULE, width).collect()
 }
 
-/// Shows the name of a task. A brief name omits the service, which leaves the slot, or the worker of a global service.
+/// Shows the name of a task, such as `api.1`. With `is_brief`, the service's name is omitted. What remains is the
+/// replica number, or the worker's hostname if the service runs on every worker.
 fn task_name(model: &Model, task: &Task, is_brief: bool) -> Text {
     let name = format::with_hostnames(&model.cluster, &task.name);
     match name.split_once('.') {
@@ -330,11 +335,13 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// Describes how far the reader's secret file has been delivered to `task`.
     pub fn of(model: &Model, reader: &Reader<'_>, task: &Task) -> Self {
         let view = &model.cluster;
         let Some(file) = reader.file_in(task) else {
             return Self::problem(warning(symbol::WAITING) + " waiting".into());
         };
+        // Version 0 means that the secret has no value left to deliver.
         if file.version == 0 {
             return Self::problem(bad(format!("{} revoked", symbol::BAD)));
         }
@@ -349,7 +356,8 @@ impl Delivery {
             }
             Some(record) if secrets::is_verified_delivery(record) => {
                 let mut verification = plain(format!(" {}", secrets::verified_label(view)));
-                // A narrow screen needs the space for the time of the read, which matters more.
+                // On a narrow screen, omit when the file was verified. That leaves room for the `READ` column, which
+                // matters more.
                 if model.size.width >= WIDE {
                     let verified_at = time::clock_or_day(model.now_ms, record.since_ms);
                     verification = verification + plain(format!(" {verified_at}"));

@@ -45,7 +45,8 @@ pub struct Versions {
     pub from: u32,
 }
 
-/// Returns the versions between which the tasks move. During and after a rollback, they are swapped.
+/// Returns the version that the tasks are moving to, and the one that they are leaving. During and after a rollback,
+/// the tasks move back, so the rotation's `to` and `from` are swapped.
 pub fn effective_versions(rotation: &Rotation) -> Versions {
     match rotation.phase() {
         RotationPhase::RollingBack | RotationPhase::RolledBack => Versions { to: rotation.from, from: rotation.to },
@@ -72,7 +73,8 @@ pub fn tasks_with_progress<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'
     tasks
 }
 
-/// Whether the task is active, is still being stopped during the rotation, or has failed since the rotation started.
+/// Whether the task should be listed on the rotation's screen. That is so if it is active, is still being stopped
+/// during the rotation, or has failed since the rotation started.
 fn takes_part(task: &Task, rotation: &Rotation) -> bool {
     let is_stopping = task.state() == TaskState::Running && rotations::is_running(rotation);
     let has_failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
@@ -89,9 +91,10 @@ fn rotated_file<'a>(rotation: &Rotation, task: &'a Task) -> Option<&'a SecretFil
     task.files.iter().find(|file| file.secret_id == rotation.secret_id)
 }
 
+/// Determines how far one task has got in the rotation, from its state and from its worker's report on the file.
 fn task_progress(model: &Model, rotation: &Rotation, task: &Task) -> TaskProgress {
     if !format::is_active(task) {
-        // A task that is being replaced keeps its row until its replacement exists.
+        // An inactive task that is still running is being replaced. It counts as changing until its replacement exists.
         return if task.state() == TaskState::Running { TaskProgress::Changing } else { TaskProgress::Failed };
     }
     let Some(file) = rotated_file(rotation, task) else { return TaskProgress::Changing };
@@ -103,7 +106,8 @@ fn task_progress(model: &Model, rotation: &Rotation, task: &Task) -> TaskProgres
         return TaskProgress::Failed;
     }
 
-    // A sync task may have its own file while the tasks of its Docker Swarm are still being replaced.
+    // A task that syncs secrets into a Docker Swarm is not done just because it has the new file itself. Docker may
+    // still be replacing the Swarm's tasks.
     let waits_for_swarm = task.is_syncing() && rotations::is_running(rotation);
     let runs_with_new_file = secrets::is_verified_delivery(file_record) && task.state() == TaskState::Running;
     if runs_with_new_file && !waits_for_swarm { TaskProgress::Updated } else { TaskProgress::Changing }
@@ -150,7 +154,8 @@ impl RotatingTask<'_> {
     }
 
     fn state_label(&self) -> String {
-        // A later rotation may have replaced the version again.
+        // A later rotation may have given the task a newer version than this rotation did. If so, show the actual
+        // version.
         if self.progress == TaskProgress::Updated
             && let Some(file) = self.file()
             && file.version != effective_versions(self.rotation).to

@@ -1,4 +1,5 @@
-//! Filters and sorts the lists of all secrets. They may have 100,000 rows, so no cell is built unless it is needed.
+//! Filters and sorts the lists of all secrets. Such a list may have 100,000 rows, so this module works on the index of
+//! secrets, and builds a table cell only where the index is not enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -13,8 +14,8 @@ use crate::rows::{SortKey, Table, filtering, lists};
 /// A secret's id, and its entry in the index of all secrets.
 type IndexedSecret<'a> = (&'a String, &'a Entry);
 
-/// If the list takes its rows from all secrets, returns their ids, sorted by name. The matrix does so only while its
-/// services are not filtered.
+/// Returns the ids of all secrets, sorted by name, if the list `id` picks its rows from all secrets. Otherwise returns
+/// `None`. The grant matrix does so only while there is no filter on its services.
 pub fn all_secret_ids(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
     let lists_all_secrets = match id {
         ListId::Secrets | ListId::Configs | ListId::Memory | ListId::KeyValues => true,
@@ -24,8 +25,10 @@ pub fn all_secret_ids(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
     if lists_all_secrets { Some(&model.secrets.ids) } else { None }
 }
 
-/// Tests secrets against a filter. A word is searched in the name, labels, source and state of a secret, and in the
-/// names of its services. Other columns need their cells, so they are searched only if the filter names them.
+/// Tests secrets against the user's filter.
+///
+/// A plain word is searched for in a secret's name, labels, source and state, and in the names of the services that use
+/// it. Searching any other column means building its cell, so that is done only if the filter names the column.
 struct Matcher<'a, 'model> {
     table: &'a Table<'model>,
     filter: &'a Filter,
@@ -138,7 +141,8 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     list.set_keys(keys, total);
 }
 
-/// Returns the list's sort order. The first column of the list of secrets is the name, which needs no sorting.
+/// Returns the list's sort order. Sorting the list of secrets by its first column is turned into sorting by name, which
+/// is free because the index of secrets is already in that order.
 fn sort_order(id: ListId, list: &List) -> SortOrder {
     let mut order = list.sort.unwrap_or(SortOrder::by(Sort::Name));
     if id == ListId::Secrets && order.by == Sort::Column(0) {
@@ -147,7 +151,7 @@ fn sort_order(id: ListId, list: &List) -> SortOrder {
     order
 }
 
-/// Brings secrets that are sorted by name into this order.
+/// Sorts the secrets by `order`. They must be passed in sorted by name.
 fn sorted<'a>(
     table: &Table<'_>,
     id: ListId,
@@ -165,7 +169,8 @@ fn sorted<'a>(
     secrets
 }
 
-/// Sorts secrets by a column of the table. It builds a cell only if the secret's entry does not provide the sort key.
+/// Sorts secrets by a column of the table. Building cells is slow, so the sort key is taken from the index of secrets
+/// where possible.
 fn sorted_by_column<'a>(
     table: &Table<'_>,
     id: ListId,
@@ -179,7 +184,8 @@ fn sorted_by_column<'a>(
         keyed_secrets.push((key, (id, entry)));
     }
 
-    // Building a cell looks up its secret, which is much faster if the lookups are in the order of the ids.
+    // The remaining sort keys need a cell. Building a cell looks up the secret by its id, and many such lookups are
+    // much faster in the order of the ids.
     let mut without_key: Vec<_> = keyed_secrets.iter_mut().filter(|(key, _)| key.is_none()).collect();
     without_key.sort_unstable_by_key(|(_, (id, _))| *id);
     for (key, (id, _)) in without_key {
@@ -190,7 +196,8 @@ fn sorted_by_column<'a>(
     keyed_secrets.into_iter().map(|(_, secret)| secret).collect()
 }
 
-/// Derives the sort key of a secret's cell from its entry. Returns `None` if the cell has to be built for that.
+/// Computes a secret's sort key for `column` from its entry in the index of secrets. Returns `None` if the entry does
+/// not have enough information, in which case the caller has to build the cell.
 pub fn sort_key_from_entry(column: SecretColumn, entry: &Entry) -> Option<SortKey> {
     Some(match column {
         SecretColumn::Version => number_key(entry.version.into()),
@@ -213,7 +220,8 @@ pub fn sort_key_from_entry(column: SecretColumn, entry: &Entry) -> Option<SortKe
     })
 }
 
-/// Returns the sort key of a number. These columns show no number for 0, so it sorts like an empty cell.
+/// Returns the sort key for a numeric cell. The list of secrets shows no number where the value is 0, so 0 sorts like
+/// an empty cell.
 fn number_key(number: i64) -> SortKey {
     if number == 0 { SortKey::Empty } else { SortKey::Value(number) }
 }

@@ -98,7 +98,8 @@ pub fn secret_status(state: SecretState) -> Status {
     }
 }
 
-/// The columns of the list of secrets. Its cells are built one by one, because it may be very long.
+/// The columns of the list of secrets. The list may be very long, so each cell can be built on its own, without the
+/// rest of its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecretColumn {
     Name,
@@ -157,7 +158,8 @@ pub fn configs_table(model: &Model) -> Table<'_> {
     table.with_empty_message("no configs yet: press n to create one")
 }
 
-/// Says where the secret's next value comes from, with a warning if that source or hook is failing.
+/// Says where the secret's next value comes from: an external source, a hook program, wardroom's generator, or a
+/// person. It is a warning if the source or the hook is failing.
 fn origin_text(secret: &Secret) -> Text {
     let is_failing = !secret.schedule_error.is_empty();
     match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
@@ -176,7 +178,8 @@ fn failing_text(origin: &str) -> Text {
     warning(format!("{} {origin} failing", symbol::WARNING))
 }
 
-/// Shows when a value is due, and whether it is renewed automatically. A manual renewal that is due soon is a warning.
+/// Shows when a secret's value is due for renewal, and whether that happens automatically. It is a warning if somebody
+/// has to renew the value by hand soon.
 pub fn due_cell(model: &Model, due: Option<(i64, Renewal)>) -> Cell {
     let Some((at_ms, renewal)) = due else { return Text::default().into() };
     let remaining_ms = at_ms.saturating_sub(model.now_ms);
@@ -229,8 +232,10 @@ fn name_cell(model: &Model, secret: &Secret) -> Text {
     prefixes::secret_indent(model, fold) + name_text(model, secret, fold)
 }
 
-/// Shows the name of a secret, which may be inside a fold. For a member of a team, the team's secrets are emphasized.
-/// For others, the prefix of the name is coloured.
+/// Styles the name of a secret. `fold` is the open group of secrets in which it is listed, if any.
+///
+/// If the user is a member of a team, that team's secrets are emphasized and all others are dimmed. For other users,
+/// the prefix that the name shares with other secrets is coloured.
 pub fn name_text(model: &Model, secret: &Secret, fold: Option<&PrefixFold>) -> Text {
     let name = display_name(&secret.name);
     let (prefix, suffix) = if let Some(fold) = fold {
@@ -246,7 +251,7 @@ pub fn name_text(model: &Model, secret: &Secret, fold: Option<&PrefixFold>) -> T
     }
 }
 
-/// Builds a table with these columns. Each of its rows is a secret or a fold.
+/// Builds a table with these columns. Each row is a secret, or a group of secrets with a common name prefix.
 fn build_table<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table<'a> {
     let definitions = columns.iter().map(|column| column.definition()).collect();
     Table::from_cell_fn(definitions, move |key, column_index| {

@@ -1,4 +1,5 @@
-//! Describes the list of the sources.
+//! Describes the list of sources, which are external systems such as Vault or a database from which secrets get their
+//! values. A secret that does so is said to follow its source.
 
 use wardroom_api::v1::{Secret, SourceCheck};
 use wardroom_view::due::Renewal;
@@ -46,13 +47,15 @@ pub static SOURCES: Description = Description {
     ..Description::new(table)
 };
 
-/// The maximum numbers of checks and of secrets that the details of a source show.
+/// The maximum number of recent checks that the details of a source chart.
 const MAX_CHECKS: usize = 36;
+/// The maximum number of secrets that the details of a source list.
 const MAX_FOLLOWERS: usize = 20;
-/// A version that was created within this time after a check counts as the result of that check.
+/// If a secret gets a new version within this time after its source was checked, the console assumes that the check
+/// fetched that version.
 const SAME_CHECK_MS: i64 = 60_000;
 
-/// Collects in the screen cache which secrets follow each source, and when the source is queried for them.
+/// For each source, stores in the screen cache which secrets get their values from it, and how soon it is queried.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for (id, entry) in model.secrets.iter() {
         let Origin::Source(follow) = &entry.origin else { continue };
@@ -77,7 +80,7 @@ fn keep_minimum(minimum: &mut Option<i64>, value: i64) {
     }
 }
 
-/// Returns the ids of the secrets that follow the source.
+/// Returns the ids of the secrets that get their values from this source.
 pub fn follower_ids<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
     match model.screen_cache.followers.get(&source.name().to_lowercase()) {
         Some(followers) => &followers.ids,
@@ -85,7 +88,7 @@ pub fn follower_ids<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
     }
 }
 
-/// Says when the leader will query the source again. The text is empty if no secret follows the source.
+/// Says when the leader will query the source again. The text is empty if no secret gets its value from the source.
 pub fn next_sync(model: &Model, source: &Source<'_>) -> Text {
     let Some(followers) = model.screen_cache.followers.get(&source.name().to_lowercase()) else {
         return Text::default();
@@ -125,7 +128,8 @@ fn state_text(model: &Model, source: &Source<'_>) -> Text {
         return good(symbol::GOOD)
             + plain(format!(" responded {}", time::clock_or_day(model.now_ms, last_check.at_ms)));
     }
-    // A manager tests credentials before it stores them, so their creation time is that of the last test.
+    // No check is on record. But a manager tests a source's credentials before storing them, so they were last tested
+    // when they were stored.
     let stored_ms = secrets::value_created_at_ms(source.credentials);
     dim(format!("{} last tested {}", symbol::WAITING, time::clock_or_day(model.now_ms, stored_ms)))
 }
@@ -162,8 +166,8 @@ fn table(model: &Model) -> Table<'_> {
         .with_empty_message("no sources yet: press n to add Vault, AWS, Azure, a database or a CA")
 }
 
-/// Draws a bar for each recent check of the source, oldest first, and then counts them in the same colours. The bar is
-/// low for a check without a change, medium for a failed check, and high for a check that fetched a new value.
+/// Draws a small bar chart of the source's recent checks, oldest first, followed by their totals. A bar is low if the
+/// check found no change, medium if it failed, and high if it fetched a new value.
 fn checks_chart(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
     let recent_checks = &source.checks[source.checks.len().saturating_sub(MAX_CHECKS)..];
     let Some(oldest) = recent_checks.first() else {
@@ -197,7 +201,8 @@ fn checks_chart(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Te
     text
 }
 
-/// Whether one of the secrets got a new version right after the check.
+/// Whether this check of a source seems to have fetched a new value. That is assumed if one of `followers`, the
+/// source's secrets, got a new version right after the check.
 fn fetched_new_value(check: &SourceCheck, followers: &[&Secret]) -> bool {
     let mut versions = followers.iter().flat_map(|secret| &secret.versions);
     versions.any(|version| (0..SAME_CHECK_MS).contains(&(version.created_at_ms - check.at_ms)))
@@ -210,7 +215,7 @@ pub fn path_in_source(secret: &Secret) -> &str {
     path
 }
 
-/// Returns the first `MAX_FOLLOWERS` secrets that follow the source, sorted by name.
+/// Returns the first `MAX_FOLLOWERS` secrets that get their values from the source, sorted by name.
 pub fn first_followers<'a>(model: &'a Model, source: &Source<'_>) -> Vec<&'a Secret> {
     let ids = follower_ids(model, source).iter().take(MAX_FOLLOWERS);
     ids.filter_map(|id| model.cluster.secrets.get(id)).collect()
@@ -238,9 +243,10 @@ fn route_line(model: &Model, secret: &Secret) -> Text {
     plain(path_in_source(secret)) + arrow.clone() + version + arrow + services + note
 }
 
-/// Returns the properties of a source for which its row has no space.
+/// Returns further properties of a source for its details: its recent checks, its address, the next secret to expire,
+/// and who stored its credentials.
 pub fn source_properties(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Properties<'static> {
-    // A single check needs no chart, because the state already describes it.
+    // A single check needs no chart, because the source's state already gives its result.
     let checks = if source.checks.len() == 1 { Text::default() } else { checks_chart(model, source, followers) };
     let stored = match source.credentials.current_version() {
         Some(version) => {

@@ -84,27 +84,28 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Chooses the environment with which the others are compared: production if there is one, and otherwise the one with
-/// the most variables.
+/// Chooses the environment with which the others are compared. It prefers a name that starts with `prod`, and then the
+/// environment with the most variables.
 fn reference_environment<'a>(variable_counts: &BTreeMap<&'a str, usize>) -> Option<&'a str> {
     let (name, _) =
         variable_counts.iter().max_by_key(|(name, count)| (name.starts_with("prod"), **count, Reverse(**name)))?;
     Some(name)
 }
 
-/// Counts the values that are revoked, or that the reference environment has and another environment lacks.
+/// Counts the gaps in the table of variables. A gap is a revoked value, or a variable that is set in the `reference`
+/// environment but missing from another.
 fn missing_count(index: &Environments, reference: &str) -> usize {
     let reference_variables = index.variables.values().filter(|secret_ids| secret_ids.contains_key(reference));
     let absent_count: usize = reference_variables.map(|secret_ids| index.names.len() - secret_ids.len()).sum();
     index.revoked.len() + absent_count
 }
 
-/// How a value compares with those in the other environments. The console never sees values, so it relies on the
-/// leader's findings and on their lengths.
+/// Whether a variable has the same value in other environments. The console never sees the values themselves, so it
+/// relies on their lengths and on the duplicates that the leader has reported.
 pub enum Comparison<'a> {
     /// The leader has found the same password or key in these secrets.
     Equal(Vec<&'a Secret>),
-    /// No other value of the variable has the same length.
+    /// The value differs from those in all other environments, as its length shows.
     Different,
     Unknown,
 }
@@ -145,7 +146,8 @@ fn same_value_groups(model: &Model) -> impl Iterator<Item = &Vec<String>> {
         .map(|finding| &finding.secret_ids)
 }
 
-/// Returns the secrets of other environments in which the leader has found this secret's value.
+/// Returns the secrets in other environments that have the same value as this secret, according to the leader's health
+/// checks.
 fn secrets_with_same_value<'a>(model: &'a Model, secret: &Secret) -> Vec<&'a Secret> {
     let (Some(variable), Some(size)) = (environments::variable(secret), value_size(secret)) else { return Vec::new() };
     let Some(group) = same_value_groups(model).find(|ids| ids.contains(&secret.id)) else { return Vec::new() };
@@ -155,7 +157,8 @@ fn secrets_with_same_value<'a>(model: &'a Model, secret: &Secret) -> Vec<&'a Sec
         let (Some(other_variable), Some(other_size)) = (environments::variable(other), value_size(other)) else {
             continue;
         };
-        // The finding remains for a while after one of the values was changed. A different size reveals that.
+        // The leader's report of equal values lingers for a while after one of them was changed. If the two values now
+        // differ in size, the report must be out of date.
         let has_changed = other_variable.name == variable.name && other_size != size;
         if other_variable.environment != variable.environment && !has_changed {
             equal_secrets.push(other);
@@ -222,7 +225,7 @@ fn variable_cells(model: &Model, variable: &str) -> Vec<Text> {
     cells
 }
 
-/// Returns the index of the selected cell's environment.
+/// Returns the index of the environment whose column is selected in the table of variables.
 pub fn selected_column(model: &Model) -> usize {
     let Some(list) = model.list(ListId::Variables) else { return 0 };
     let last_column = model.screen_cache.environments.names.len().saturating_sub(1);
@@ -245,7 +248,8 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     row.secret = selected_environment(model).and_then(|environment| secret_in(model, name, environment));
 }
 
-/// Returns the command that creates the secret of the selected cell, unless that secret exists.
+/// Returns the command that creates the missing secret for the selected variable and environment. Returns `None` if
+/// that secret already exists.
 fn create_command(model: &Model, row: &Selection<'_>) -> Option<String> {
     if row.secret.is_some() {
         return None;

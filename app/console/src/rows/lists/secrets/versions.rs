@@ -1,4 +1,5 @@
-//! Describes the list of one secret's versions, and builds the tables of its unconfirmed copies and its history.
+//! Describes the list of one secret's versions. Also builds two more tables for the secret's screen: its history, and
+//! the copies of it whose erasure no worker will confirm.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -50,7 +51,8 @@ pub static VERSIONS: Description = Description {
 const TIME_LINE_MIN: usize = 22;
 /// The total width of the margins, and of the gaps between the four columns.
 const AROUND_COLUMNS: usize = 11;
-/// How many of the newest versions are measured to decide how wide the time line can be.
+/// The time line gets the width that the text columns leave. Only this many of the newest versions are measured to find
+/// that width.
 const VERSIONS_MEASURED: usize = 8;
 
 /// The maximum number of records that the history of a secret shows.
@@ -154,7 +156,7 @@ pub fn pinned_by(model: &Model, secret_id: &str, version: u32) -> Vec<String> {
     names
 }
 
-/// One version, and what its cells need to know about its use.
+/// A version of a secret, with everything that is needed to draw its row in the list of versions.
 struct VersionRow<'a> {
     model: &'a Model,
     secret: &'a Secret,
@@ -209,7 +211,8 @@ fn running_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotatio
     if rotations::is_running(rotation) { Some(rotation) } else { None }
 }
 
-/// Decides which state the row of a version shows. Its use by tasks takes precedence over its stored state.
+/// Decides which state the row of a version shows. What tasks are doing with the version, such as still using it, takes
+/// precedence over the state that the managers have recorded.
 fn version_phase(model: &Model, secret: &Secret, version: &Version, usage: &VersionUsage) -> VersionPhase {
     let is_current = version.state() == VersionState::Current;
     if version.state() == VersionState::Superseded && !usage.pinning_services.is_empty() {
@@ -224,7 +227,8 @@ fn version_phase(model: &Model, secret: &Secret, version: &Version, usage: &Vers
     if is_current || usage.replaced_by.is_some() {
         return VersionPhase::InUse;
     }
-    // This comes after the checks above, because replaced tasks also have to erase versions that others still use.
+    // Check for pending erasures only now. A version that is still in use can have some too, because every replaced
+    // task erases its files, and such a version must not be shown as "to be erased".
     if usage.pending_erasures > 0 {
         return VersionPhase::ToBeErased;
     }
@@ -259,7 +263,8 @@ impl<'a> VersionRow<'a> {
         span(lifetime(self.model, self.secret), self.version.created_at_ms, end_ms, width, self.phase.status().tone)
     }
 
-    /// Explains the state of the version. A brief note omits what the time line and the title already show.
+    /// Returns the note that explains the state of the version. With `is_brief`, which is for narrow screens, details
+    /// such as the size and the start of a period are omitted.
     fn note(&self, is_brief: bool) -> Text {
         let note = match self.phase {
             VersionPhase::Pinned => self.pinned_note(is_brief),
@@ -270,6 +275,7 @@ impl<'a> VersionRow<'a> {
                 self.retired_note(is_brief)
             }
         };
+        // `same_as` is the number of an earlier version with the same value, or 0 if there is none.
         if self.version.same_as == 0 { note } else { plain(format!("as v{}; ", self.version.same_as)) + note }
     }
 
@@ -303,7 +309,8 @@ impl<'a> VersionRow<'a> {
         }
     }
 
-    /// Says until when a version that is being replaced stays in use, or else when and by whom it was created.
+    /// Returns the note for a version that is current or still in use. If a rotation is replacing the version, the note
+    /// says until when it stays. Otherwise it says when and by whom the version was created.
     fn active_note(&self, is_brief: bool) -> Text {
         let view = &self.model.cluster;
         if self.phase == VersionPhase::InUse
@@ -326,7 +333,7 @@ impl<'a> VersionRow<'a> {
         }
     }
 
-    /// Says when a version that is no longer used was in use.
+    /// Returns the note for a version that is no longer used, which says during what period it was in use.
     fn retired_note(&self, is_brief: bool) -> Text {
         let view = &self.model.cluster;
         if self.phase == VersionPhase::Revoked && secrets::is_value_stored(view, &self.secret.id, self.version.number) {
@@ -345,7 +352,7 @@ impl<'a> VersionRow<'a> {
     }
 }
 
-/// A row in the table of unconfirmed copies.
+/// A row in the table of a secret's copies whose erasure no worker will confirm.
 struct CopyRow {
     key: String,
     version: String,
@@ -353,7 +360,8 @@ struct CopyRow {
     location: Text,
 }
 
-/// Builds the table of a secret's unconfirmed copies, followed by the suspect machines that may have any version.
+/// Builds the table of a secret's copies whose erasure no worker will confirm. They are followed by the suspect
+/// machines, which may have any value that existed before a certain time.
 pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
     let view = &model.cluster;
     let mut rows = Vec::new();
@@ -411,7 +419,8 @@ pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
 }
 
 fn history_rows<'a>(model: &'a Model, secret_names: &BTreeSet<String>) -> Vec<Row<'a>> {
-    // This runs for each frame, so a cheap test of the prefix comes first, and only few records have to be parsed.
+    // This runs for each frame. Parsing the object of every record would be slow, so first narrow the records down with
+    // a cheap prefix test.
     let candidates =
         model.records().rev().filter(|record| secret_names.iter().any(|name| record.object.starts_with(name)));
     let changes = candidates.filter(|record| !is_receipt(record) && secret_names.contains(record.object_name()));

@@ -1,4 +1,4 @@
-//! Describes the list of the output of tasks.
+//! Describes the list on the Logs screen, which has a row for each line that a task has printed.
 
 use wardroom_view::time;
 

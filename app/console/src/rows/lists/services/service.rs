@@ -95,9 +95,9 @@ pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action
     .menu("access matrix")
     .help("which service may read which secret");
 
-/// Up to this number, each task is one dot. More tasks are shown as a bar.
+/// A service with at most this many tasks shows one dot for each. With more, it shows a bar of this width.
 const DOTS: usize = 10;
-/// If the cluster has at least this many services, stacks are folded.
+/// If the cluster has at least this many services, each stack is collapsed into one row that the user can expand.
 const FOLDED_FROM: usize = 20;
 
 /// Returns the grants of a service, or none if it has no spec.
@@ -108,7 +108,8 @@ pub fn grants_of(service: &Service) -> &[Grant] {
     }
 }
 
-/// Builds the table of one service's tasks. It has time lines only if they leave space for the causes of failures.
+/// Builds the table of one service's tasks. Only a wide table has time lines, because in a narrow one they would push
+/// out the column that says why a task has failed.
 pub fn tasks_table<'a>(model: &'a Model, service_id: &'a str, width: u16) -> Table<'a> {
     let is_listed = move |task: &Task| task.service_id == service_id;
     if width >= WIDE { tasks::table_with_time_lines(model, is_listed, width) } else { tasks::table(model, is_listed) }
@@ -154,8 +155,8 @@ fn listed_stack<'a>(model: &Model, service: &'a Service) -> Option<&'a str> {
     if model.screen_cache.stacks.contains_key(stack) { Some(stack) } else { None }
 }
 
-/// Returns the key of the first service if the list begins with a stack. Most keys act on a service, so the selection
-/// should start on one.
+/// Returns the key of the first service in the list, skipping the headings of stacks. Most actions need a service, so
+/// the selection should start on one. Returns `None`, which selects the top row, if there are no stacks.
 fn first_service(model: &Model) -> Option<String> {
     if model.screen_cache.stacks.is_empty() {
         return None;
@@ -208,7 +209,8 @@ fn is_tree(model: &Model, list: &List) -> bool {
     list.sort.is_none() && list.filter.is_empty() && !model.problems_only
 }
 
-/// Sets the rows, and folds the stacks if the list is long. Failed, marked and selected services are always listed.
+/// Sets the rows of the list of services. If there are many services, those in a collapsed stack are hidden, unless
+/// they have failed or are marked. The stack of the selected service is expanded.
 fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let previous_selection = list.selected.clone();
     filtering::set_rows(model, id, list, max_rows);
@@ -251,7 +253,7 @@ pub fn table(model: &Model) -> Table<'_> {
         Column::new("KIND").optional(4),
         Column::new("AGE").right_aligned().optional(2),
     ];
-    // The tasks are grouped by service only once, when the first cell is needed.
+    // Grouping all tasks by service takes time. Do it only once, and not before the first cell is needed.
     let all_tasks = OnceCell::new();
     let cells = move |key: &str| {
         let all_tasks = all_tasks.get_or_init(|| service_status::tasks_by_service(view));
@@ -275,8 +277,8 @@ fn group_heading(model: &Model, key: &str) -> Option<String> {
     if listed_stack(model, service).is_none() { Some("No stack".to_owned()) } else { None }
 }
 
-/// Returns the name of a service's stack in the tree, which is empty if the service has none. If the cluster has no
-/// stacks, there is no tree.
+/// Returns the name of the stack below which a service is drawn, or an empty name for a service without a stack.
+/// Returns `None` if the cluster has no stacks, or if `key` is not a service.
 fn tree_parent(model: &Model, key: &str) -> Option<String> {
     if model.screen_cache.stacks.is_empty() {
         return None;
@@ -363,7 +365,8 @@ fn service_cells(model: &Model, all_tasks: &TasksByService<'_>, service: &Servic
     ])
 }
 
-/// Shows the status of a service. Unless the service has failed, the progress of a running rotation replaces it.
+/// Builds the `STATE` cell of a service. While one of its secrets is being rotated, the cell shows the rotation's
+/// progress instead of the status, unless the service has failed.
 fn service_state(model: &Model, service_id: &str, status: &ServiceStatus) -> Text {
     if status.failure().is_none()
         && let Some(progress) = rotation_progress(model, service_id)
@@ -412,7 +415,8 @@ fn stack_cells(model: &Model, all_tasks: &TasksByService<'_>, name: &str) -> Opt
     ])
 }
 
-/// Shows the most important status among a stack's services: failed, then waiting, then settled, then any other.
+/// Returns the status to show for a whole stack, which is the most important status among its services: failed, then
+/// waiting, then running normally, then any other.
 fn stack_state(model: &Model, all_tasks: &TasksByService<'_>, services: &[&Service]) -> Text {
     let statuses = services.iter().map(|service| status_of(model, all_tasks, service));
     let most_important = statuses.max_by_key(|status| {
@@ -477,7 +481,8 @@ pub fn rotation_effect(service: &Service, grant: &Grant) -> String {
     }
 }
 
-/// Shows how many tasks of the service have verified the version that the grant refers to.
+/// Shows which version of the granted secret the service should have, and in how many of its tasks the delivery is
+/// verified. For example, `v4 in 2 of 3 tasks`.
 fn in_memory_cell(model: &Model, service: &Service, grant: &Grant) -> Cell {
     let view = &model.cluster;
     let version =

@@ -1,4 +1,4 @@
-//! Describes the stacks, whose rows head the groups of the list of services.
+//! Describes the stacks, which appear as group headings in the list of services.
 
 use wardroom_api::v1::Service;
 use wardroom_spec::compose::NAMESPACE_LABEL;
@@ -66,7 +66,8 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
     for (id, entry) in model.secrets.iter() {
         let Some(name) = &entry.stack else { continue };
-        // Looking the stack up first avoids allocating its name for each of its secrets.
+        // This avoids `entry` when the stack is already known, since `entry` would allocate the stack's name for every
+        // secret.
         let stack = match screen_cache.stacks.get_mut(&**name) {
             Some(stack) => stack,
             None => screen_cache.stacks.entry(name.to_string()).or_default(),

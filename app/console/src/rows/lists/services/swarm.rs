@@ -1,5 +1,5 @@
-//! Describes the services of a synced Docker Swarm. wardroom cannot verify what Docker reports about them, so nothing
-//! here is drawn in green.
+//! Describes the services of a Docker Swarm into which wardroom syncs secrets. wardroom cannot verify what Docker
+//! reports about those services, so nothing here is drawn in green.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, Service, Task};
@@ -11,7 +11,7 @@ use wardroom_view::{format, members};
 use crate::rows::lists::cluster::files::FileState;
 use crate::widgets::{Column, Text, accent, bad, dim, plain, warning};
 
-/// Returns the state and the version of a copy, such as `□ v4`.
+/// Returns the state symbol and the version of a secret's copy in a Docker Swarm, such as `□ v4`.
 pub fn version_text(view: &ClusterView, copy: &FileRecord) -> Text {
     FileState::in_swarm(view, copy).symbol() + plain(format!(" v{}", copy.version))
 }
@@ -28,7 +28,8 @@ pub fn caveat(view: &ClusterView, user: &SwarmUser<'_>) -> Text {
     }
 }
 
-/// Returns the running task of a sync service. It reports the state of the Swarm, so without it the reports are stale.
+/// Returns the running task of a service that syncs secrets into a Docker Swarm. That task reports the Swarm's state,
+/// so `None` means that what is known about the Swarm may be out of date.
 pub fn running_task<'a>(view: &'a ClusterView, service: &'a Service) -> Option<&'a Task> {
     view.tasks_of_service(&service.id).find(|task| format::is_active(task) && members::is_task_running(view, task))
 }
@@ -38,7 +39,7 @@ pub fn is_sync_task(view: &ClusterView, task: &Task) -> bool {
     view.services.get(&task.service_id).is_some_and(swarm::is_sync_service)
 }
 
-/// Returns the error of a sync task, or else its latest message.
+/// Returns the error of a task that syncs secrets into a Docker Swarm, or its latest message if it has no error.
 pub fn sync_task_state(task: &Task) -> Text {
     if !task.error.is_empty() {
         warning(&task.error)
@@ -60,7 +61,8 @@ pub fn columns() -> [Column; 5] {
     ]
 }
 
-/// Builds a row for each value in each service of the Swarm. Values that must still be erased or replaced come first.
+/// Builds a row for each combination of a Swarm service and a secret value that it uses. Values that must still be
+/// erased or replaced come first.
 pub fn rows<'a>(view: &ClusterView, users: impl Iterator<Item = SwarmUser<'a>>) -> Vec<Vec<Text>> {
     let mut users: Vec<SwarmUser<'_>> = users.collect();
     users.sort_by_cached_key(|user| {

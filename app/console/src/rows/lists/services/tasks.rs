@@ -44,7 +44,7 @@ const FILE_DOTS: usize = 6;
 const TIME_LINE_MIN: u16 = 14;
 /// The width that is reserved for all columns other than the name and the time line.
 const OTHER_COLUMNS_WIDTH: u16 = 60;
-/// A name is not shortened below this width.
+/// Long task names are shortened to fit the table, but never to less than this width.
 const NAME_MIN: u16 = 32;
 /// The title of the time line column.
 pub const TIME_LINE: &str = "TIMELINE";
@@ -134,7 +134,8 @@ pub fn time_line_width(model: &Model, table_width: u16) -> u16 {
     table_width.saturating_sub(OTHER_COLUMNS_WIDTH + name_width).max(TIME_LINE_MIN)
 }
 
-/// Draws the lifetime of a task, with a mark for the delivery of each file and for each failure in the task's slot.
+/// Draws the lifetime of a task as a time line. Marks show when each of its files was delivered, and when this task or
+/// another instance of the same replica failed.
 fn time_line(model: &Model, task: &Task, width: u16) -> Text {
     let period = recent_period(model);
     let stopped_at_ms = if format::is_active(task) { None } else { Some(task.state_since_ms) };
@@ -143,7 +144,7 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
         track.span(task.created_at_ms, stopped_at_ms, task_status(model, task).tone);
     }
 
-    // If the worker is down, the task is known to have run only until then.
+    // If the worker is down, the task is only known to have run until the worker went down. Draw the rest as a warning.
     if let Some(node) = model.cluster.nodes.get(&task.node_id)
         && members::is_down(node)
         && task.state() == TaskState::Running
@@ -241,7 +242,8 @@ fn sum_known(counts: &[Option<u32>]) -> Option<u32> {
     counts.iter().flatten().copied().reduce(|sum, count| sum + count)
 }
 
-/// Draws a bar for each count. Unknown counts at the start are drawn as dots.
+/// Draws a small bar chart of how often an event happened in each time interval. Leading intervals whose count is
+/// unknown are drawn as dots.
 pub fn event_bars(counts: &[Option<u32>], event: Event) -> Text {
     let unknown_count = counts.iter().take_while(|count| count.is_none()).count();
     line(symbol::NOTHING.repeat(unknown_count)) + sparkline(&counts[unknown_count..], event.tone())
@@ -302,8 +304,8 @@ pub fn no_tasks_note(rotation: &Rotation) -> &'static str {
     if rotations::is_running(rotation) { "no task reads it" } else { "no task was using it" }
 }
 
-/// Lists the running rotations before the others, each newest first. A completed rotation is folded if another
-/// rotation of the same secret is listed above it.
+/// Lists the running rotations before the others, each newest first. A completed rotation is hidden behind the list's
+/// summary row if another rotation of the same secret is listed above it.
 fn rotation_rows(model: &Model) -> Vec<Row<'_>> {
     let mut sorted: Vec<&Rotation> = model.cluster.rotations.values().collect();
     sorted.sort_by_key(|rotation| (!rotations::is_running(rotation), Reverse(rotation.started_at_ms), &rotation.id));

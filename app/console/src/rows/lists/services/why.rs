@@ -1,5 +1,5 @@
-//! Describes the list on the Why screen. Each row is a chain of steps from a grant to the program that reads the file,
-//! and ends at the first step that fails.
+//! Describes the list on the Why screen, which explains why a program does or does not have a secret. Each row is a
+//! chain of steps, from the grant to the program reading the file, and ends at the first step that fails.
 
 use wardroom_api::ClusterView;
 use wardroom_view::format;
@@ -30,20 +30,24 @@ pub static WHY: Description = Description {
     ..Description::new(table)
 };
 
-/// One row of the list: the steps for one file of one task, or for a service that has no task with the file.
+/// One row of the Why screen: the steps by which one secret gets from its grant to one task. If no task has the
+/// secret's file, the row has only the steps that concern the service.
 pub struct Chain<'a> {
     view: &'a ClusterView,
-    /// The key of the row, `PAIR/TASK_ID/FILE`. The task id is empty if the chain has no wardroom task.
+    /// The key of the row, `PAIR/TASK_ID/FILE`, where `PAIR` is `pair_index`. The task id is empty if the row is not
+    /// about a wardroom task.
     pub key: String,
-    /// The index in the screen's list of service and secret pairs.
+    /// The Why screen can explain several pairs of a service and a secret at once. This is the index of this row's
+    /// pair.
     pub pair_index: usize,
     pub service: &'a str,
     pub secret: &'a str,
     /// The name of the task, or of the service if there is no task.
     pub name: String,
-    /// The steps of the service, then those of the task.
+    /// The steps with their results. Those that concern the whole service come before those that concern the task.
     pub links: Vec<&'a Link>,
-    /// For a chain into a synced Docker Swarm, the first step that only Docker reports and wardroom cannot verify.
+    /// If the secret goes into a Docker Swarm, the first step that wardroom cannot verify itself and knows only from
+    /// Docker's reports.
     unverified_from: Option<Step>,
 }
 
@@ -53,8 +57,8 @@ impl Chain<'_> {
         format::with_hostnames(self.view, &link.text)
     }
 
-    /// Returns the step that needs attention: one that fails, else one that is waiting, else one whose program uses an
-    /// old value.
+    /// Returns the step that needs attention, if any. A failed step is preferred, then a step that is waiting, then a
+    /// step which shows that the program still uses an old value.
     pub fn problem(&self) -> Option<&Link> {
         for result in [StepResult::Failed, StepResult::Waiting] {
             if let Some(link) = self.links.iter().find(|link| link.result == result) {
@@ -75,7 +79,8 @@ impl Chain<'_> {
     }
 }
 
-/// Traces each service and secret pair of the screen, and stores the results in the screen cache.
+/// For each pair of a service and a secret that the Why screen is about, works out how far the secret has got. Stores
+/// the results in the screen cache.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let ScreenId::Why { pairs, task } = model.screen() else { return };
     for GrantCell { service_id, secret_id } in pairs {
@@ -83,7 +88,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Builds all chains of the screen.
+/// Builds all rows of the Why screen.
 pub fn chains(model: &Model) -> Vec<Chain<'_>> {
     let mut chains = Vec::new();
     for (pair, why) in model.screen_cache.whys.iter().enumerate() {
@@ -95,7 +100,7 @@ pub fn chains(model: &Model) -> Vec<Chain<'_>> {
     chains
 }
 
-/// Builds the chain of a service that has no task with the file.
+/// Builds the Why screen's row for a service in which no task has the secret's file.
 fn service_chain<'a>(model: &'a Model, pair: usize, why: &'a Why) -> Chain<'a> {
     Chain {
         view: &model.cluster,
@@ -109,7 +114,7 @@ fn service_chain<'a>(model: &'a Model, pair: usize, why: &'a Why) -> Chain<'a> {
     }
 }
 
-/// Builds the chain of one file in a task, or in a service of a synced Docker Swarm.
+/// Builds the Why screen's row for one secret file in a task, or in a service of a Docker Swarm.
 fn task_chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: &'a TaskChain) -> Chain<'a> {
     let view = &model.cluster;
     let is_swarm_service = task.task_id.is_empty();
@@ -143,7 +148,7 @@ pub fn selected_chain(model: &Model) -> Option<Chain<'_>> {
     find_chain(model, model.selected(ListId::Why)?)
 }
 
-/// Builds the chain with this key without building all the others, of which there may be thousands.
+/// Builds only the row with this key. The Why screen may have thousands of rows, so building them all would be slow.
 fn find_chain<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
     let (pair, task_and_file) = key.split_once('/')?;
     let pair: usize = pair.parse().ok()?;
@@ -186,12 +191,12 @@ fn chain_row(chain: Chain<'_>) -> Row<'_> {
     Row::new(chain.key, format!("{} {}", chain.name, chain.secret)).problem(has_problem)
 }
 
-/// The steps that each column after the name sums up.
+/// For each column of the Why screen after the task's name, the delivery steps that the column covers.
 const STEPS_BY_COLUMN: [&[Step]; 5] =
     [&[Step::Grant], &[Step::Version], &[Step::Assignment], &[Step::Delivery, Step::File, Step::Digest], &[Step::Read]];
 
-/// Builds the cells of a chain: its name, then the last step of each column. The row ends at the first step that fails
-/// or is waiting.
+/// Builds the cells of a row on the Why screen. After the name, each column shows the last of the steps that it covers.
+/// If a step has failed or is waiting, that step is shown instead and the row ends there.
 fn chain_cells(chain: &Chain<'_>, shows_secret: bool) -> Vec<Text> {
     let secret = if shows_secret { plain(format!(" {}", chain.secret)) } else { Text::default() };
     let mut cells = vec![plain(&chain.name) + secret];
@@ -208,7 +213,8 @@ fn chain_cells(chain: &Chain<'_>, shows_secret: bool) -> Vec<Text> {
     cells
 }
 
-/// Shows a step with the symbol for its result. A step with a problem has its full text, and others their short text.
+/// Shows one delivery step with a symbol for its result. A step with a problem is described in full, and other steps
+/// briefly.
 fn link_cell(chain: &Chain<'_>, link: &Link) -> Text {
     match link.result {
         StepResult::Failed => bad(format!("{} {}", symbol::BAD, chain.text(link))),

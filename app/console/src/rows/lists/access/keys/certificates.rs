@@ -36,12 +36,13 @@ pub fn find_certificate<'a>(model: &'a Model, key: &str) -> Option<&'a Certifica
     model.screen_cache.keys.certificates.iter().find(|certificate| certificate.key == key)
 }
 
-/// Whether the check has a finding about the object with this name.
+/// Whether the health check `check` has reported a problem with the object that has this name.
 pub(super) fn is_reported(model: &Model, check: Check, name: &str) -> bool {
     model.problems.iter().any(|finding| finding.check == check && finding.object_name() == Some(name))
 }
 
-/// Lists the root, then the certificates that need attention, then the groups of the other certificates.
+/// Builds the rows of the list: the root CA, then one row for each certificate that has a problem, then one row for
+/// each group of healthy certificates.
 fn list_certificates(model: &Model) -> Vec<Certificate> {
     let mut rows = Vec::from_iter(root_certificate(model));
     let mut groups: BTreeMap<(CertificateKind, i64), Vec<Certificate>> = BTreeMap::new();
@@ -50,7 +51,8 @@ fn list_certificates(model: &Model) -> Vec<Certificate> {
             rows.push(certificate);
             continue;
         }
-        // Operators are grouped by expiry day. Nodes renew their certificates themselves, so their dates do not matter.
+        // The certificates of people and runners are renewed by hand, so they are grouped by the day on which they
+        // expire. Nodes renew their certificates automatically, so their dates do not matter.
         let expiry_day = match certificate.kind {
             CertificateKind::Person | CertificateKind::Runner => time::start_of_day(certificate.expires_ms),
             _ => 0,
@@ -73,6 +75,7 @@ fn issued_certificates(model: &Model) -> Vec<Certificate> {
     certificates
 }
 
+/// Builds the row for the root CA. Returns `None` until the console has received the cluster's settings.
 fn root_certificate(model: &Model) -> Option<Certificate> {
     let cluster = model.cluster.cluster.as_ref()?;
     let expires_soon = is_expiring(model.now_ms, cluster.created_at_ms, cluster.root_not_after_ms);
@@ -111,7 +114,7 @@ fn operator_certificate(model: &Model, operator: &Operator) -> Certificate {
     }
 }
 
-/// Returns the most urgent problem of the certificate of the node or operator with this name.
+/// Returns the most urgent problem of a certificate, if it has any. `name` is the node or operator that holds it.
 fn find_problem(model: &Model, name: &str, issuer: &str, expires_soon: bool) -> Option<CertificateProblem> {
     if expires_soon {
         Some(CertificateProblem::Expiring)
@@ -124,7 +127,8 @@ fn find_problem(model: &Model, name: &str, issuer: &str, expires_soon: bool) -> 
     }
 }
 
-/// Merges a group of certificates into one row. The group is sorted, so the row gets the earliest expiry date.
+/// Merges a group of certificates into one row, such as `3 workers`. The group must be sorted by expiry date, so that
+/// the row shows the earliest one. Returns `None` for an empty group.
 fn merge_group(group: Vec<Certificate>) -> Option<Certificate> {
     let mut names: Vec<String> = group.iter().map(|certificate| certificate.name.clone()).collect();
     names.sort_unstable();
@@ -182,7 +186,8 @@ fn certificate_row(certificate: &Certificate) -> Row<'_> {
     Row::new(&certificate.key, &certificate.name).problem(certificate.problem.is_some())
 }
 
-/// Leads to the holder of the certificate. For a group, it leads to the row of its first holder.
+/// Returns where Enter leads: to the node or operator that holds the certificate. For a row that stands for several
+/// certificates, it leads to the holder of the first.
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     if let Some(operator) = row.operator {
         return Some(Destination::Row(ScreenId::People, operator.id.clone()));

@@ -46,7 +46,8 @@ pub static KEYS: Description = Description {
     ..Description::new(table)
 };
 
-// The keys of the rows. The rotate action decides what to rotate by the part before the slash.
+// The identifiers of the rows in this list. The rotate action uses the part before the slash to decide what kind of key
+// to rotate.
 const UNLOCK: &str = "unlock-key";
 const DISK: &str = "disk/";
 const SWARM_DISKS: &str = "unreported";
@@ -56,9 +57,10 @@ pub const VERSION: &str = "secret/chosen";
 /// A disk key that is younger than this is shown as just created, without an age.
 const JUST_CREATED_MS: i64 = 60_000;
 
-/// One key of the hierarchy. The screen draws it as a box around the keys that it encrypts.
+/// One encryption key in the hierarchy that protects a value. The Keys screen draws it as a box around the keys that it
+/// encrypts.
 pub struct Layer {
-    /// The key of the layer's row.
+    /// The identifier of the layer's row in the list. It is not key material.
     pub key: String,
     /// For a disk key, the manager that has it.
     pub hostname: Option<String>,
@@ -71,11 +73,11 @@ pub struct Layer {
     /// The size of the data that the key encrypts, if that is known.
     pub bytes: Option<u64>,
     pub alert: Option<Alert>,
-    /// Whether the key protects nothing, or its state is unknown.
+    /// Whether the key currently protects nothing, or its state is unknown.
     pub is_broken: bool,
 }
 
-/// What is wrong with a key, or is happening to it.
+/// A problem with an encryption key, or a replacement of the key that is in progress.
 pub enum Alert {
     /// The key is being replaced. The number is the current step, counted from 1.
     Replacing(u64),
@@ -123,7 +125,7 @@ impl Layer {
         }
     }
 
-    /// Whether the stolen item lets a thief decrypt what this key protects.
+    /// Whether a thief who has the item described by `theft` can get past this layer of encryption.
     pub fn is_exposed_by(&self, theft: &Theft) -> bool {
         let is_master_or_inside = self.key == MASTER || self.key == VERSION;
         match (&theft.item, theft.opens) {
@@ -131,7 +133,8 @@ impl Layer {
             (Item::Disk | Item::DiskAndKey, Opens::Everything) => true,
             // A backup contains the master key, and a machine that joins as a manager receives it.
             (Item::BackupAndKey, _) | (Item::JoinToken(_), Opens::Everything) => is_master_or_inside,
-            // Any other thief gets no key, at most values that a manager has already decrypted.
+            // The other stolen items reveal no encryption key. At most, they reveal values that a manager has already
+            // decrypted.
             _ => false,
         }
     }
@@ -164,7 +167,7 @@ fn unlock_key(model: &Model) -> Layer {
     }
 }
 
-/// Explains why the unlock key does not protect every disk, if that is so.
+/// Returns a warning if the unlock key does not yet protect the disk of every manager, or is not confirmed.
 fn unlock_key_warning(view: &ClusterView, protection: &Protection) -> Option<String> {
     match protection {
         Protection::Off => Some("autolock is off: disks are readable".to_owned()),
@@ -174,7 +177,8 @@ fn unlock_key_warning(view: &ClusterView, protection: &Protection) -> Option<Str
     }
 }
 
-/// Says where the unlock key is stored.
+/// Returns the note that says where the unlock key is stored. It is empty if autolock is on but some disk is still
+/// readable, because a warning is shown then.
 fn unlock_key_note(model: &Model, protection: &Protection) -> String {
     let view = &model.cluster;
     if !keys::is_autolock_on(view) {
@@ -220,7 +224,8 @@ fn encrypted_bytes(manager: &ManagerKeyInfo<'_>) -> Option<u64> {
     if bytes == 0 { None } else { Some(bytes) }
 }
 
-/// Returns the most important thing that is wrong with a manager's disk key, or is happening to it.
+/// Returns the alert to show on a manager's disk key: an error, else a rotation in progress, else a warning. Returns
+/// `None` if all is well.
 fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
     if let Some(error) = manager.problem() {
         return Some(Alert::Failure(error.to_owned()));
@@ -285,8 +290,8 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     screen_cache.keys.unlock_key_form = last_shown_form(&model.cluster);
 }
 
-/// Returns the form, whole or in shares, in which the current unlock key was last shown. The cluster does not store
-/// that, so it is taken from the audit log.
+/// Returns how the current unlock key was last shown to an admin: as a whole, or split into shares. Only the audit log
+/// records that, so the result is `None` if the console has not loaded such a record.
 fn last_shown_form(view: &ClusterView) -> Option<UnlockKeyForm> {
     let epoch = UnlockEpoch(keys::unlock_epoch(view));
     let mut reads = view.audit.values().filter(|record| record.action == "unlock-key.read" && record.outcome == "ok");
@@ -309,7 +314,8 @@ fn layer_row<'a>(layer: Layer) -> Row<'a> {
     Row::new(layer.key, layer.name).problem(layer.alert.is_some())
 }
 
-/// Selects the secret of the version key, or the manager of a disk key.
+/// Adds the row's object to the selection: the secret for the row of the version key, and the manager for the row of a
+/// disk key.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     if row.key == VERSION {
         row.secret = values::selected_secret(model);

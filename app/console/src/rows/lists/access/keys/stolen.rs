@@ -26,14 +26,15 @@ pub static STOLEN: Description = Description {
     ..Description::new(table)
 };
 
-/// A table never cuts a last column that is this narrow. It drops the column instead, so a bar is never shown in part.
+/// The width of the bar that shows how many secrets are exposed. It is narrow enough that a table short of space drops
+/// the whole column instead of cutting it, since a cut bar would be misleading.
 const BAR_WIDTH: usize = 12;
 
 /// Counts the secrets that have a current value, and stores that number and the possible thefts in the screen cache.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     let backup = theft::newest_backup(view);
-    // The count starts with the secrets that the console has not loaded yet.
+    // In a large cluster, the console may not have loaded all secrets yet. Start with the number of those it lacks.
     let mut secret_count = usize::try_from(view.left_out.current).unwrap_or(0);
     let mut count_in_backup = 0;
     for (_, entry) in model.secrets.iter().filter(|(_, entry)| !entry.is_config) {
@@ -85,13 +86,14 @@ pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
             .get(id)
             .is_some_and(|operator| OperatorAccess::new(view, operator).reason_for(secret).is_some()),
         (Item::JoinToken(_), _) => view.services_granted(&secret.id).next().is_some(),
-        // The remaining item is a backup with its key. If no backup is on record, it may contain any value.
+        // The only item left is a backup stolen together with its key. It exposes the values that were created before
+        // the newest backup. If no backup is on record, assume that it contains every value.
         _ => theft::newest_backup(view).is_none_or(|backup| secrets::value_created_at_ms(secret) <= backup.at_ms),
     }
 }
 
-/// Returns the first command of the theft's fix, which `f` opens. Only admins can run these commands, so others get
-/// `None`.
+/// Returns the first command to run against this theft, which the user opens with the key `f`. Returns `None` if there
+/// is no such command, or if the user cannot run it: that takes an admin and a console that is not read-only.
 pub fn first_step<'a>(model: &Model, theft: &'a Theft) -> Option<&'a str> {
     let is_admin = model.current_operator().is_none_or(|myself| myself.role() == OperatorRole::Admin);
     if is_admin && !model.is_read_only() { theft.fix.command.as_deref() } else { None }
@@ -116,8 +118,8 @@ fn exposed_count(opens: Opens, total: usize) -> Option<usize> {
     }
 }
 
-/// Says how many of the cluster's `total` secrets are exposed, such as `up to 3 secrets`. Without `with_noun`, the text
-/// omits the word "secrets", which a narrow list has in its heading.
+/// Says how many of the cluster's `total` secrets are exposed, such as `up to 3 secrets`. If `with_noun` is false, the
+/// word "secrets" is omitted. A narrow list shows it in the column's heading instead.
 fn exposure_text(opens: Opens, total: usize, with_noun: bool) -> Text {
     let text = match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => "nothing".to_owned(),
@@ -167,7 +169,8 @@ fn table(model: &Model) -> Table<'_> {
             exposure_bar(theft.opens, total).by_number(sort_value(theft.opens, total))
         })
         .split();
-    // A narrow list shows no bars. Their cells remain, so that a list that is sorted by them keeps its order.
+    // A narrow list has no column for the bars. The rows still have a cell for them, so that sorting by that column
+    // continues to work.
     if !is_wide {
         columns.pop();
     }

@@ -1,5 +1,5 @@
-//! Decides what a thief can read with each thing that can be stolen, and what to do about it. The answers follow
-//! `security.md` of the manual, and have to change with it.
+//! Works out what a thief could read after stealing a disk, a key, a token or the like, and what to do about it. The
+//! answers must be kept in agreement with `security.md` in the manual.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,22 +20,24 @@ use crate::operations::lookup::node_reference;
 const WORKERS_LISTED: usize = 50;
 const ROTATE_UNLOCK_KEY: &str = "wardroom swarm unlock-key --rotate";
 
-/// How well autolock protects the managers' disks.
+/// How well the managers' disks are protected by autolock, the setting that makes a disk unreadable without the unlock
+/// key.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Protection {
     /// Autolock is off.
     Off,
-    /// Autolock is on, but has no effect before its key is confirmed.
+    /// Autolock is on, but has no effect until an admin confirms that the unlock key has been stored.
     Unconfirmed,
     /// The managers with these names have not applied autolock yet.
     NotAppliedOn(Vec<String>),
     /// Autolock is on, but some manager has not reported whether it has applied it.
     Unknown,
-    /// Every disk needs the unlock key.
+    /// No manager's disk can be read without the unlock key.
     Full,
 }
 
 impl Protection {
+    /// Determines how well the disks are protected, from the autolock setting and from what each manager has reported.
     pub fn of(view: &ClusterView) -> Self {
         if !keys::is_autolock_on(view) {
             return Self::Off;
@@ -59,17 +61,18 @@ impl Protection {
 }
 
 impl Fix {
-    /// What to do after the theft. `command` is the first of the steps.
+    /// Creates advice on what to do after a theft. `steps` describes it in words, and `command` carries out the first
+    /// step.
     fn afterwards(steps: &'static str, command: impl Into<String>) -> Self {
         Self { is_preventive: false, steps, command: Some(command.into()) }
     }
 
-    /// What to do now, so that the theft would expose nothing.
+    /// Creates advice on what to do now, so that a future theft would expose nothing.
     fn beforehand(steps: &'static str, command: &str) -> Self {
         Self { is_preventive: true, ..Self::afterwards(steps, command) }
     }
 
-    /// What to do after the theft, if there is no command for it.
+    /// Creates advice on what to do after a theft, without a command to run.
     fn advice(steps: &'static str) -> Self {
         Self { is_preventive: false, steps, command: None }
     }
@@ -88,8 +91,8 @@ pub fn newest_backup(view: &ClusterView) -> Option<&BackupRecord> {
     view.monitoring.as_ref()?.backups.iter().max_by_key(|backup| backup.at_ms)
 }
 
-/// Lists all thefts that are possible on this kind of cluster. `secrets_in_backup` is the number of current values in
-/// the newest backup, if that is known.
+/// Lists everything that could be stolen from this cluster, with the consequences. `secrets_in_backup` is the number of
+/// current values in the newest backup, if that is known.
 pub fn possible_thefts(model: &Model, secrets_in_backup: Option<usize>) -> Vec<Theft> {
     let view = &model.cluster;
     let capabilities = Capabilities::of(view);
@@ -106,6 +109,7 @@ pub fn possible_thefts(model: &Model, secrets_in_backup: Option<usize>) -> Vec<T
     thefts
 }
 
+/// Describes what a thief could read with a manager's disk alone, and what to do about it.
 fn disk_theft(protection: &Protection) -> Theft {
     let (opens, reason, fix) = match protection {
         Protection::Off => (
@@ -179,6 +183,8 @@ fn backup_theft() -> Theft {
     }
 }
 
+/// Describes what a thief could read with a backup and the key that decrypts it. `secrets_in_backup` is the number of
+/// current values in the newest backup, if that is known.
 fn backup_and_key_theft(view: &ClusterView, secrets_in_backup: Option<usize>) -> Theft {
     let count_note = match newest_backup(view) {
         Some(backup) => {
@@ -199,6 +205,7 @@ fn backup_and_key_theft(view: &ClusterView, secrets_in_backup: Option<usize>) ->
     }
 }
 
+/// Describes what a thief could read by joining the cluster with the join token for this role.
 fn join_token_theft(view: &ClusterView, role: Role, now_ms: i64) -> Theft {
     let is_spent = members::join_token(view, role).is_some_and(|token| tokens::is_spent(token, now_ms));
     let (opens, reason) = if is_spent {
@@ -228,7 +235,8 @@ fn granted_secret_count(view: &ClusterView) -> usize {
     granted_ids.into_iter().filter_map(|id| view.secrets.get(id)).filter(|secret| is_worth_stealing(secret)).count()
 }
 
-/// Lists a theft for each of the workers that have the most secrets in memory.
+/// Describes what the theft of a worker would expose, for the `WORKERS_LISTED` workers that have the most secrets in
+/// memory.
 fn worker_thefts(view: &ClusterView) -> Vec<Theft> {
     let mut workers = workers_with_secret_names(view);
     workers.sort_by_key(|(node, names)| (Reverse(names.len()), Natural(node.hostname.as_str())));
@@ -280,8 +288,8 @@ fn worker_theft(node: &Node, secret_names: &[&str]) -> Theft {
     }
 }
 
-/// Lists a theft for the certificate of each person, then for the token of each runner. Operators who are Unix users
-/// are omitted, because they have neither.
+/// Describes what the theft of each operator's credential would expose: first the certificates of people, then the
+/// tokens of runners such as CI jobs. Operators who sign in as a Unix user have no credential to steal.
 fn operator_thefts(model: &Model) -> Vec<Theft> {
     let mut operators: Vec<&Operator> =
         model.cluster.operators.values().filter(|operator| operator.unix_user.is_empty()).collect();
@@ -355,15 +363,18 @@ fn runner_exposure(model: &Model, runner: &Operator) -> (Opens, String) {
     (Opens::Exactly(readable_count(model, runner, &runner.secrets, BTreeSet::new())), reason)
 }
 
-/// Counts the secrets that a member can read: those that the team owns, and those granted to its services.
+/// Counts the secrets that a member of a team can read: the secrets that the team owns, and the secrets that are
+/// granted to the team's services.
 fn member_secret_count(model: &Model, member: &Operator, team: &Team) -> usize {
     let granted_ids =
         access::team_services(&model.cluster, team).into_iter().flat_map(access::granted_secret_ids).collect();
     readable_count(model, member, &team.patterns, granted_ids)
 }
 
-/// Counts the secrets that the operator can read. To avoid testing every secret, it tests only those in `granted_ids`,
-/// and those whose names begin with the part of a pattern before its first `*`.
+/// Counts the secrets that the operator can read.
+///
+/// Testing every secret would be slow, so there are only two kinds of candidates: the secrets in `granted_ids`, and the
+/// secrets whose names start like one of the `patterns`, such as `pay_` for `pay_*`.
 fn readable_count(model: &Model, operator: &Operator, patterns: &[String], granted_ids: BTreeSet<&str>) -> usize {
     let prefixes: Vec<String> =
         patterns.iter().map(|pattern| pattern.split('*').next().unwrap_or_default().to_lowercase()).collect();

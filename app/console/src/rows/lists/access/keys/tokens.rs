@@ -35,14 +35,14 @@ pub fn find_token<'a>(view: &'a ClusterView, key: &str) -> Option<&'a JoinTokenI
     members::join_token(view, Role::from_label(key)?)
 }
 
-/// Whether no machine can join with the token any more. A limit of 0 means that there is no limit.
+/// Whether the join token has expired or is used up. An expiry time or a `max_uses` of 0 means that there is no limit.
 pub fn is_spent(token: &JoinTokenInfo, now_ms: i64) -> bool {
     let has_expired = token.expires_at_ms > 0 && token.expires_at_ms <= now_ms;
     let is_used_up = token.max_uses > 0 && token.uses >= token.max_uses;
     has_expired || is_used_up
 }
 
-/// Whether there is a finding about the token.
+/// Whether a health check has reported a problem with this join token.
 pub fn needs_rotation(model: &Model, token: &JoinTokenInfo) -> bool {
     is_reported(model, Check::JoinToken, token.role().label())
 }

@@ -1,5 +1,5 @@
-//! Describes the list of secrets from which the user chooses the value inside the layers of keys. The screen shows only
-//! the selected secret, never the list itself.
+//! Describes the list from which the user picks a secret on the Keys screen, to see which keys protect its value. The
+//! screen shows only the selected secret, never the list itself.
 
 use wardroom_api::v1::Secret;
 
@@ -11,9 +11,10 @@ use crate::widgets::{Column, plain};
 pub static VALUES: Description =
     Description { keeps_selection: true, is_focusable: false, set_rows, ..Description::new(table) };
 
-/// How many secrets at the top of the list are considered for the initial selection.
+/// How many secrets at the top of the list are searched for a good example to show first.
 const CANDIDATES: usize = 50;
-/// Nobody steps through more secrets than this, and listing 100,000 would delay the screen. A filter finds the others.
+/// The maximum length of the unfiltered list. Nobody steps through more secrets than this, and listing 100,000 would
+/// make the screen slow. The user can find the others with a filter.
 const LISTED_MAX: usize = 1_000;
 
 /// Returns the secret whose keys the screen shows.
@@ -35,7 +36,8 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let others = model.secrets.iter().filter(|(_, entry)| !entry.is_config && !entry.is_in_memory);
     let mut keys: Vec<String> = in_memory.chain(others).take(LISTED_MAX).map(|(id, _)| id.clone()).collect();
 
-    // A secret that the user has found with a filter stays selected, even if it is beyond the limit.
+    // A secret that the user has found with a filter stays selected after the filter is cleared, even if it is not
+    // among the first `LISTED_MAX`.
     if let Some(selected) = &list.selected
         && keys.len() == LISTED_MAX
         && !keys.contains(selected)
@@ -43,7 +45,8 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     {
         keys.push(selected.clone());
     }
-    // A secret that was rotated has more keys to show, so the first such secret is moved to the top.
+    // A secret with several versions makes a better example, because it has more keys to show. Move the first such
+    // secret to the top.
     if let Some(index) = keys.iter().take(CANDIDATES).position(|id| is_in_use_and_rotated(model, id)) {
         keys[..=index].rotate_right(1);
     }

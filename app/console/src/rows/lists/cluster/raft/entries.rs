@@ -1,4 +1,4 @@
-//! Describes the list of the newest log entries, newest first. The key of a row is its index.
+//! Describes the list of the newest entries in the Raft log, newest first. The key of a row is the entry's log index.
 
 use wardroom_api::v1::AuditRecord;
 use wardroom_view::history::index::is_routine;
@@ -28,7 +28,8 @@ pub static CHANGES: Description = Description {
     ..Description::new(table)
 };
 
-/// Lets the selection follow the newest change, until the user selects another entry.
+/// Stores the index of the newest change in the screen cache, so that `set_rows` moves the selection there. It stores
+/// nothing if the user has selected some other entry.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let newest = newest_change(model);
     let is_following = match selected_index(model) {
@@ -40,8 +41,10 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Returns the index of the newest entry that is of interest. That is an entry which cannot be committed for lack of a
-/// leader, or else the newest change. Routine entries such as receipts are skipped, unless there are no others.
+/// Returns the index of the log entry that the selection should follow.
+///
+/// If entries cannot be committed because there is no leader, this is the last of them. Otherwise it is the newest
+/// change. Routine entries, such as a worker's confirmation of a delivery, are skipped unless there are no others.
 fn newest_change(model: &Model) -> u64 {
     let logs = Logs::of(&model.cluster);
     if logs.newest > logs.committed && model.cluster.leader().is_none() {
@@ -75,7 +78,7 @@ pub fn selected_index(model: &Model) -> Option<u64> {
     model.selected(ListId::Changes)?.parse().ok()
 }
 
-/// Returns the audit records that the entry with this index has caused, oldest first.
+/// Returns the audit records that were written for the Raft log entry at `index`, oldest first.
 pub fn records(model: &Model, index: u64) -> Vec<&AuditRecord> {
     let up_to_entry = model.records().rev().skip_while(|record| record.index > index);
     let mut records: Vec<&AuditRecord> = up_to_entry.take_while(|record| record.index == index).collect();
@@ -88,8 +91,8 @@ pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
     plain(format!("{} ", history::actor_name(&model.cluster, &record.actor))) + audit::sentence(model, record)
 }
 
-/// Describes an entry that has no audit record. Little is known about it, because managers do not report the content of
-/// their logs.
+/// Describes a Raft log entry that has no audit record. The description is vague, because managers do not report what
+/// their log entries contain.
 pub fn describe_without_record(model: &Model, logs: &Logs<'_>, index: u64) -> Text {
     let is_too_old = !model.has_all_records() && model.records().next().is_some_and(|oldest| index < oldest.index);
     if index > logs.committed {

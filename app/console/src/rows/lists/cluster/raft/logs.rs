@@ -1,10 +1,11 @@
-//! Compares the managers' logs by what their statuses say: which entries each one has, and which are committed.
+//! Compares the managers' Raft logs, to find out which entries each manager has and which are committed. It works from
+//! the status reports that the managers send.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::ManagerStatus;
 use wardroom_view::managers::{Manager, managers};
 
-/// What one manager's log has at one index.
+/// The state of one entry in one manager's Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slot {
     /// A snapshot has replaced the entry.
@@ -17,7 +18,7 @@ pub enum Slot {
     Missing,
 }
 
-/// What is known about one manager's log. For an unreachable manager, it comes from the last status.
+/// What is known about one manager's Raft log. If the manager is unreachable, this is based on its last status report.
 pub struct Log<'a> {
     pub manager: Manager<'a>,
     /// Up to this index, the log is known to be equal to the leader's.
@@ -35,7 +36,8 @@ impl<'a> Log<'a> {
         Self { manager, matched }
     }
 
-    /// Returns the last index that the manager or the leader has reported for this log, or `None` if there is none.
+    /// Returns the index of the last entry in this log, as reported by the manager itself or by the leader, whichever
+    /// is higher. Returns `None` if neither has reported one.
     pub fn last_index(&self) -> Option<u64> {
         let reported = self.manager.status.map(|status| status.last_index).unwrap_or_default();
         let last = reported.max(self.matched);
@@ -46,9 +48,11 @@ impl<'a> Log<'a> {
 /// The logs of all managers, for comparing them with the leader's.
 pub struct Logs<'a> {
     pub all: Vec<Log<'a>>,
-    /// The status of the leader, or else of the manager whose log is the most up to date.
+    /// The status report against which the other logs are compared. It is the leader's, or if there is no leader, that
+    /// of the manager with the most up-to-date log.
     reference: Option<&'a ManagerStatus>,
-    /// The leader's last index, which may be higher than the one in its status. 0 without a leader.
+    /// The index of the last entry in the leader's log, or 0 if there is no leader. It may be higher than the index in
+    /// the leader's status report, since that report can be out of date.
     leader_last_index: u64,
     /// The highest index that is known to be committed.
     pub committed: u64,
@@ -57,12 +61,14 @@ pub struct Logs<'a> {
 }
 
 impl<'a> Logs<'a> {
+    /// Collects what is known about each manager's Raft log from the status reports in `view`.
     pub fn of(view: &'a ClusterView) -> Self {
         let leader = view.leader();
         let mut logs: Vec<Log<'a>> = managers(view).into_iter().map(|manager| Log::new(manager, leader)).collect();
         let statuses: Vec<&ManagerStatus> = logs.iter().filter_map(|log| log.manager.status).collect();
         let newest = logs.iter().filter_map(Log::last_index).max().unwrap_or(0);
-        // Statuses are sent only a few times a second, so the console's own view may have a higher committed index.
+        // Managers report their status only a few times a second. The console may already have received a later
+        // committed change, so its own index counts too.
         let committed = statuses.iter().map(|status| status.committed).fold(view.index, u64::max).min(newest);
 
         let Some(leader) = leader else {
@@ -80,7 +86,8 @@ impl<'a> Logs<'a> {
     /// Returns the term of an entry in the leader's log.
     pub fn term(&self, index: u64) -> Option<u64> {
         let reference = self.reference?;
-        // The leader has appended this entry after its last status, so the entry is of its current term.
+        // The leader appended this entry after sending its last status report, so the entry belongs to its current
+        // term.
         if index > reference.last_index && index <= self.leader_last_index {
             return Some(reference.term);
         }
@@ -124,7 +131,8 @@ impl<'a> Logs<'a> {
         if index <= committed { term != committed_term } else { term < committed_term }
     }
 
-    /// Counts the entries that the manager will drop. They are always at the end of its log.
+    /// Counts the entries that the manager will discard because their leader was replaced before committing them. Such
+    /// entries are always at the end of the log.
     pub fn abandoned_count(&self, log: &Log<'_>) -> usize {
         let indexes = (1..=log.last_index().unwrap_or(0)).rev();
         indexes.take_while(|index| self.slot(log, *index) == Slot::Abandoned).count()
@@ -141,16 +149,18 @@ impl<'a> Logs<'a> {
         self.all.iter().filter(move |log| !matches!(self.slot(log, index), Slot::Missing | Slot::Abandoned))
     }
 
-    /// Whether this entry is the first of its term. The first entry after a snapshot is reported like one, so it is
-    /// excluded.
+    /// Whether the entry at `index` is the first of its Raft term. The oldest entry in the log never counts, because a
+    /// status report lists it as the start of a term even if a snapshot has replaced earlier entries of that term.
     pub fn starts_term(&self, index: u64) -> bool {
         let Some(reference) = self.reference else { return false };
         index > reference.first_index && reference.terms.iter().any(|start| start.index == index)
     }
 }
 
-/// Returns the last index that the leader must have, even if its own status is older than a follower's. A leader has
-/// every committed entry and every entry of its own term, unless a later term has begun.
+/// Returns the index up to which the leader's log must reach, even if the leader's status report is out of date.
+///
+/// A leader has every committed entry and every entry of its own term, so a follower's report of such an entry proves
+/// that the leader has it too. This no longer holds once a later term has begun.
 fn last_index_of_leader(leader: &ManagerStatus, statuses: &[&ManagerStatus], committed: u64) -> u64 {
     if statuses.iter().any(|status| status.term > leader.term) {
         return leader.last_index;

@@ -96,8 +96,8 @@ pub fn state_text(model: &Model, manager: &Manager<'_>) -> Text {
     }
 }
 
-/// Whether the manager's log is really shorter than the newest one. The lag alone does not tell, because a follower may
-/// report an entry before the leader's status shows that it has arrived.
+/// Whether the manager's log is really shorter than the longest log. `manager.lag` is not enough to tell, because it
+/// comes from the leader's status report, which may be older than the manager's own.
 fn lacks_entries(model: &Model, manager: &Manager<'_>) -> bool {
     let position = log_position(model, manager);
     position.stored.is_none_or(|stored| stored < position.last)
@@ -113,6 +113,7 @@ pub struct LogPosition {
     pub tone: Tone,
 }
 
+/// Returns how far the manager's Raft log reaches, and the colour that shows whether it keeps up with the leader.
 pub fn log_position(model: &Model, manager: &Manager<'_>) -> LogPosition {
     let logs = Logs::of(&model.cluster);
     let stored = logs.all.iter().find(|log| log.manager.node.id == manager.node.id).and_then(Log::last_index);
@@ -134,7 +135,7 @@ pub fn format_sync_time(microseconds: u64) -> String {
     format!("{}.{} ms", tenths / 10, tenths % 10)
 }
 
-/// Returns the statistics of the manager's disk. An unreachable manager has none, because its last report is stale.
+/// Returns the statistics of the manager's disk. Returns `None` for an unreachable manager, whose last report is stale.
 pub fn disk_status<'a>(manager: &Manager<'a>) -> Option<&'a LogStatus> {
     if manager.is_reachable() { manager.status?.log.as_ref() } else { None }
 }
@@ -222,7 +223,7 @@ fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'stati
     properties
 }
 
-/// Says how many managers may fail before the cluster cannot be changed.
+/// Says how many managers may fail before the cluster loses its quorum and stops accepting changes.
 pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
     let Quorum { reachable: answering, voters: members, stalled, .. } = quorum;

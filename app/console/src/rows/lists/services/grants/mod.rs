@@ -24,11 +24,12 @@ use crate::rows::lists::services::{service, stacks};
 use crate::rows::{Columns, Description, Destination, Row, Selection, Table};
 use crate::widgets::{Column, Text, dim, plain};
 
-/// The maximum number of secrets without a grant that are listed. A filter finds the others.
+/// The grant matrix lists at most this many secrets that no service may read. The user can find the others with a
+/// filter.
 const UNGRANTED_MAX: usize = 200;
 /// If at least this many secrets are granted, secrets with the same prefix are folded into groups.
 const FOLDED_FROM: usize = 20;
-/// The minimum number of secrets in such a group.
+/// The minimum number of granted secrets that must share a name prefix to be folded into a group.
 const GROUP_MIN: usize = 3;
 
 pub static SERVICES: Description = Description {
@@ -100,7 +101,8 @@ fn service_cells(model: &Model, id: &str) -> Option<Vec<Text>> {
     Some(vec![plain(&spec.name), plain(secret_names.join(" "))])
 }
 
-/// Decides which axis a filter applies to: the services if it matches one of them, otherwise the secrets.
+/// Decides whether the user's filter applies to the columns (services) or the rows (secrets) of the grant matrix. It
+/// applies to the services if it matches at least one, and otherwise to the secrets.
 pub fn searched_axis(model: &Model, filter: &Filter) -> ListId {
     let matches_service = model.cluster.services.values().any(|service| passes_filter(service, filter));
     if matches_service { ListId::Matrix } else { ListId::MatrixSecrets }
@@ -116,7 +118,7 @@ fn passes_filter(service: &Service, filter: &Filter) -> bool {
     filter.passes(|name, word| fields.matches(name, word))
 }
 
-/// Returns the list of the matrix's services if it has a filter.
+/// Returns the list of services that forms the columns of the grant matrix, but only if the user has filtered it.
 pub fn filtered_services(model: &Model) -> Option<&List> {
     let services = model.list(ListId::Matrix)?;
     if services.filter.is_empty() { None } else { Some(services) }
@@ -160,8 +162,8 @@ fn group_by_prefix(model: &Model, index: &mut GrantIndex) {
     }
 }
 
-/// Returns the prefix by which a secret is grouped, including the separator. It is the name of the secret's stack if
-/// the name begins with that, and otherwise the first word of the name.
+/// Returns the prefix by which a secret is grouped, including the separator. If the name starts with the name of the
+/// secret's stack, as in `shop_db_password`, that is the prefix. Otherwise it is the first word of the name.
 fn name_prefix(secret: &Secret) -> Option<&str> {
     let name = &secret.name;
     let separator_index = match secret.labels.get(NAMESPACE_LABEL) {
@@ -195,19 +197,21 @@ fn granted_service_ids(model: &Model) -> BTreeSet<&String> {
     secrets.iter().filter_map(|secret| model.screen_cache.grants.services.get(&secret.id)).flatten().collect()
 }
 
-/// Returns the id of the first service that has a grant in the selected row. The selection starts there, because in a
-/// wide matrix that grant would often be out of view.
+/// Returns the id of the first service that was granted the secret in the selected row. The selection starts in that
+/// column, because in a wide matrix the grant would otherwise often be out of view.
 fn first_granted_service(model: &Model) -> Option<String> {
     let granted_ids = granted_service_ids(model);
     services_table(model).rows().into_iter().map(|row| row.key.into_owned()).find(|id| granted_ids.contains(id))
 }
 
-/// Returns the column of the selected row's grant that is nearest to the selected column. Returns `None` if all
-/// services are visible, because then the selection should keep its column.
+/// Among the columns in which the selected row has a grant, returns the one nearest to the selected column.
+///
+/// Returns `None` if the selection should stay in its column: the row has no grant, or all columns are visible anyway.
 pub fn nearest_grant_column(model: &Model) -> Option<usize> {
     let services = model.list(ListId::Matrix)?;
     let selected_column = services.position()?;
-    // Before the first frame the viewport is empty, so it cannot tell which services are visible.
+    // Give up if the selected column is not on the screen. That is the case before the first frame, when it is not
+    // known yet which columns are visible.
     services.viewport.line_of(selected_column)?;
     let columns = 0..services.keys.len();
     if columns.clone().all(|column| services.viewport.line_of(column).is_some()) {
@@ -252,8 +256,10 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     }
 }
 
-/// Returns the row keys of the granted secrets: first those without a group, then the groups. It also registers the
-/// groups as folds of the list, and opens the group of the selected secret.
+/// Returns the row keys of the secrets that are granted to some service: first the ungrouped ones, then the groups with
+/// a common name prefix.
+///
+/// It also records each group in `list.folds`, and opens the group that contains the selected secret.
 fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
     if let Some(selected_id) = &list.selected
@@ -275,8 +281,10 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
     keys
 }
 
-/// Returns the row keys of the first secrets without a grant. If the granted secrets are folded into groups, these
-/// are folded too. The selected secret and those with a staged change are always listed.
+/// Returns the row keys of the secrets that no service may read, up to `UNGRANTED_MAX` of them.
+///
+/// If the granted secrets are shown in groups, the ungranted ones are collapsed behind one summary row. The selected
+/// secret is always listed, and so is any secret for which the user has marked a grant.
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
     let ungranted_count = model.secrets.ids.len().saturating_sub(index.services.len());
@@ -306,11 +314,12 @@ pub fn secrets_table(model: &Model) -> Table<'_> {
     Table::new(columns, || secret_rows(model), move |id| model.cluster.secrets.get(id).map(&cells)).sorted_by_name()
 }
 
-/// Lists the secrets that the filtered services have, or have a staged change for. If the services are not filtered,
-/// it lists nothing, because [`set_rows`] then provides the rows.
+/// Lists the rows of the matrix while its services are filtered: the secrets that are granted to the matching services,
+/// or are marked to be. Without such a filter it lists nothing, because [`set_rows`] then provides the rows.
 fn secret_rows(model: &Model) -> Vec<Row<'_>> {
     let Some(service_list) = filtered_services(model) else { return Vec::new() };
-    // The service list is rebuilt after this list, so its keys may be outdated. Its filter is applied again here.
+    // The list of services is rebuilt after the list of secrets, so its rows may still reflect an older filter. Apply
+    // the current filter here instead of using those rows.
     let table = services_table(model);
     let matching_rows = table.rows().into_iter().filter(|row| service_list.passes(&table.searchable_fields(row)));
     let service_ids: BTreeSet<String> = matching_rows.map(|row| row.key.into_owned()).collect();
@@ -345,7 +354,8 @@ pub fn selected_pair(model: &Model) -> Option<(&Service, &Secret)> {
     Some((row.service?, row.secret?))
 }
 
-/// Lists all services and people that can read the selected secret. It is for screens too small for the access tree.
+/// Lists all services and people that can read the selected secret. This is the fallback for screens that are too small
+/// to draw the tree below the matrix.
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let view = &model.cluster;
     let secret = row.secret?;
@@ -362,7 +372,10 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     Some(Details::new(format!("Who can read {}", secret.name), properties))
 }
 
-/// Describes one file of a service, and its users in a synced Docker Swarm. `readers` are all readers of that file.
+/// Describes how one service gets a secret: the file name, the number of tasks and the permissions. If the service
+/// syncs the secret into a Docker Swarm, a line follows for each Swarm service that uses it.
+///
+/// `readers` must all belong to the same service and file, and must not be empty.
 fn file_properties<'a>(readers: &[Reader<'a>]) -> Properties<'a> {
     let Reader { service, grant, .. } = readers[0];
     let tasks = format::count(readers.iter().filter(|reader| reader.task.is_some()).count(), "task");

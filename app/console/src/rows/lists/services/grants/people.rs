@@ -22,7 +22,7 @@ pub enum Kind {
     /// An operator who is a person.
     Named,
     Runner,
-    /// Anyone whose account on a manager has enough privileges.
+    /// Anyone who is an admin through their Unix account on a manager, such as root.
     Local,
     /// Somebody whose access has ended.
     Former,
