@@ -105,8 +105,9 @@ async fn run_on_cluster(command: &Noun, session: &mut Session) -> Result<u8, Rep
     Ok(exit_code)
 }
 
-/// Returns the runner token for `run`, `build` or `render`, if the user has specified one. With a token, these commands
-/// need no operator session.
+/// Returns the runner token for `run`, `build` or `render`, if the user has specified one.
+///
+/// Such a token lets a machine outside the cluster, such as a CI job, fetch secrets without an operator's login.
 fn runner_token(command: &Noun, arguments: &Arguments) -> Result<Option<RunnerToken>, Report> {
     let token_file = match command {
         Noun::Run(run) => &run.token_file,
@@ -127,12 +128,15 @@ async fn run_program(command: &Noun, provider: SecretProvider<'_>) -> Result<u8,
     }
 }
 
-/// Waits for the rotations that this process has started on a Docker Swarm. Docker has no rotations of its own, so they
-/// make progress only while this process runs. Ctrl-C ends the wait, and leaves them in their current state.
+/// Waits for the secret rotations that this process has started on a Docker Swarm.
+///
+/// Docker cannot rotate secrets, so this process performs each step, and must not exit too early. Ctrl-C ends the wait
+/// and leaves the rotations unfinished.
 pub fn wait_for_swarm_rotations(output: &Output) -> LocalBoxFuture<'_, Result<(), Report>> {
     Box::pin(async move {
         let explain_long_wait = async {
-            // A finished rotation needs a moment to write its audit record. Such a short wait needs no explanation.
+            // Even a finished rotation needs a moment to write its audit record. Stay quiet for the first second, so
+            // that the message below appears only when there is a real wait.
             tokio::time::sleep(Duration::from_secs(1)).await;
             output.info(
                 "this process is rotating secrets on the Docker Swarm, and exits when the rotation finishes; press \

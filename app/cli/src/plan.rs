@@ -48,7 +48,7 @@ pub fn to_text(plan: &v1::Plan, text: &PlanText) -> String {
         }
     }
 
-    // Only a plan that the leader has computed has a Raft index.
+    // A plan that was made on the client, and not by the leader, has index 0, which is not worth printing.
     let at_index = if plan.index == 0 { String::new() } else { format!(" at index {}", plan.index) };
     let mut page = format!("Plan{at_index}: {}\n", sanitize(&text.verdict));
     if !steps.is_empty() {
@@ -56,7 +56,8 @@ pub fn to_text(plan: &v1::Plan, text: &PlanText) -> String {
     }
     page.push_str(&render_details(&details));
 
-    // For a rotation, the details replace both the table of steps and the lists of hosts.
+    // The text of a rotation's plan has no steps, because its detail lines already describe the steps and the hosts.
+    // Listing the hosts again would only repeat them.
     let details_replace_steps = steps.is_empty() && !plan.steps.is_empty();
     if !details_replace_steps {
         append_hosts(&mut page, "New files on:", &plan.arrives);

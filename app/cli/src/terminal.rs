@@ -68,6 +68,8 @@ impl Frontend for Terminal {
         self.only_plans
     }
 
+    /// Returns whether the command must compute its plan, either for `--plan` or for a confirmation prompt. Fails if
+    /// the command requires a confirmation and there is no terminal to ask on.
     fn needs_plan(&self, ask: Ask) -> Result<bool, Report> {
         if self.only_plans {
             return Ok(true);
@@ -111,7 +113,8 @@ impl Frontend for Terminal {
 }
 
 impl Terminal {
-    /// Prints the plan as the command's result with `--plan`, and otherwise as the introduction to the prompt.
+    /// Prints what a change would do. With `--plan`, that is the command's result. Otherwise it precedes the
+    /// confirmation prompt.
     fn print_plan(&self, plan: &Plan, cluster: &ReviewedCluster<'_>, output: &Output) -> Result<(), Report> {
         let text = plan.text(cluster.view, time::now_ms());
         if self.only_plans && output.is_json() {
@@ -137,7 +140,8 @@ impl Terminal {
     }
 }
 
-/// Asks the user to type the object's name. Any other input cancels.
+/// Asks the user to confirm a change by typing the name of what it affects, such as a secret. Any other input returns
+/// an error, which cancels the command.
 fn confirm(plan: &Plan) -> Result<(), Report> {
     write!(io::stderr(), "Type {} to {}: ", sanitize(&plan.name), plan.verb)?;
     let mut answer = String::new();

@@ -9,7 +9,8 @@ use wardroom_api::v1::{Confidential, LogsRequest};
 use crate::lesson;
 use crate::operations::{Call, Job};
 
-/// Matches a response with its request. A response that nothing waits for any more is dropped.
+/// A number that an effect and its response share, so that the two can be matched. If the model is no longer waiting
+/// for that id, the response is dropped.
 pub type RequestId = u64;
 
 #[derive(Debug)]
@@ -20,7 +21,7 @@ pub enum Effect {
     Run(RequestId, Job),
     /// Looks up the file at a path on this machine, and the possible completions of that path.
     LookUpPath(RequestId, String),
-    /// Reads the output of tasks until `StopLogs`. Only one stream runs at a time.
+    /// Streams the log output of tasks until `StopLogs`. Only one such stream runs at a time.
     ReadLogs(RequestId, LogsRequest),
     StopLogs,
     /// Copies a name to the terminal's clipboard.
@@ -31,10 +32,10 @@ pub enum Effect {
     SwitchContext(String),
     /// Ends the console, and runs this wardroom command instead, such as `demo`.
     Start(&'static str),
-    /// Reconnects the watch stream at once, without the pause between two attempts.
+    /// Reconnects the stream of cluster events at once, skipping the pause between retries.
     Reconnect,
-    /// Opens a text in the user's editor, on the terminal of the console.
-    /// The first field is the name of its file, by which the editor recognizes the format.
+    /// Hands the terminal to the user's editor to edit a text. The fields are a file name, from which the editor can
+    /// tell the format, and the text.
     Edit(&'static str, Vec<u8>),
     Lesson(RequestId, lesson::Request),
     Redraw,

@@ -67,7 +67,7 @@ use runtime::feed;
 use runtime::terminal::{self, EarlyInput, Screen, TerminalScreen};
 use theme::Theme;
 
-/// The number of messages from the feed and from effects that may wait for the event loop.
+/// How many messages from the cluster's event stream and from finished effects can queue up for the event loop.
 const INBOX_CAPACITY: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
@@ -116,8 +116,8 @@ pub fn run(client: Client, options: TuiOptions) -> LocalBoxFuture<'static, Resul
 /// Returns the user's input as messages: first the keys that were typed during startup, then the terminal's events.
 /// An event that the console ignores yields `None`.
 fn input_stream(early_input: EarlyInput) -> impl Stream<Item = Option<Msg>> {
-    // Polling an `EventStream` that has no event is slow, because it yields the CPU several times. `select_all` polls
-    // the stream only after the stream has woken the task.
+    // Polling an idle `EventStream` is slow, because it yields the CPU several times, and the event loop polls after
+    // every message. Wrapping it in `select_all` means that it is polled only after it has signalled an event.
     let terminal_events = stream::select_all([EventStream::new()]);
     let EarlyInput { keys, mut reply } = early_input;
     let later_messages = terminal_events.map(move |event| {
@@ -133,8 +133,10 @@ fn env_var(name: &str) -> String {
     std::env::var(name).unwrap_or_default()
 }
 
-/// Chooses the theme. Whether the background is light is decided by the user's option, else by `COLORFGBG`, else by
-/// asking the terminal. Keys that are typed before the terminal answers are saved in `early_input`.
+/// Chooses the colour theme.
+///
+/// To find out whether the background is light, we try the user's setting, then `COLORFGBG`, and finally ask the
+/// terminal. Keys that the user types while we wait for that answer are saved in `early_input`.
 fn choose_theme(background: Background, early_input: &mut EarlyInput) -> Theme {
     if !env_var("NO_COLOR").is_empty() {
         return Theme::without_colours();

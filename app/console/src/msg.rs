@@ -15,7 +15,8 @@ use crate::operations::Response;
 #[derive(Debug)]
 pub enum Msg {
     Key(Key),
-    /// Keys that arrived together: a paste that the terminal has not marked, or keys that were typed ahead.
+    /// Keys that arrived together. They are either a paste on a terminal without bracketed paste, or typed keys that
+    /// piled up.
     Burst(Vec<Key>),
     Paste(Confidential),
     Mouse(Mouse),
@@ -24,7 +25,8 @@ pub enum Msg {
     Tick,
     Feed(Box<FeedEvent>),
     Response(RequestId, Result<Response, CallError>),
-    /// A job has finished, with one transcript for each command that ran. A change stops at the first failed command.
+    /// A background job has finished, with the output of each command that it ran. A job that changes the cluster stops
+    /// at the first command that fails.
     JobFinished(RequestId, Vec<Transcript>),
     PathLookedUp(RequestId, PathInfo),
     /// A running job describes its progress.

@@ -20,7 +20,7 @@ pub struct TuiOptions {
     /// Turns off the animations on the map, so that it shows only the result of each event.
     pub no_motion: bool,
     pub keys: KeyOverrides,
-    /// The name of the selected context.
+    /// The name of the selected context. As in Docker, a context is a saved connection to one cluster.
     pub context: Option<String>,
     /// The names of all contexts.
     pub contexts: Vec<String>,
@@ -28,11 +28,12 @@ pub struct TuiOptions {
     pub colour: Option<Tone>,
     /// Whether the cluster's managers run in this process and stop with it.
     pub hosts_cluster: bool,
-    /// Whether an empty cluster offers the demo and the lessons.
+    /// Whether the console suggests the demo and the lessons while the cluster is empty.
     pub offers_demo: bool,
     /// The cluster to which the console's commands connect. `None` if the cluster runs in this process.
     pub target: Option<ClusterEndpoint>,
-    /// Completes the command lines that the console displays, so that they address the same cluster from a shell.
+    /// Adds options such as `--context` to the commands that the console displays, so that a command copied into a
+    /// shell reaches the same cluster.
     pub advice: Advice,
     /// The operator in the session's certificate. `None` if the session uses a local socket.
     pub myself: Option<OperatorIdentity>,
@@ -42,7 +43,7 @@ pub struct TuiOptions {
     pub notice: Vec<String>,
 }
 
-/// The operator of this session. The console of a viewer is read-only.
+/// Who the user is, according to the client certificate. If the role is `viewer`, the console is read-only.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorIdentity {
     /// The operator's id; the cluster view has the name.

@@ -25,7 +25,8 @@ const FILE: &str = "config.toml";
 /// The size limit for the file, in bytes. It is far above the size of any file that is written by hand.
 const FILE_SIZE_MAX: u64 = 64 * 1024;
 const SETTING_NAMES: [&str; 6] = ["theme", "mouse", "motion", "ascii", "contexts", "keys"];
-/// The colours that mark contexts, so that production is not mistaken for a test.
+/// The colours that a user can assign to a context (a saved cluster connection), so that production is not mistaken for
+/// a test cluster.
 const COLOURS: [(&str, Tone); 4] =
     [("red", Tone::Bad), ("yellow", Tone::Warning), ("green", Tone::Good), ("cyan", Tone::Accent)];
 
@@ -93,8 +94,8 @@ fn parse(content: &str, path: &str) -> Result<Settings, Report> {
     Ok(Settings { theme, mouse, ascii, motion, contexts, keys, listing: parser.listing })
 }
 
-/// Parses the items of the settings file, and lists each setting with its origin. An item that is `None` is missing
-/// from the file.
+/// Parses the settings file, and records in `listing` where each setting's value comes from. Its methods take `None`
+/// for a setting that the file does not have.
 struct SettingsParser<'a> {
     content: &'a str,
     path: &'a str,

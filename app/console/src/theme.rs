@@ -13,7 +13,7 @@ pub enum Tone {
     /// Explanations and times.
     Dim,
     Heading,
-    /// Rules and branches.
+    /// Separator lines, and the branches of trees.
     Line,
     /// The focus, running work and the leader.
     Accent,
@@ -24,14 +24,15 @@ pub enum Tone {
     Bad,
     /// Text that matches the user's search.
     Hit,
-    /// Colours that only tell tasks, terms or keys apart. They never mean a state.
+    /// This and the next three tones only tell things apart, such as the tasks in a log. Their colours mean no state.
     FirstTask,
     SecondTask,
     ThirdTask,
     FourthTask,
 }
 
-/// The background colour of a chip or a tile. A symbol on the chip or tile always shows the same state.
+/// A background colour for a small label or box that shows a state. A symbol on it shows the same state, so that
+/// nothing is lost without colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tint {
     Accent,
@@ -165,7 +166,7 @@ impl Theme {
 pub mod symbol {
     pub const LEADER: &str = "★";
     pub const GOOD: &str = "●";
-    /// Marks a value in a synced Docker Swarm. Only Docker reports it, so wardroom cannot verify it.
+    /// Marks a value that was copied to a Docker Swarm. We have only Docker's word for it, and cannot verify the copy.
     pub const UNVERIFIED: &str = "□";
     pub const WAITING: &str = "○";
     pub const UNDER_WAY: &str = "◐";
@@ -173,7 +174,8 @@ pub mod symbol {
     pub const WARNING: &str = "▲";
     pub const KEY: &str = "◆";
     pub const NOTHING: &str = "·";
-    /// The parts of a bar: a full cell, an empty cell, the end of a finished bar, and the tip of an ongoing one.
+    /// The characters of a progress bar. `FULL` and `EMPTY` are its cells, `END` closes a finished bar, and `NOW` is
+    /// the tip of one that is still growing.
     pub const FULL: char = '━';
     pub const EMPTY: char = '─';
     pub const END: char = '╸';
@@ -201,12 +203,13 @@ pub mod symbol {
     pub const DOWN: &str = "▼";
     pub const ARROW: &str = "→";
     pub const VERTICAL: &str = "│";
-    /// A connection that is cut.
+    /// The dashed line for a network connection that is down.
     pub const BROKEN_RULE: char = '╌';
     pub const BROKEN_VERTICAL: &str = "╎";
     /// The corners of a box, clockwise from the top left.
     pub const CORNERS: [&str; 4] = ["╭", "╮", "╯", "╰"];
-    /// The symbols for the Raft log: a small entry, a committed one, an uncommitted one, and one in a snapshot.
+    /// The symbols for drawing the Raft log. `ENTRY` is the compact symbol for an entry. The next three are for entries
+    /// that are committed, not yet committed, and compacted into a snapshot.
     pub const ENTRY: &str = "■";
     pub const COMMITTED: &str = "█";
     pub const UNCOMMITTED: &str = "░";
@@ -214,7 +217,8 @@ pub mod symbol {
     /// The bars of a sparkline, from zero to the highest value.
     pub const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-    /// The character that connects these sides of a cell.
+    /// Returns the box-drawing character whose lines reach the given sides of a cell, such as `├` for up, down and
+    /// right.
     #[expect(clippy::fn_params_excessive_bools, reason = "a cell has four sides")]
     pub fn joint(up: bool, down: bool, left: bool, right: bool) -> char {
         match (up, down, left, right) {
@@ -264,7 +268,8 @@ pub fn wants_ascii(term: Option<&str>, locales: [Option<&str>; 3]) -> bool {
     !(locale.contains("utf-8") || locale.contains("utf8"))
 }
 
-/// Whether `COLORFGBG`, which some terminals set, describes a light background: `0;15`, `0;default;15`.
+/// Whether the value of `COLORFGBG`, such as `0;15`, describes a light background. Its last number is the background's
+/// ANSI colour, of which 7 and those above 8 are light. Returns `None` if there is no such number.
 pub fn is_light(colorfgbg: &str) -> Option<bool> {
     let background: u8 = colorfgbg.rsplit(';').next()?.parse().ok()?;
     Some(background == 7 || background > 8)

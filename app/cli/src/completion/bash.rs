@@ -109,8 +109,11 @@ impl TypedLine {
         None
     }
 
-    /// Returns the text that bash must insert instead of `replaced_text` to turn the last argument into `candidate`.
-    /// Bash replaces only the end of an argument, such as the `d` of `source=d`.
+    /// Returns the text that bash must insert in place of `replaced_text`, so that the last argument becomes
+    /// `candidate`.
+    ///
+    /// Bash replaces only the end of an argument. To complete `source=d` to `source=db`, it replaces `d` with `db`.
+    /// Returns `None` if the candidate does not fit the typed text, or would insert a control character.
     fn replacement(&self, candidate: &str, replaced_text: &str) -> Option<String> {
         let replaced_suffix = Self::split(&format!("{}{replaced_text}", self.open_quote))?.args.pop()?;
         let unchanged_prefix = self.args.last()?.strip_suffix(&replaced_suffix)?;

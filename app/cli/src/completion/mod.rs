@@ -67,7 +67,7 @@ fn add_context_completer(argument: Arg) -> Arg {
 enum ValueKind {
     /// The name of an existing object in the cluster.
     Name(Kind),
-    /// The name of a secret, or a list of fields such as `source=NAME,target=FILE`.
+    /// The argument of `--secret`: either a secret's name, or fields such as `source=NAME,target=FILE`.
     Grant,
     /// `VAR=NAME`, where `NAME` is a secret.
     Variable,
@@ -186,8 +186,9 @@ fn complete_name(kind: Kind, typed: &str) -> Vec<CompletionCandidate> {
     let names = page.objects.into_iter().filter_map(session::object_name).filter(|name| name.starts_with(typed));
     let mut candidates: Vec<CompletionCandidate> = names.map(CompletionCandidate::new).collect();
     if !page.next.is_empty() {
-        // The shell inserts the common prefix of all candidates, but the names on later pages may not share it. This
-        // extra candidate limits the common prefix to the typed text.
+        // The cluster has more matching names than we fetched. The shell inserts the prefix that all candidates share,
+        // which could rule out the names that we have not seen. An extra candidate keeps that shared prefix from
+        // growing beyond what the user has typed.
         candidates.push(CompletionCandidate::new(format!("{typed}...")));
     }
     candidates

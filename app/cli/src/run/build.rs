@@ -23,8 +23,8 @@ const USAGE_EXAMPLE: &str = "wardroom build --secret npm_token -- docker build .
 pub struct ImageBuild {
     /// The file to which the build command writes the id of the image.
     image_id_file: PathBuf,
-    /// The default location of `image_id_file`. This user owns the directory, and can therefore remove the file even if
-    /// root has written it.
+    /// The temporary directory that holds `image_id_file`, unless the user has passed `--iidfile`. Under `sudo`,
+    /// root writes that file, but we can still remove it because we own the directory.
     _temp_dir: TempDir,
 }
 
@@ -47,8 +47,10 @@ pub async fn run(build: &Build, provider: SecretProvider<'_>) -> Result<u8, Repo
     Box::pin(super::run(&run, provider)).await
 }
 
-/// Returns the build command with the `BuildKit` options that pass the secrets to it, and the build to check
-/// afterwards. `ssh_target` is the secret file with an SSH key, which the build gets through an SSH agent instead.
+/// Adds options to the user's build command, so that `BuildKit` gets the secret files and reports the image's id.
+///
+/// Returns the new command, and an `ImageBuild` with which to check the image afterwards. `ssh_target` names a secret
+/// file that holds an SSH key. The build gets that key through an SSH agent, and not as a file.
 pub fn prepare(
     command: &[String],
     grants: &[v1::Grant],
@@ -80,7 +82,8 @@ pub fn prepare(
     args.extend_from_slice(&command[build_index + 1..]);
 
     if let Some(target) = ssh_target {
-        // `ssh-agent` runs the build as its child, passes it the socket in `SSH_AUTH_SOCK`, and exits when it exits.
+        // Wrap the build in `ssh-agent`, which sets `SSH_AUTH_SOCK` for its child and exits along with it. The child is
+        // a shell that adds the key (`$0`) to the agent and then runs the build (`$@`).
         let key_path = files.path_for_program(target, Recipient::Process).display().to_string();
         let agent_command = ["ssh-agent", "sh", "-c", "ssh-add -q \"$0\" && exec \"$@\"", &key_path];
         args.splice(0..0, agent_command.map(str::to_owned));
@@ -189,13 +192,14 @@ impl ImageBuild {
     }
 }
 
-/// A piece of a secret value to search for, and the name of the secret file that it comes from.
+/// A byte string to look for in the image, taken from a secret's value. `target` is the name of that secret's file.
 struct SearchPattern<'a> {
     target: &'a str,
     piece: Piece,
 }
 
-/// Reads the secret files, and returns the patterns to search for. Prints a note for each file that yields none.
+/// Reads the secret files, and returns the byte strings to look for in the image. Prints a note for each secret that
+/// cannot be searched for, for example because its value is too short.
 fn search_patterns<'a>(grants: &'a [v1::Grant], files: &SecretFiles) -> Vec<SearchPattern<'a>> {
     let mut patterns = Vec::new();
     for grant in grants {

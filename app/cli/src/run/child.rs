@@ -16,7 +16,7 @@ use super::grants::EnvVariable;
 use super::signals::{CaughtSignal, Signals, Termination};
 use super::start_program::ProgramLaunch;
 
-/// The running program of `wardroom run`.
+/// The child process that `wardroom run` has started for the user's program.
 pub struct Child {
     pid: Pid,
     mode: TerminalMode,
@@ -39,8 +39,10 @@ impl TerminalMode {
     /// Chooses the mode from the terminal and the process group of this process.
     fn detect() -> Self {
         let is_interactive = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-        // If this process does not lead its group, a script has started it, and must still receive Ctrl-C and Ctrl-Z.
-        // This uses nix, because rustix cannot return the id 0 of a group whose leader is in another PID namespace.
+        // If another process leads our process group, we were probably started by a script. The script must still
+        // receive Ctrl-C and Ctrl-Z, so we must not give the terminal to the program alone.
+        //
+        // The group id is 0 if the leader is in another PID namespace. nix can return that, but rustix cannot.
         let is_group_leader = nix::unistd::getpgrp() == nix::unistd::getpid();
         if is_interactive && is_group_leader && is_in_foreground(getpgrp()) {
             Self::Foreground
@@ -58,6 +60,7 @@ enum ChildEvent {
 }
 
 impl Child {
+    /// Starts the program. In an interactive shell, also makes it the terminal's foreground job.
     pub fn start(launch: &ProgramLaunch, command: &[String], variables: &[EnvVariable]) -> Result<Self, Report> {
         let mode = TerminalMode::detect();
         let has_own_group = mode != TerminalMode::Shared;
@@ -103,7 +106,8 @@ impl Child {
         }
     }
 
-    /// Whether the program has received this signal, too, because it was sent to the process group that both share.
+    /// Whether the program has already received this signal directly. That happens if the program shares our process
+    /// group and the signal goes to the whole group, as with Ctrl-C.
     fn has_received(&self, caught: CaughtSignal) -> bool {
         let is_for_group = match Signal::from_named_raw(caught.number) {
             Some(Signal::INT | Signal::QUIT | Signal::WINCH) => caught.is_from_terminal,
@@ -127,7 +131,8 @@ impl Child {
             // The terminal has stopped this process with the program, and will continue both.
             return;
         }
-        // A new program is stopped if it uses the terminal before it is in the foreground. It only needs to continue.
+        // If the program used the terminal before we moved it to the foreground, the kernel stopped it with SIGTTIN or
+        // SIGTTOU. The user did not ask for that stop, so we just continue the program.
         let used_terminal_too_early = matches!(signal, Signal::TTIN | Signal::TTOU) && is_in_foreground(self.pid);
         if !used_terminal_too_early {
             self.reclaim_terminal();
@@ -152,8 +157,9 @@ impl Child {
     }
 }
 
-/// Returns a channel that receives each stop of the process, and finally its exit. This needs a thread, because only a
-/// blocking call reports stops.
+/// Returns a channel that gets an event each time the process is suspended (as by Ctrl-Z), and one when it exits.
+///
+/// This spawns a thread, because we learn of suspensions from `waitid`, which blocks.
 fn watch_process(pid: Pid) -> mpsc::UnboundedReceiver<ChildEvent> {
     let (sender, receiver) = mpsc::unbounded_channel();
     std::thread::spawn(move || {
@@ -188,8 +194,10 @@ fn is_in_foreground(group: Pid) -> bool {
     tcgetpgrp(rustix::stdio::stdin()).is_ok_and(|foreground_group| foreground_group == group)
 }
 
-/// Moves a process group to the foreground. The kernel would stop a background process that does this, unless SIGTTOU
-/// is blocked.
+/// Makes `group` the terminal's foreground process group.
+///
+/// We may be in the background when we do this, and the kernel would then suspend us with SIGTTOU. That signal is
+/// therefore blocked during the call.
 fn set_foreground(group: Pid) {
     let mut blocked_signals = SigSet::empty();
     blocked_signals.add(nix::sys::signal::Signal::SIGTTOU);

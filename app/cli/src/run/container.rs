@@ -84,7 +84,8 @@ impl Container {
         fetch_result.map_err(|error| container_error(&error))?;
 
         let (sender, mut container_signals) = tokio::sync::mpsc::unbounded_channel();
-        // Unlike a child process, a container does not inherit ignored signals, so those are not forwarded to it.
+        // A child process would inherit the signals that we ignore (under `nohup`, say), but a container does not.
+        // Forwarding such a signal could kill the container, so we skip it.
         let forward_signals = async { while sender.send(signals.next_not_ignored().await).is_ok() {} };
         let result = tokio::select! {
             result = run_attached(&engine, one_off, secrets_dir, &mut container_signals) => result,
@@ -139,7 +140,8 @@ fn choose_attachment(options: &ContainerOptions) -> Result<Attachment, Report> {
     match (options.interactive, options.tty) {
         // Unlike `docker run`, attach by default, so that a container can be used in the same way as a program.
         (false, false) => Ok(Attachment { stdin: true, tty: has_terminal && stdout().is_terminal() }),
-        // The container's terminal would echo piped input, and would never pass on the end of that input.
+        // Refuse `-it` with piped input. The container's terminal would echo the input, and the program would never see
+        // end-of-file.
         (true, true) if !has_terminal => {
             Err(Report::usage("the input device is not a TTY").hint("omit -t when the input is a pipe or a file"))
         }
@@ -179,7 +181,8 @@ fn parse_network(options: &ContainerOptions) -> Result<Option<String>, Report> {
             ));
         }
     };
-    // An unset variable in `--network "$NETWORK"` must not connect the container to the default network.
+    // `--network "$NETWORK"` gives an empty name if the variable is unset. Refuse it, or the container would silently
+    // join the default network.
     if network.is_empty() {
         return Err(Report::usage("the name after --network is empty").hint("`docker network ls` lists the networks"));
     }
@@ -217,7 +220,8 @@ fn parse_mount(text: &str) -> Result<v1::Mount, Report> {
         let cause = format!("unknown option '{}'", sanitize(option));
         return Err(invalid_volume(text, &cause).hint("write :ro for a read-only mount"));
     }
-    // An unset variable in `-v "$DATA:/data"` must not send the data to a volume that is removed with the container.
+    // `-v "$DATA:/data"` has an empty source if the variable is unset. Refuse it, or the data would go to an anonymous
+    // volume and be lost when the container is removed.
     if text.starts_with(':') {
         return Err(
             invalid_volume(text, "the source is empty").hint("specify a directory or a volume before the colon")

@@ -34,8 +34,8 @@ struct Process {
 
 /// Tracks the program and all processes that it has started.
 pub struct Descendants {
-    /// The descendants of this process that existed before the program started, and are left alone. Examples are a
-    /// runner's helper, and the jobs that a shell has started before it replaced itself with wardroom.
+    /// Our descendants that already existed before the program started. They are not the program's, so we leave them
+    /// alone. For example, a shell may have started background jobs before it ran `exec` on wardroom.
     unrelated: BTreeSet<ProcessId>,
     /// The processes that were already sent SIGTERM. Some programs skip their cleanup if they receive it twice.
     signalled: BTreeSet<ProcessId>,
@@ -51,6 +51,8 @@ impl Descendants {
         })
     }
 
+    /// Asks the kernel to make this process the new parent of any descendant whose parent exits, and records which
+    /// descendants exist already.
     fn become_subreaper() -> std::io::Result<Self> {
         // If /proc belongs to another PID namespace, its pids would refer to the wrong processes here.
         if std::fs::read_link("/proc/self")? != Path::new(&std::process::id().to_string()) {
@@ -91,8 +93,10 @@ impl Descendants {
         }
     }
 
-    /// Waits for the processes that have outlived the program, and kills those that still run at `kill_at`. Returns
-    /// `false` if some survive even that, as those of another user do. This method is cancel safe.
+    /// Stops the processes that have outlived the program: with SIGTERM at first, and with SIGKILL from `kill_at` on.
+    ///
+    /// Returns `true` once all are gone, and `false` if some cannot be killed, for example because they belong to
+    /// another user. This method is cancel safe.
     pub async fn wait_until_gone(&mut self, kill_at: Instant) -> bool {
         loop {
             // This process adopts all orphans, so if it has no children, there are no other descendants either.
@@ -116,7 +120,8 @@ impl Descendants {
                     return false;
                 }
             } else {
-                // Signal only direct children, because a process may need to start helpers for its cleanup.
+                // Send SIGTERM only to our direct children. A child may start helper processes to clean up, and
+                // signalling those helpers would interrupt the cleanup.
                 self.terminate_once(&children);
                 // After a timeout, the next iteration kills the remaining processes.
                 let _ = timeout_at(kill_at, self.next_exit()).await;
@@ -210,6 +215,7 @@ fn read_process(pid: i32) -> Option<Process> {
     let (_, after_name) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = after_name.split_whitespace().collect();
 
+    // proc(5) numbers these fields 22 (`starttime`), 4 (`ppid`) and 3 (`state`). `fields` starts at number 3.
     let start_time = fields.get(19)?.parse().ok()?;
     let parent_pid = fields[1].parse().ok()?;
     let state = fields[0];

@@ -20,7 +20,7 @@ const DEFAULT_MODE: u32 = 0o400;
 pub const PLAIN_VARIABLE_HINT: &str =
     "a program inherits your plain variables, so put VAR=VALUE before the whole command";
 
-/// The secret files and the environment variables that a run needs.
+/// The secret files and the environment variables that the options of `wardroom run` ask for.
 #[derive(Debug, Default)]
 pub struct RequiredSecrets {
     pub grants: Vec<v1::Grant>,
@@ -38,7 +38,7 @@ pub struct Variable {
 }
 
 impl RequiredSecrets {
-    /// Whether a variable contains a secret value.
+    /// Whether any environment variable will hold a secret's value, as opposed to the path of a secret file.
     pub fn exposes_env(&self) -> bool {
         self.variables.iter().any(|variable| !variable.is_path)
     }
@@ -51,7 +51,7 @@ impl RequiredSecrets {
 /// An unparsed `VAR=NAME`, from `--env`, `--env-path` or `--env-prefix`.
 struct VariableOption {
     text: String,
-    /// Whether it comes from `--env-path`.
+    /// Whether the option is `--env-path`, which sets the variable to the secret file's path and not to its contents.
     is_path: bool,
 }
 
@@ -150,12 +150,14 @@ pub fn explain_refused_variable(report: Report, arguments: &Run) -> Report {
     report
 }
 
-/// Surrounds each word with spaces, so that a search for one name cannot match a part of a longer name.
+/// Replaces separators with spaces and adds a space at both ends, for a whole-word search. A search for the padded name
+/// `db` then does not match `db-password`.
 fn pad_words(text: &str) -> String {
     format!(" {} ", text.replace([',', ';', ':', '\n'], " "))
 }
 
-/// Adds a hint about the two common mistakes in `VAR=NAME`: swapping its sides, and writing a plain value as in Docker.
+/// Adds a hint about two common mistakes in `--env VAR=NAME`. Users swap the two sides, or they write a plain value
+/// where the secret's name belongs, as they would for Docker's `-e`.
 fn add_env_advice(report: Report, option: &VariableOption, arguments: &Run) -> Report {
     let flag = option.flag();
     let (left, right) = option.text.split_once('=').unwrap_or((&option.text, ""));
@@ -180,8 +182,10 @@ fn add_env_advice(report: Report, option: &VariableOption, arguments: &Run) -> R
     report.hint(advice + &second_line)
 }
 
-/// Sets each variable of `--env-prefix` a second time, spelled as in the name of its secret. Some programs need that
-/// spelling: Terraform, for example, distinguishes `TF_VAR_db` from `TF_VAR_DB`.
+/// Adds a second variable for each secret that `--env-prefix` selects, with the name not converted to upper case.
+///
+/// With the prefix `prod.`, the secret `prod.TF_VAR_db` sets `TF_VAR_DB`. Terraform needs `TF_VAR_db`, so that is set
+/// as well.
 fn add_original_spellings(required: &mut RequiredSecrets, prefix: &str, secret_names: &[String]) {
     for original_name in secret_names.iter().filter_map(|name| name.strip_prefix(prefix)) {
         if required.find_variable(original_name).is_none()
@@ -290,6 +294,7 @@ fn read_variable(variable: &Variable, files: &SecretFiles, recipient: Recipient)
         ))
         .hint("use a file instead: --secret instead of --env"));
     }
+    // The 2 extra bytes are the equals sign and the final zero byte.
     if name.len() + bytes.len() + 2 > VARIABLE_BYTES_MAX {
         return Err(Report::failure(format!(
             "the value for {name} is {} bytes; a variable is limited to 128 KiB",

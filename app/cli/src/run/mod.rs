@@ -73,6 +73,7 @@ async fn run_with_rendering(
         number = signals.next_fatal() => return Ok(Termination::Signalled(number).pass_to_caller()),
     };
 
+    // For `render`, this tracks which secret versions are still in the output files. Otherwise it is `None`.
     let rendered_copies = secrets.rendered_copies(&arguments.renders, &rendering.files_with_command);
     let setup = RunSetup { container, user, outcomes, rendering };
     let execution = execute(arguments, setup, &required, &mut secrets, &mut signals);
@@ -88,7 +89,8 @@ async fn run_with_rendering(
     };
     rendered_copies.confirm_now().await;
     secrets.erase().await;
-    // If no rendered file exists, the versions that the task had until just now can be confirmed as erased, too.
+    // Erasing the secrets has made their latest versions outdated as well. If no output file exists, none can contain
+    // those versions, so tell the managers that they are gone, too.
     if rendered_copies.are_absent() {
         rendered_copies.confirm_now().await;
     }
@@ -166,8 +168,11 @@ async fn execute(
     Ok(status)
 }
 
-/// Returns the ignored signals of this process, except the signal of `--on-change`. A shell script cannot trap a signal
-/// that was ignored when it started, so under `nohup` it would never notice `--on-change signal:HUP`.
+/// Returns the signals that the program should start out ignoring: those that we ignore, except the signal that
+/// `--on-change` sends.
+///
+/// A shell script cannot trap a signal that was ignored when it started. Without the exception, a script under `nohup`
+/// would never notice `--on-change signal:HUP`.
 fn signals_to_keep_ignored(signals: &Signals, on_change: Option<OnChange>) -> Vec<i32> {
     signals.ignored.iter().copied().filter(|number| on_change != Some(OnChange::Signal(*number))).collect()
 }
@@ -190,7 +195,8 @@ impl Program<'_> {
         Child::start(&self.launch, &self.command, &variables)
     }
 
-    /// Runs the program, which is `render --watch`, and forwards the outcome of each change from it to the worker.
+    /// Runs `render --watch` as the program. After each change of the secrets, `render` reports whether it could update
+    /// its files, and this function passes that report on to the worker.
     async fn run_and_forward_outcomes(
         &self,
         outcomes: &OutcomeServer,

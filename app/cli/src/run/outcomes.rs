@@ -14,13 +14,14 @@ use wardroom_agent::executor::feedback::{self, Outcome};
 use super::temporary_service::process_identity;
 use super::watch_secrets::{FileSet, current_file_set};
 
-/// The outcome of one set of secret files.
+/// Whether the program worked or failed with one particular set of secret files.
 struct FileSetOutcome {
     file_set: FileSet,
     outcome: Outcome,
 }
 
-/// Answers the worker's queries for outcomes on a Unix socket. The default value has no socket, and answers nothing.
+/// A Unix socket on which the worker asks whether the program works with its new secret files. The default value has no
+/// socket, and answers nothing.
 #[derive(Default)]
 pub struct OutcomeServer {
     listener: Option<UnixListener>,
@@ -40,6 +41,7 @@ impl OutcomeServer {
     /// Starts a background task that answers the queries of the worker that owns `secrets_dir`.
     pub fn serve(&mut self, secrets_dir: &Path) {
         let Some(listener) = self.listener.take() else { return };
+        // The worker owns the secrets directory. If we cannot read the owner, assume root (uid 0).
         let worker_uid = match std::fs::metadata(secrets_dir) {
             Ok(metadata) => metadata.uid(),
             Err(_) => 0,
@@ -50,7 +52,8 @@ impl OutcomeServer {
         let has_worker = Arc::clone(&self.has_worker);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                // Any user can connect to an abstract socket, so check that the peer is the worker.
+                // Any local user can connect, because a socket in the abstract namespace has no file permissions. So
+                // answer only peers that run as the worker's user.
                 if stream.peer_cred().is_ok_and(|peer| peer.uid() == worker_uid) {
                     has_worker.store(true, Ordering::Relaxed);
                     tokio::spawn(answer_worker(stream, secrets_dir.clone(), latest.clone()));
@@ -59,12 +62,14 @@ impl OutcomeServer {
         });
     }
 
-    /// Whether the worker has connected. It never does if it is of an older release or in another network namespace.
+    /// Whether the worker has connected to the socket. A worker from an older release does not connect, and one in
+    /// another network namespace cannot.
     pub fn has_worker(&self) -> bool {
         self.has_worker.load(Ordering::Relaxed)
     }
 
-    /// Publishes the outcome of `file_set`, which answers all queries that are waiting for it.
+    /// Records whether the program works with `file_set`. Any query from the worker that is waiting for this result is
+    /// then answered.
     pub fn report(&self, file_set: FileSet, outcome: Outcome) {
         self.latest.send_replace(Some(FileSetOutcome { file_set, outcome }));
     }

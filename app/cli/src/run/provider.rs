@@ -29,20 +29,22 @@ pub const TOKEN_VARIABLE: &str = "WARDROOM_TOKEN";
 pub const TOKEN_FILE_VARIABLE: &str = "WARDROOM_TOKEN_FILE";
 /// The variable that contains the identity token of a CI job outside GitHub. The program does not inherit it.
 pub const ID_TOKEN_VARIABLE: &str = "WARDROOM_ID_TOKEN";
-/// The variable that overrides the audience of a GitHub job's identity token. The default audience is `wardroom`.
+/// The variable that overrides the audience (the `aud` claim) of the OIDC token that we request for a GitHub Actions
+/// job. The default audience is `wardroom`.
 const AUDIENCE_VARIABLE: &str = "WARDROOM_AUDIENCE";
 /// How much of a token file is read at most. Real tokens are far smaller.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
-/// How long a runner waits for its secret files. This leaves enough time for the managers to elect a new leader.
+/// How long a runner (a worker inside this process) waits for its secret files. This leaves enough time for the
+/// managers to elect a new leader.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const NEW_TOKEN_HINT: &str =
     "an administrator can create a token with `wardroom operator add NAME --role runner --secret NAME`";
 
 /// The worker that will hold the secret files of the program.
 pub enum SecretProvider<'a> {
-    /// The worker of this machine, which gets its task through an operator's session.
+    /// The worker that already runs on this machine. We use the operator's API session to create a service for it.
     LocalWorker(&'a mut Session),
-    /// A worker inside this process.
+    /// A temporary worker inside this process, which joins the cluster with this token.
     Runner(RunnerToken),
 }
 
@@ -72,7 +74,8 @@ pub fn find_runner_token(
         return read_token_file(Path::new(&path)).map(Some);
     }
     let Some(text) = read_variable(TOKEN_VARIABLE) else { return Ok(None) };
-    // An empty value is an error here, so that a CI job whose token is missing does not use its machine's cluster.
+    // If the variable is set but empty, parsing fails, on purpose. Otherwise a CI job whose token is missing would
+    // silently fall back to the cluster that its machine belongs to.
     parse_token(&SecretBytes::new(text.into_encoded_bytes()), TOKEN_VARIABLE).map(Some)
 }
 
@@ -158,6 +161,8 @@ async fn request_for_local_worker(
     Ok((required, service))
 }
 
+/// Starts a temporary worker inside this process, and joins it to the cluster. If the token requires it, first obtains
+/// the CI job's OIDC token as proof of identity.
 async fn join_as_runner(token: RunnerToken) -> Result<Runner, Report> {
     let version = env!("CARGO_PKG_VERSION").to_owned();
     let identity = if token.needs_identity { Some(job_identity_token().await?) } else { None };
@@ -216,8 +221,9 @@ async fn request_for_runner(
     Ok(required)
 }
 
-/// Whether a rotation restarts the program, which closes all connections that use the previous value. This is never
-/// assumed for `render`, because its command may merely tell a server to reload.
+/// Whether a rotation restarts the program, so that no connection that uses the old value stays open.
+///
+/// This is `false` for `render`, because its command may only tell a server to reload, and connections survive that.
 fn restarts_on_rotation(arguments: &Run) -> bool {
     arguments.on_change == Some(OnChange::Restart) && arguments.renders.is_empty()
 }
@@ -256,8 +262,9 @@ impl ProvidedSecrets<'_> {
         }
     }
 
-    /// Returns the tracker that confirms to the managers when values are erased from the rendered `files`. Returns
-    /// `None` if there are no such files, and for a runner, which cannot confirm these erasures.
+    /// Returns a tracker that tells the managers when the output `files` of `render` no longer contain an old value.
+    ///
+    /// Returns `None` if there are no output files, or if the secrets come from a runner, which cannot make that call.
     pub fn rendered_copies<'f>(
         &self,
         files: &'f [RenderedFile],
@@ -311,6 +318,7 @@ fn call_failure(failure: CallFailure) -> Report {
     }
 }
 
+/// Converts a manager's refusal of a runner's call to a report, with advice on getting a new token where that helps.
 fn refused_by_manager(error: CallError) -> Report {
     let message = sanitize_lines(&error.to_string());
     match error.cause() {

@@ -14,8 +14,10 @@ pub struct SecretFiles {
     pub dir: PathBuf,
     /// Whether the directory is mounted at `/run/secrets` for the program.
     pub is_mounted: bool,
-    /// A runner's record of which files were read. A runner's worker is part of this process and ignores its own reads,
-    /// so reads on behalf of the program must be reported to it explicitly.
+    /// The worker's record of which secret files were read. Only set if the worker runs inside this process (a runner).
+    ///
+    /// Such a worker ignores reads by its own process. So when we open a file for the program, as for `--env`, we have
+    /// to record that here.
     pub reads: Option<Arc<TaskReads>>,
 }
 
@@ -50,8 +52,8 @@ impl SecretFiles {
         Ok(file)
     }
 
-    /// Opens each file once, so that the worker counts the current versions as the ones in use. An earlier version
-    /// remains in use only if another process still has it.
+    /// Opens each secret file once, which tells the worker that the program has moved on to the current versions. An
+    /// older version then counts as in use only if another process still has it.
     pub fn mark_as_read(&self, required: &RequiredSecrets) {
         for grant in &required.grants {
             // It is safe to ignore an error, because the earlier version then keeps counting as in use.

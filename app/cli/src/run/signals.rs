@@ -50,7 +50,8 @@ impl Signals {
         Ok(Self { incoming, ignored })
     }
 
-    /// Waits for a signal that would have killed this process if it were not caught. Use this while no program runs.
+    /// Waits for a signal that would have killed this process if it were not caught, and returns its number. Use this
+    /// while there is no program to forward signals to.
     pub async fn next_fatal(&mut self) -> i32 {
         loop {
             let number = self.next_not_ignored().await;
@@ -60,8 +61,10 @@ impl Signals {
         }
     }
 
-    /// Waits for SIGHUP, SIGINT, SIGQUIT or SIGTERM. Use this while the program is being restarted, when all other
-    /// signals are meant for the program and must not end the run.
+    /// Waits for SIGHUP, SIGINT, SIGQUIT or SIGTERM, and returns its number.
+    ///
+    /// Use this while the program is being restarted. Other signals, such as SIGUSR1, are meant for the program, so
+    /// they are dropped instead of ending this process.
     pub async fn next_termination_request(&mut self) -> i32 {
         loop {
             let number = self.next_not_ignored().await;

@@ -36,8 +36,8 @@ impl ProgramLaunch {
     /// Starts the program, in its own process group if `has_own_group` is set.
     pub fn start(&self, program: &[String], variables: &[EnvVariable], has_own_group: bool) -> Result<Child, Report> {
         let (error_reader, error_writer) = io::pipe().map_err(|error| cannot("make a pipe", &error))?;
-        // The helper reports errors on the pipe that it gets as standard input. So it needs a duplicate of the real
-        // standard input, which stays open across `exec`, to pass on to the program.
+        // The helper's standard input is the pipe on which it reports errors, but the program needs our real standard
+        // input. So we make a duplicate that stays open across `exec`, and the helper passes it on.
         let stdin =
             rustix::io::dup(rustix::stdio::stdin()).map_err(|error| cannot("keep standard input", &error.into()))?;
 
@@ -66,7 +66,8 @@ impl ProgramLaunch {
 
     /// Returns the instructions for the helper process, which sets up the environment and then executes the program.
     fn helper_request(&self, stdin: &impl AsRawFd) -> shim::Request {
-        // The worker's root directory contains the directories of all tasks. A mount namespace can hide it.
+        // Two levels up is the worker's root directory, with the secrets of all its tasks. If the program gets its own
+        // mount namespace, the helper hides that directory from it.
         let worker_root = self.secrets_dir.parent().and_then(Path::parent);
         let switches_user = self.user.switch_groups.is_some();
         shim::Request {

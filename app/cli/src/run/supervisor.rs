@@ -1,5 +1,6 @@
-//! Implements `wardroom run --on-change`: restarts or signals the program when its secrets change, and then monitors it
-//! as the leader monitors a service. If the program fails in that time, it is restarted after the rotation's rollback.
+//! Implements `wardroom run --on-change`: restarts or signals the program when its secrets change, and then watches it
+//! for a few seconds. If the program fails in that time, we report the failure, wait until the rotation is rolled back,
+//! and start the program again with the previous secrets.
 
 use std::time::Duration;
 
@@ -33,7 +34,8 @@ pub struct Supervisor<'a> {
     descendants: Descendants,
     /// Set after a change of the files. If the program fails before this time, the new files are taken to be the cause.
     monitor_until: Option<Instant>,
-    /// How many secret files existed when the program last worked. If there are fewer, a secret was withdrawn.
+    /// How many secret files existed when the program last worked. If fewer exist now, a secret was revoked or has
+    /// expired, and there is no point in waiting for a rollback.
     working_file_count: usize,
 }
 
@@ -50,7 +52,7 @@ enum NextStep {
 /// A program that could not be started with new files, or that has failed soon afterwards.
 struct Failure {
     reason: String,
-    /// The result of the whole run if the rotation is not rolled back.
+    /// What `Supervisor::run` returns if the rotation is not rolled back.
     result: Result<Termination, Report>,
 }
 
@@ -142,7 +144,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Starts the period in which a failure of the program is attributed to its new files.
+    /// Starts the monitoring period after a change of the secrets. If the program fails within it, we blame the new
+    /// secrets and ask for a rollback.
     fn start_monitoring(&mut self) {
         self.monitor_until = Some(Instant::now() + MONITOR_TIME);
         if !self.outcomes.has_worker() {
@@ -217,7 +220,8 @@ impl<'a> Supervisor<'a> {
     /// Decides what to do after the program has exited with `status`. `is_restarting` means that the supervisor itself
     /// was stopping the program because of new files.
     fn choose_next_step(&self, status: Termination, is_restarting: bool) -> NextStep {
-        // If the program is in the foreground, this process does not receive Ctrl-C, and only the status reveals it.
+        // When the program is the terminal's foreground job, Ctrl-C reaches only the program. Its exit status is then
+        // our only sign that the user wants to quit.
         let is_interrupted =
             matches!(status, Termination::Signalled(SIGINT | SIGQUIT)) && self.is_intended_exit(status);
         if is_interrupted {
@@ -230,13 +234,15 @@ impl<'a> Supervisor<'a> {
             return NextStep::Exit(status);
         }
         if self.changes.is_pending() {
-            // The program may have read the new files by itself. A restart shows whether they have caused the failure.
+            // The secrets changed, and the program failed before we reacted. It may have read the new files by itself.
+            // Restart it: if it fails again, the new secrets are to blame.
             return NextStep::Restart;
         }
         if self.monitor_until.is_some() { NextStep::AwaitRollback(status) } else { NextStep::Exit(status) }
     }
 
-    /// Whether the exit is not a failure: the program has succeeded, its user has ended it, or its output was closed.
+    /// Whether the program ended on purpose: it succeeded, the user ended it (as with Ctrl-C), or its output pipe was
+    /// closed. Dying of the signal that `--on-change` sends counts as a failure.
     fn is_intended_exit(&self, status: Termination) -> bool {
         let signal = match status {
             Termination::Exited(0) => return true,

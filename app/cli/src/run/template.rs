@@ -17,13 +17,14 @@ use zeroize::Zeroizing;
 
 /// The template function that returns the value of a secret as text, as in Docker.
 const SECRET: &str = "secret";
-/// The suffix for consul-template's variant of `secret`, which returns the fields of a JSON value.
+/// Appended to `secret` to name our version of consul-template's `secret` function, which returns the fields of a JSON
+/// value. `rename_consul_calls` rewrites templates to use that name.
 const FIELDS_SUFFIX: &str = "_fields";
 /// The prefix with which templates for consul-template access the fields of a secret, as in `.Data.password`.
 const DATA_PREFIX: &str = ".Data";
 /// Docker's template function `split TEXT SEPARATOR`.
 const SPLIT: &str = "split";
-/// The suffix for consul-template's variant of `split`, which takes the separator first.
+/// Appended to `split` to name our version of consul-template's `split` function, which takes the separator first.
 const BY_SUFFIX: &str = "_by";
 /// The text that the template engine writes for a field that does not exist.
 const NO_VALUE: &str = "<no value>";
@@ -34,9 +35,9 @@ fn actions(template: &str) -> impl Iterator<Item = &str> {
     after_opening_braces.map(|text| text.split("}}").next().unwrap_or_default())
 }
 
-/// A call `secret "NAME"` in an action.
+/// One call of the form `secret "NAME"` between a template's `{{` and `}}`.
 struct SecretCall<'a> {
-    /// The position in the action directly after the word `secret`.
+    /// The byte offset just after the word `secret`, within the text between `{{` and `}}`.
     function_end: usize,
     secret_name: &'a str,
 }
@@ -93,9 +94,11 @@ fn rename_consul_calls(template: &str) -> String {
     renamed
 }
 
-/// Returns the suffixes to append to function names in `action`, each with its position, in ascending order.
+/// Finds the consul-template calls in `action`, the text between one `{{` and `}}`. For each, returns the offset at
+/// which the function's name ends and the suffix to insert there, sorted by offset.
 fn consul_suffixes(action: &str, template_uses_fields: bool) -> Vec<(usize, &'static str)> {
-    // `secret` must return an object if the action reads its fields, or binds it with `with` or `:=` for later actions.
+    // In a template that uses `.Data`, `secret` must return an object and not text in two cases: this action reads
+    // fields from the result, or it saves the result with `with` or `:=` so that later actions can.
     let is_with = action.trim_start_matches('-').trim_start().starts_with("with ");
     let needs_fields = template_uses_fields && (is_with || action.contains(DATA_PREFIX) || action.contains(":="));
 
@@ -200,7 +203,8 @@ struct TemplateOutput {
 
 impl fmt::Write for TemplateOutput {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        // The engine writes each value with a separate call, so a comparison of the whole text is enough.
+        // The engine prints each value with its own `write_str` call. A missing value therefore arrives as exactly `<no
+        // value>`, and we need not search inside longer texts.
         self.lacks_a_value |= text == NO_VALUE;
         if self.lacks_a_value {
             return Err(fmt::Error);
@@ -347,7 +351,8 @@ impl SecretReader {
         if bytes.len() > SOURCE_BYTES_MAX {
             return Err(self.error(&name, "is larger than 1 MiB"));
         }
-        // Charge the whole file to the budget, because the function's result may be only a small part of it.
+        // The budget limits how much data a template may process. Count the whole file against it, because all of it
+        // was read even if the template uses only one field.
         self.budget.charge_bytes(bytes.len())?;
         Ok(Zeroizing::new(binary::encode(&bytes).into_owned()))
     }
@@ -357,8 +362,10 @@ impl SecretReader {
     }
 }
 
-/// Remembers which strings in a template are really JSON numbers, lists or objects. Templates get those as text, so
-/// that a number such as `1.10` keeps its spelling. `toJSON` must not quote them, and recognizes them by their address.
+/// Remembers which template strings are really JSON numbers, lists or objects.
+///
+/// Templates see such fields as text, so that a number like `1.10` keeps its spelling. But `toJSON` must not put quotes
+/// around them. An ordinary string could have the same contents, so we tell them apart by memory address.
 #[derive(Clone, Default)]
 struct RawJsonTexts {
     by_address: Arc<Mutex<BTreeMap<usize, Arc<str>>>>,

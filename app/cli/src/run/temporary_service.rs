@@ -21,7 +21,7 @@ const WATCHED_KINDS: &[Kind] = &[Kind::Service, Kind::Task, Kind::FileRecord, Ki
 pub const RUN_PID_VARIABLE: &str = "WARDROOM_RUN_PID";
 /// The name of each temporary service consists of this prefix and a random suffix.
 const NAME_PREFIX: &str = "run-";
-/// How long to wait for progress while the files are erased.
+/// How long to wait for the worker to confirm the erasure of another secret file before giving up.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the spec of a service that holds the files of `grants` for as long as this process runs. If `node_id` is
@@ -70,7 +70,8 @@ pub struct TemporaryService {
     name: String,
     /// The Raft index at which the service was created.
     pub index: u64,
-    /// The ids of all its tasks so far. After the service is removed, they identify the files that must be erased.
+    /// The ids of all tasks that the service has had. After the service is removed, we use them to find the files whose
+    /// erasure we must wait for.
     task_ids: BTreeSet<String>,
 }
 
@@ -225,7 +226,8 @@ fn node_id_from_response(
 ) -> Result<Option<String>, Report> {
     match response {
         Ok(info) => active_node_id(&info).map(Some),
-        // Only an embedded cluster lacks this call. Its nodes cannot hold the secrets of another, remote cluster.
+        // An embedded cluster, whose nodes all run in one process, does not implement `Info`. Any of its nodes will do,
+        // unless the secrets belong to a different, remote cluster, which is the error below.
         Err(CallError::UnknownCall(_)) if !is_remote => Ok(None),
         Err(error) => Err(Report::from(error).hint(
             "a worker on this machine must provide the secrets: start `wardroom daemon` here, and join the cluster",

@@ -1,5 +1,7 @@
-//! Delays the erasure of the secret files while a pipe still contains unread parts of them. Programs such as busybox's
-//! `cat` put a file's own memory pages into a pipe instead of a copy, so erasing the file would change their output.
+//! Delays the erasure of the secret files while the program's output pipe still holds unread parts of them.
+//!
+//! Programs such as busybox's `cat` splice a file's memory pages into the pipe instead of copying them. If we erased
+//! the file too early, the reader of the pipe would get the erased pages and not the value.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -17,10 +19,11 @@ use wardroom_keys::SecretBytes;
 
 use super::signals::Signals;
 
-/// How long the erasure is delayed at most for a slow reader.
+/// The longest that we delay erasing the secret files while waiting for the program's output to be read.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How many consecutive bytes of a secret the output must contain. Shorter matches often occur by chance.
+/// The output counts as containing a secret if this many consecutive bytes match. Shorter matches often occur by
+/// chance.
 const MATCH_BYTES: usize = 4;
 
 /// Waits until the unread data in `outputs` contains no part of a secret file. Gives up after a timeout or a signal.
@@ -75,7 +78,8 @@ fn count_unread_bytes(output: BorrowedFd<'_>) -> io::Result<usize> {
     if FileType::from_raw_mode(fstat(output)?.st_mode) != FileType::Fifo {
         return Ok(0);
     }
-    // Without any flags, `poll` reports only errors, and the only error of a pipe's writing end is a missing reader.
+    // Check whether the pipe still has a reader. With no events requested, `poll` reports only errors, and on the
+    // writing end of a pipe an error means that the reader is gone.
     let mut poll_fds = [PollFd::from_borrowed_fd(output, PollFlags::empty())];
     if poll(&mut poll_fds, Some(&Timespec::default()))? != 0 {
         return Ok(0);

@@ -11,8 +11,8 @@ use wardroom_report::Report;
 pub struct User {
     pub uid: u32,
     pub gid: u32,
-    /// If root switches to this user to start the program, the user's supplementary groups. `None` means that the
-    /// program keeps the user and groups of this process.
+    /// The supplementary groups to set when we, as root, switch to this user to start the program. `None` means that
+    /// there is no switch: the program keeps the user and groups of this process.
     pub switch_groups: Option<Vec<u32>>,
     /// The values of `HOME`, `USER` and `LOGNAME` for the program. Empty if it runs as the current user.
     pub variables: Vec<(&'static str, OsString)>,
@@ -22,7 +22,7 @@ pub struct User {
 pub fn resolve(text: Option<&str>) -> Result<User, Report> {
     let current = current_user();
     let Some(text) = text else { return Ok(current) };
-    // An unset variable in `--user "$NAME"` must not make the program run as root.
+    // `--user "$NAME"` is empty if the variable is unset. Refuse it, or the program could end up running as root.
     if text.is_empty() || text.starts_with(':') {
         return Err(Report::usage("the user name is empty").hint("specify a name, or a numeric uid:gid"));
     }

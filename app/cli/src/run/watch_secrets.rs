@@ -12,9 +12,11 @@ use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, sleep_until};
 use wardroom_report::Report;
 
-/// The link whose target identifies the current set of files.
+/// The symlink in the secrets directory that points to the current set of files. The worker replaces this link to
+/// switch all files at once.
 const DATA_LINK: &str = "..data";
-/// Secrets that rotate together change shortly after each other. Changes within this time notify the program only once.
+/// How long to wait after a change before reporting it. Secrets that rotate together arrive shortly after each other,
+/// and this pause lets the program restart once for all of them.
 const DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// Identifies one set of secret files by the target of the `..data` link. Empty if that link does not exist.

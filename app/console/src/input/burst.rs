@@ -7,33 +7,38 @@ use tokio::time::Instant;
 
 use super::Key;
 
-/// The longest time between two keys of a burst. Even fast typists need twice as long.
+/// Keys that arrive less than this far apart belong to one burst, that is, one group that may be pasted text. Even fast
+/// typists need twice as long between two keys.
 const GAP: Duration = Duration::from_millis(12);
-/// Replaces `GAP` once a burst is long enough to be a paste, because a slow connection delivers a paste in parts.
+/// The longer gap that is allowed between keys once so many have arrived that they must be a paste. A slow connection
+/// delivers a paste in chunks, which should still count as one paste.
 const PASTE_GAP: Duration = Duration::from_millis(150);
-/// The most keys that a person types while the connection or the console stalls briefly. A longer burst is a paste.
+/// The most keys that may arrive at once and still count as typed. A few typed keys can pile up while the connection
+/// stalls, but more than this many are treated as a paste.
 const TYPED_AHEAD_MAX: usize = 5;
 /// The most keys that a burst stores. This is enough for the longest secret value, even with CR LF line ends.
 const KEYS_MAX: usize = 1_100_000;
 
-/// Whether a burst is short enough to have been typed rather than pasted. A key that is held down counts once.
+/// Whether these keys, which arrived together, are few enough to have been typed and not pasted. Repeats of a key that
+/// is held down count as one key.
 pub fn may_be_typed(keys: &[Key]) -> bool {
     keys.chunk_by(Key::eq).nth(TYPED_AHEAD_MAX).is_none()
 }
 
-/// A group of keys that is complete, because no further key has arrived in time.
+/// The keys that `Bursts` hands on once no further key has followed in time.
 #[derive(Debug)]
 pub enum Keys {
     Single(Key),
-    /// Several keys that arrived together, or the continuation of such keys.
+    /// Keys that arrived faster than a person types. This can be a single key, if it came right after the last group.
     Burst(Vec<Key>),
 }
 
-/// Collects keys until the caller takes them at their deadline.
+/// Groups keys that arrive in quick succession, so that a paste can be told from typing. The caller pushes each key,
+/// and calls `take` when `deadline` has passed.
 #[derive(Default)]
 pub struct Bursts {
     keys: Vec<Key>,
-    /// How many keys of the burst differ from the key before them.
+    /// How many of the collected keys differ from the key before them. Holding a key down does not raise this count.
     key_changes: usize,
     /// Whether the first key arrived right after the previous group was taken, and so belongs to the same burst.
     is_continuation: bool,
@@ -42,8 +47,10 @@ pub struct Bursts {
 }
 
 impl Bursts {
-    /// Adds a key and updates the deadline. `may_confirm` says that a key could confirm a change. Even a single key is
-    /// then held back briefly, because it could be the start of a paste.
+    /// Adds a key, and updates the time at which the collected keys are handed on.
+    ///
+    /// `may_confirm` is true if a key press could confirm a change to the cluster right now. Even a single key is then
+    /// delayed briefly, so that the first character of a paste cannot confirm by accident.
     pub fn push(&mut self, key: Key, now: Instant, may_confirm: bool) {
         let previous_in_burst = match self.last_key {
             Some((time, previous)) if !self.keys.is_empty() || now.duration_since(time) < GAP => Some(previous),
@@ -61,7 +68,8 @@ impl Bursts {
             self.keys.push(key);
         }
 
-        // A key that is held down counts as no change, and so does not postpone the deadline.
+        // The more different keys have arrived, the longer we wait for the rest. If only one key is repeating, the
+        // deadline stays where it is, so holding down an arrow key still scrolls.
         if self.key_changes >= TYPED_AHEAD_MAX {
             self.deadline = Some(now + PASTE_GAP);
         } else if self.key_changes > 0 {

@@ -5,15 +5,17 @@ use std::fmt;
 
 pub use crossterm::event::KeyCode as Code;
 
-/// A key press. Shift is part of the character (`N`). With an arrow or backspace, `ctrl` also stands for alt, because
-/// terminals differ in which of the two modifiers moves by a word.
+/// A key press. Shift has no flag, because it shows in the character (`N` instead of `n`).
+///
+/// For arrows and backspace, `ctrl` is also set if alt was pressed. Some terminals use ctrl to move by a word and
+/// others use alt, so we treat both alike.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Key {
     pub code: Code,
     pub ctrl: bool,
 }
 
-/// Keys that the user's settings assign to actions, by the name of the binding.
+/// The keys that the user has rebound in the settings. Maps a binding's name, such as `prune`, to its new keys.
 pub type KeyOverrides = BTreeMap<String, Vec<Key>>;
 
 pub const fn key(code: Code) -> Key {

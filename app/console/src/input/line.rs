@@ -1,7 +1,7 @@
 //! Edits one line of text that is not secret, with cursor movement and undo. Line ends and control characters are not
 //! accepted.
 //!
-//! The line stores typed text for undo, so values are typed into a `SecretInput` instead.
+//! The undo history keeps copies of the text that cannot be wiped. Secret values therefore use `SecretInput` instead.
 
 use std::fmt;
 
@@ -44,7 +44,7 @@ impl LineInput {
     /// Handles a key: types, erases, moves or undoes. Other keys, and keys that would insert a line end, do
     /// nothing.
     pub fn handle_key(&mut self, key: Key) {
-        // As in a shell, ctrl-y brings back what was erased.
+        // ctrl-y undoes the last edit, so that it brings back erased text as it does in a shell.
         if key == ctrl('y') {
             self.area.undo();
             return;

@@ -27,7 +27,8 @@ pub enum SecretInputError {
 }
 
 pub struct SecretInput {
-    /// Allocated in full on first use, because a growing buffer would leave copies behind.
+    /// The value. The full capacity is allocated on first use, because a reallocation would leave an unwiped copy of
+    /// the secret in freed memory.
     bytes: Vec<u8>,
     capacity: usize,
 }
@@ -98,7 +99,7 @@ impl SecretInput {
         Ok(())
     }
 
-    /// Replaces the content with these bytes, which are wiped.
+    /// Replaces the content with `bytes`, and then zeroes `bytes` so that no second copy of the secret remains.
     pub fn replace(&mut self, mut bytes: Vec<u8>) -> Result<(), SecretInputError> {
         self.clear();
         let result = self.extend(&bytes);
@@ -106,8 +107,10 @@ impl SecretInput {
         result
     }
 
-    /// Replaces the content with one pasted word, such as an unlock key from a note, without the space around it. The
-    /// bytes are wiped. Anything that cannot be a key is refused as a whole, and leaves the field empty.
+    /// Replaces the content with a pasted unlock key, without the whitespace around it, and zeroes `bytes`.
+    ///
+    /// If the text cannot be a key, for example because it has a space in the middle, this fails and leaves the field
+    /// empty.
     pub fn replace_trimmed(&mut self, mut bytes: Vec<u8>) -> Result<(), SecretInputError> {
         self.clear();
         let word = bytes.trim_ascii();
@@ -122,11 +125,12 @@ impl SecretInput {
         result
     }
 
-    /// Whether the content starts with `prefix`. This is meant for the public prefix of a key.
+    /// Whether the content starts with `prefix`. Use this only for the fixed, non-secret prefix of an unlock key.
     pub fn starts_with(&self, prefix: &[u8]) -> bool {
         self.bytes.starts_with(prefix)
     }
 
+    /// Appends `bytes`, or fails without a change if they do not fit. The first call allocates the whole buffer.
     fn extend(&mut self, bytes: &[u8]) -> Result<(), SecretInputError> {
         if self.bytes.len() + bytes.len() > self.capacity {
             return Err(SecretInputError::TooLong);
@@ -154,8 +158,11 @@ impl SecretInput {
         self.bytes.last() == Some(&b'\n')
     }
 
-    /// Copies the value, without its final line end if `strip_newline` is set. The caller must wipe the copy.
-    /// This buffer keeps its content, because the value is needed again if the plan turns out to be outdated.
+    /// Returns a copy of the value, without its final line end if `strip_newline` is set. The caller must wipe the
+    /// copy.
+    ///
+    /// The input keeps its content, because the command may have to be planned and sent again if the cluster has
+    /// changed.
     pub fn copy(&self, strip_newline: bool) -> Vec<u8> {
         let mut end = self.bytes.len();
         if strip_newline && self.ends_with_newline() {

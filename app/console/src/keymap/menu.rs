@@ -1,4 +1,4 @@
-//! Decides what the menu lists, and gives rare actions the letters that choose them there.
+//! Decides which actions the menu (the `.` key) lists, and assigns letters to the rare actions that have no key.
 
 use super::{Action, Binding, Offer, list_context, offers};
 use crate::input::{Key, char_key};
@@ -32,7 +32,7 @@ pub fn menu_key(binding: &Binding) -> Option<Key> {
     Some(char_key(*letter))
 }
 
-/// Whether nearly every row offers the action. These share one line below the menu.
+/// Whether the action applies to nearly every row. Such actions get no menu entry, and share a line below the menu.
 fn is_common(binding: &Binding) -> bool {
     matches!(binding.action, Action::Why | Action::ShowHistory | Action::Details | Action::Copy)
 }
@@ -62,7 +62,7 @@ pub fn menu(model: &Model) -> Vec<Offer> {
     entries
 }
 
-/// The actions on the line below the menu.
+/// Returns the actions that apply to nearly every row, such as copy and details. They are shown below the menu.
 pub fn common_offers(model: &Model) -> Vec<Offer> {
     let mut common = offers(model, list_context(model));
     common.retain(|offer| is_common(offer.binding));

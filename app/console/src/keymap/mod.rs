@@ -1,5 +1,5 @@
-//! Maps keys to actions. The last line of the screen, the menu, the help, the manual and the settings all use the same
-//! table. A letter that only shows something in one list never changes something in another.
+//! Maps keys to actions. The key bar at the bottom of the screen, the menu, the help, the manual and the settings all
+//! use the same table. If a letter is harmless in one list, no other list uses it to change the cluster.
 
 pub mod legacy;
 mod menu;
@@ -20,7 +20,7 @@ pub use offers::{Offer, key_bar_entries, offers};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     List(ListId),
-    /// The page of an operation.
+    /// The page on which the user fills in a form, reviews the plan of a change, and confirms it.
     Operation,
     /// A page of text, such as the help.
     Text,
@@ -38,6 +38,7 @@ pub enum Context {
 const FIXED_KEYS: [(Key, Action); 3] =
     [(ctrl('c'), Action::Quit), (ctrl('l'), Action::Redraw), (ctrl('z'), Action::Suspend)];
 
+/// Returns what receives the next key: an open overlay, or else the unlock screen, an operation's page or a list.
 pub fn current_context(model: &Model) -> Context {
     match &model.overlay {
         Some(Overlay::Command(_) | Overlay::Filter(..)) => Context::Prompt,
@@ -52,12 +53,13 @@ pub fn current_context(model: &Model) -> Context {
     }
 }
 
-/// The context of the selected row, even while a page is in front of it.
+/// Returns the context of the list that the selected row belongs to, even while a page or menu covers that list.
 pub fn list_context(model: &Model) -> Context {
     Context::List(lists::list_for_selected_row(model, movement_list(model)))
 }
 
-/// The list in which the movement keys move. In the matrix this is always the list of secrets.
+/// Returns the list whose selection the up and down keys move. On the grants screen, a matrix of services and secrets,
+/// that is always the list of secrets.
 pub fn movement_list(model: &Model) -> ListId {
     match model.screen() {
         ScreenId::Grants => ListId::MatrixSecrets,
@@ -73,7 +75,7 @@ fn effective_keys<'a>(overrides: &'a KeyOverrides, binding: &'a Binding) -> &'a 
     }
 }
 
-/// Whether typed characters go into a field. No character is a command then.
+/// Whether a text field has the focus. If so, letters are typed into the field and do not trigger actions.
 pub fn takes_text(model: &Model) -> bool {
     match current_context(model) {
         Context::Operation => model.operation.as_ref().is_some_and(|page| page.takes_text()),
@@ -92,11 +94,12 @@ pub fn find_binding(overrides: &KeyOverrides, context: Context, key: Key) -> Opt
         return None;
     }
     let candidates = table::for_context(context).filter(|binding| effective_keys(overrides, binding).contains(&key));
-    // A binding from the settings wins, so that a new default in a later release cannot take over the user's key.
+    // If several bindings have this key, prefer the one from the user's settings. Otherwise a default that a later
+    // release adds could take over the user's key.
     candidates.min_by_key(|binding| !overrides.contains_key(binding.name))
 }
 
-/// Whether the key changes something in at least one context.
+/// Whether the key is bound to an action that changes the cluster, in any list or page.
 pub fn changes_somewhere(overrides: &KeyOverrides, key: Key) -> bool {
     table::all().any(|binding| binding.writes && effective_keys(overrides, binding).contains(&key))
 }
@@ -116,7 +119,8 @@ pub fn bindings(overrides: &KeyOverrides, context: Context, read_only: bool) -> 
             continue;
         }
         let keys = triggering_keys(overrides, context, binding);
-        // A list may define its own binding in place of the general one with the same name.
+        // A list can override a binding that all lists share, by defining one with the same name. The override comes
+        // first in this loop, so the shared binding is the one to drop.
         let is_replaced = result
             .iter()
             .any(|(_, earlier)| earlier.name == binding.name && (keys.is_empty() || earlier.action == binding.action));
@@ -135,8 +139,8 @@ fn triggering_keys(overrides: &KeyOverrides, context: Context, target: &Binding)
         .collect()
 }
 
-/// Returns the names of the actions with their default keys, for the settings. A name may have different keys on
-/// different screens.
+/// Returns the name of each binding, as used in the settings file, with its default keys. If one name has different
+/// keys on different screens, all of them are listed.
 pub fn default_keys() -> BTreeMap<&'static str, Vec<Key>> {
     let mut keys_by_name: BTreeMap<&str, Vec<Key>> = BTreeMap::new();
     for binding in table::all() {

@@ -1,4 +1,4 @@
-//! Decides which actions are offered now: on the last line, in the menu and in the help.
+//! Decides which actions to offer right now in the key bar (the screen's last line), the menu and the help.
 
 use wardroom_api::v1::OperatorRole;
 use wardroom_view::{Capabilities, keys};
@@ -46,7 +46,8 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         return condition(model, row);
     }
 
-    // A fold is a row that groups other rows. It is not an object itself, so it counts only if some rows are marked.
+    // A fold is a row that stands for all secrets with a common name prefix. It is not a secret itself, so actions that
+    // need a row apply to it only if the user has marked some rows.
     let list = model.list(model.focused_list());
     let is_fold = list.is_some_and(|list| list.prefixes.contains_key(row.key));
     let has_row = list.is_some_and(|list| list.selected.is_some() && !(is_fold && list.marked.is_empty()));
@@ -91,8 +92,8 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
     }
 }
 
-/// Returns the keys for the last line: the first key of each binding, and its label. While a text field has the focus,
-/// only keys that type no character are offered.
+/// Returns the entries of the key bar at the bottom of the screen: a key, its action and its label. While a text field
+/// has the focus, keys that would type a character are left out.
 pub fn key_bar_entries(model: &Model) -> Vec<(Key, Action, &'static str)> {
     let context = current_context(model);
     let is_typing = takes_text(model);
@@ -101,7 +102,8 @@ pub fn key_bar_entries(model: &Model) -> Vec<(Key, Action, &'static str)> {
     for (keys, binding) in bindings(&model.options.keys, context, model.is_read_only()) {
         let Some(key) = keys.iter().find(|key| !is_typing || key.typed_char().is_none()) else { continue };
         let label = bar_label(model, context, is_typing, binding);
-        // The label is checked first. This runs for every frame, and `is_offered` can be slow for menu-only actions.
+        // Check the label first. This runs for every frame, and `is_offered` can be slow for the actions that appear
+        // only in the menu, which have no label here.
         if !label.is_empty() && is_offered(model, context, &row, binding) {
             entries.push((*key, binding.action, label));
         }
@@ -109,10 +111,10 @@ pub fn key_bar_entries(model: &Model) -> Vec<(Key, Action, &'static str)> {
     entries
 }
 
-/// The label of a key that is left off the last line.
+/// An empty label, which keeps a key out of the key bar at the bottom of the screen.
 const NO_LABEL: &str = "";
 
-/// Returns the label of a key on the last line. It is empty if the key does nothing at the moment, or is not shown.
+/// Returns a key's label in the key bar. The label is empty if the key should not be shown there right now.
 fn bar_label(model: &Model, context: Context, is_typing: bool, binding: &'static Binding) -> &'static str {
     let action = binding.action;
     let special_label = match context {
@@ -130,10 +132,12 @@ fn bar_label(model: &Model, context: Context, is_typing: bool, binding: &'static
     }
 }
 
-/// Returns the label of a key in a list, if the state of the model changes it. `None` means the usual label.
+/// Returns a special key bar label for a list's key, such as `resume` while a rotation is paused. `None` means that the
+/// binding's usual label applies.
 fn list_label(model: &Model, list: ListId, binding: &Binding) -> Option<&'static str> {
     match binding.action {
-        // The label names autolock and lock, because users would not look for them in the menu.
+        // On the Keys screen, autolock and lock are only in the menu, where users would not think to look. So the menu
+        // key's label names them.
         Action::Menu if list == ListId::Keys && !model.is_read_only() => Some("autolock, lock, more"),
         Action::Change(OperationId::MuteOrUnmute) if is_selected_finding_muted(model) => Some("unmute"),
         Action::SlowMotion if model.is_in_slow_motion() => Some("full speed"),
@@ -159,7 +163,8 @@ fn is_rotation_paused(model: &Model) -> bool {
     model.cluster.rotation_of_secret(&secret.id).is_some_and(|rotation| rotation.paused)
 }
 
-/// Returns the label of a key on an operation's page, if the page's state changes it. `None` means the usual label.
+/// Returns a special key bar label for a key on an operation's page, such as `check again` after a refused plan. `None`
+/// means that the binding's usual label applies.
 fn operation_label(page: &OperationPage, action: Action, is_typing: bool) -> Option<&'static str> {
     let form = &page.page.form;
     let asks_for_name = page.name_to_confirm().is_some();
@@ -221,8 +226,8 @@ fn reveal_label(model: &Model, action: Action) -> Option<&'static str> {
     }
 }
 
-/// Hides the keys for links and for scrolling sideways on a page of text that needs neither. `None` means the usual
-/// label.
+/// Returns an empty label for the link keys if the text page has no links, and for the scroll key if all its lines fit
+/// on the screen. `None` means that the binding's usual label applies.
 fn text_page_label(model: &Model, action: Action) -> Option<&'static str> {
     let Some(Overlay::Page(page)) = &model.overlay else { return None };
     let screen_width = usize::from(model.size.width);

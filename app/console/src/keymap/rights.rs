@@ -13,7 +13,8 @@ use crate::model::{ListId, Model, ScreenId};
 use crate::operations::OperationId;
 use crate::rows::selection;
 
-/// Whether the user's role and team allow the action on the selected row. Everything is allowed for an unknown user.
+/// Whether the user's role and team allow the action on the selected row. If the console does not know which operator
+/// the user is, everything counts as allowed.
 pub(super) fn is_allowed(model: &Model, binding: &Binding) -> bool {
     let Some(myself) = model.current_operator() else { return true };
     if myself.role() == OperatorRole::Admin {
@@ -35,7 +36,8 @@ pub(super) fn is_allowed(model: &Model, binding: &Binding) -> bool {
     name_to_own.is_none_or(|name| owns(&team.patterns, name))
 }
 
-/// Returns who may use the action. `None` if it calls no API method other than those that show the cluster.
+/// Returns which roles may use the action. Returns `None` if anyone may, because the action needs no API call beyond
+/// those that display the cluster.
 fn callers(model: &Model, action: Action) -> Option<Callers> {
     let list = model.focused_list();
     let rpc = match action {
@@ -57,13 +59,15 @@ fn callers(model: &Model, action: Action) -> Option<Callers> {
     Some(rpc.rights().callers)
 }
 
+/// Returns which roles may run the operation from `list`. Returns `None` if the operation needs no rights.
 fn callers_of_operation(id: OperationId, list: ListId) -> Option<Callers> {
     use OperationId as Id;
     let rpc = match id {
         Id::SaveLeakReport | Id::VerifyBackup | Id::ExportBackup => return None,
         // Operators may call these methods, but only admins may use them for sources or for the cluster's settings.
         Id::AddSource | Id::ReplaceCredentials | Id::RemoveSource | Id::ToggleAutolock => return Some(Callers::Admins),
-        // Outside the list of services, the selected row is a secret. A team member may grant only the team's secrets.
+        // In the list of services, the user picks the secret later. In any other list, the selected row is the secret
+        // to grant, so a team member's team must own it.
         Id::GrantSecret if list != ListId::Services => return Some(Callers::Operators(TeamRule::OwnSecrets)),
 
         Id::CreateSecret | Id::CreateConfig | Id::ImportEnvironment | Id::ImportFromSource => Rpc::CreateSecret,

@@ -19,7 +19,8 @@ const OPERATORS: [(&str, Comparison); 6] =
 /// A property of the cluster or the console that a lesson can check or display, such as `secret pin version`.
 #[derive(Clone, Debug)]
 pub struct Fact {
-    /// The object's name. Empty if the kind has only one object.
+    /// The name of the object that the fact is about, such as `pin` in `secret pin version`. Empty for `cluster` and
+    /// `console`, which need no name.
     name: String,
     read: Read,
     /// The values that the fact can have. Empty if it can be any name or number.
@@ -67,7 +68,8 @@ pub struct Condition(Vec<Check>);
 struct Check {
     fact: Fact,
     compare: Comparison,
-    /// The value to compare with. `None` stands for `start`, and means `value_at_start`.
+    /// The value to compare the fact with. `None` if the condition says `start`, in which case the fact is compared
+    /// with `value_at_start`.
     expected: Option<Value>,
     /// The value that the fact had when the lesson began.
     value_at_start: Option<Value>,
@@ -124,7 +126,7 @@ impl<'a> Words<'a> {
     }
 }
 
-/// Which texts a condition may compare a fact with.
+/// How strictly the parser checks the text value in a condition, such as `ready` in `node w1 state = ready`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Values {
     Any,
@@ -191,7 +193,7 @@ fn parse_value(fact: &Fact, text: &str, values: Values) -> Result<Option<Value>,
     Ok(Some(fact.resolve_alias(text)))
 }
 
-/// Parses a fact that stands alone, as in `{secret pin size}`.
+/// Parses a fact without a comparison, such as the `secret pin size` that a lesson's text has in braces.
 pub fn parse_fact(text: &str) -> Result<Fact, ConditionError> {
     let mut words = Words { text, offset: 0 };
     let fact = read_fact(&mut words)?;

@@ -36,8 +36,8 @@ impl std::fmt::Display for Value {
     }
 }
 
-/// Reads a fact about the object with the given name. If the object does not exist, a number is 0 and a text is
-/// `missing`.
+/// A function that reads one fact, such as the version, of the object with the given name. If the object does not
+/// exist, numeric facts are 0 and text facts are `missing`.
 pub type Read = fn(&FactSource<'_>, &str) -> Value;
 
 /// A kind of object, with the facts that lessons can read about it.
@@ -75,7 +75,7 @@ pub fn possible_values(kind: &str, fact: &str) -> &'static [&'static str] {
     }
 }
 
-/// Other names for the values of a fact, each with the value that it stands for.
+/// Returns other spellings that a lesson may use for a fact's values, as pairs of an alias and the real value.
 pub fn aliases(kind: &str, fact: &str) -> &'static [(&'static str, &'static str)] {
     match (kind, fact) {
         ("console", "screen") => &[
@@ -214,7 +214,7 @@ fn stored_value_count(source: &FactSource<'_>, name: &str) -> Value {
     number(versions.filter(|version| secrets::is_value_stored(source.view, &secret.id, version.number)).count())
 }
 
-/// Counts the files of the secret in the workers' memory.
+/// Counts the files on workers that hold the named secret, by their state.
 fn file_counts(source: &FactSource<'_>, name: &str) -> FileCounts {
     match find_secret(source, name) {
         Some(secret) => source.states.files_of_secret(&secret.id),

@@ -31,7 +31,7 @@ pub struct Lesson {
     pub goals: Vec<Goal>,
 }
 
-/// The version of the lesson format, which determines the screen layout that the lesson's keys are written for.
+/// The version of the lesson file format. It tells which layout of the console the lesson's keys were written for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// The layout up to wardroom 0.4. This is the default for a file without `format`.
@@ -49,7 +49,7 @@ pub struct Goal {
     /// The keys and texts that the console types when the learner asks to be shown the solution.
     pub show: Vec<String>,
     pub hint: Prose,
-    /// The text that is highlighted wherever the screen shows it.
+    /// Shows the learner where to look: the console highlights the first row with this name, or that contains it.
     pub look: Prose,
     /// The explanation that is shown once the goal is reached.
     pub notice: Prose,
@@ -64,14 +64,14 @@ impl Goal {
     }
 }
 
-/// A mistake that learners make, and what the lesson says while its condition holds.
+/// A mistake that learners often make. While the condition `when` holds, the lesson shows the text `say`.
 #[derive(Clone, Debug)]
 pub struct Slip {
     pub when: Condition,
     pub say: Prose,
 }
 
-/// Text with facts in braces, such as `{cluster pause}`.
+/// A lesson's text with placeholders, such as `{cluster leader}`, that are replaced with live values when shown.
 #[derive(Clone, Debug, Default)]
 pub struct Prose(pub Vec<Part>);
 
@@ -93,12 +93,13 @@ pub struct CommandLine {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Success,
-    /// The cluster has to refuse it.
+    /// The cluster must refuse the command.
     Refusal,
     Any,
 }
 
-/// Converts an element of `show` to keys. A word that names no key is typed.
+/// Converts one element of a goal's `show` list to key presses. The name of a key, such as `enter`, is that key. Any
+/// other text is typed character by character.
 pub fn step_to_keys(step: &str) -> Vec<Key> {
     match Key::from_name(step) {
         Some(key) => vec![key],
@@ -169,7 +170,8 @@ impl Reader<'_> {
             let position = span.start + value_start + offset;
             self.report(Some(position..position), cause);
         } else {
-            // Escapes and line ends can make the file's text differ from the value. Then the whole string is reported.
+            // The value does not appear literally in the file, for example because it has escapes. We cannot map the
+            // offset to a position then, so point at the start of the string.
             self.report(span, cause);
         }
     }
@@ -230,6 +232,7 @@ impl Reader<'_> {
         minutes
     }
 
+    /// Reads one `[[goal]]` table. Returns `None`, after recording the mistake, if its `until` is missing or invalid.
     fn goal(&mut self, table: &dyn TableLike, table_span: Span) -> Option<Goal> {
         self.report_unknown_keys(table, &GOAL_KEYS);
         let task = self.required_string(table, "task", table_span.clone());
@@ -248,11 +251,13 @@ impl Reader<'_> {
         Some(goal)
     }
 
+    /// Parses the required condition under the key `name`. Returns `None`, after recording the mistake, if it is
+    /// missing or invalid.
     fn condition(&mut self, table: &dyn TableLike, name: &'static str, table_span: Span) -> Option<Condition> {
         let text = self.required_string(table, name, table_span);
         match condition::parse(&text, self.values) {
             Ok(condition) => Some(condition),
-            // A missing condition is reported already.
+            // `required_string` has already reported that the condition is missing.
             Err(_) if text.is_empty() => None,
             Err(error) => {
                 self.report_in_string(table.get(name).and_then(Item::span), &text, error.offset, error.cause);
@@ -261,6 +266,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads a goal's `[[goal.slip]]` tables, each of which describes a mistake that learners often make.
     fn slips(&mut self, goal: &dyn TableLike) -> Vec<Slip> {
         let Some(item) = goal.get("slip") else { return Vec::new() };
         let Some(tables) = item.as_array_of_tables() else {
@@ -271,6 +277,7 @@ impl Reader<'_> {
         let mut slips = Vec::new();
         for table in tables {
             self.report_unknown_keys(table, &SLIP_KEYS);
+            // Called only to report a missing `say`.
             self.required_string(table, "say", table.span());
             let say = self.prose(table, "say");
             if let Some(when) = self.condition(table, "when", table.span()) {
@@ -291,7 +298,7 @@ impl Reader<'_> {
     fn required_string(&mut self, table: &dyn TableLike, name: &'static str, table_span: Span) -> String {
         let text = self.optional_string(table, name);
         let item = table.get(name);
-        // An item of another type has been reported already.
+        // If the item is not a string, `optional_string` has already reported that.
         if text.is_empty() && item.is_none_or(Item::is_str) {
             let item_span = item.and_then(Item::span);
             self.report(item_span.or(table_span), Cause::Missing { name });

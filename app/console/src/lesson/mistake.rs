@@ -18,7 +18,7 @@ pub enum Cause {
     /// The file is not valid TOML. The explanation points out characters that only look like the expected ones.
     #[error("{explanation}")]
     Syntax { explanation: String, source: toml_edit::TomlError },
-    /// `found` is empty at the end of the text.
+    /// The parser expected something else here. `found` is the offending word, or empty if the text ended too early.
     #[error("{}", unexpected(expected, found, suggestion.as_deref()))]
     Unexpected { expected: String, found: String, suggestion: Option<String> },
     #[error("this fact is a string, so {operator} cannot compare it: use = or !=")]

@@ -54,7 +54,8 @@ pub const LESSONS: &[(&str, &str)] = &lessons!(
 /// The numbers of the lessons that make up a short training.
 const SHORT_TRAINING: [usize; 4] = [1, 6, 2, 12];
 
-/// The operator whose certificate `--share` gives to others. It stays when a lesson empties the demo.
+/// The name of the operator whose certificate a demo with `--share` hands out to spectators. A lesson that empties the
+/// demo keeps this operator.
 pub const WATCHER: &str = "watcher";
 
 /// A lesson that the user has opened.
@@ -76,7 +77,7 @@ pub fn by_number(number: usize) -> Option<Lesson> {
     if (1..=LESSONS.len()).contains(&number) { Some(read_built_in(number - 1)) } else { None }
 }
 
-/// The list of the lessons, for the console and for the command line.
+/// Returns the table of built-in lessons with the user's progress, as both the console and the command line show it.
 pub(crate) fn table(finished: &BTreeSet<String>) -> Table {
     let mut table = Table::new(&["LESSON", "TITLE", "MINUTES", "PROGRESS"]);
     for (index, (name, _)) in LESSONS.iter().enumerate() {
@@ -88,7 +89,7 @@ pub(crate) fn table(finished: &BTreeSet<String>) -> Table {
     table
 }
 
-/// The sentence below the list that suggests a short training.
+/// Returns the sentence below the table of lessons that suggests which of them to take for a short training.
 pub(crate) fn training_suggestion() -> String {
     let minutes: u16 = SHORT_TRAINING.iter().filter_map(|number| by_number(*number)?.minutes).sum();
     let numbers = SHORT_TRAINING.map(|number| number.to_string()).join(", ");

@@ -1,5 +1,5 @@
-//! Runs the commands of a lesson with this program, as a user would in a shell. Remembers finished lessons in the
-//! user's state directory, one empty file for each, and lists the lessons.
+//! Sets up the demo cluster for a lesson, by running the lesson's commands as child processes of this binary. Also
+//! lists the lessons, and records each finished one as an empty file in the user's state directory.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -27,15 +27,17 @@ pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
 /// How long a command may take, and how long it is repeated while the cluster has no quorum.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// The directory for a lesson's files, beside the demo's socket. Each lesson deletes it first. A forwarded socket can
-/// be in any directory, so this name must be one that no user would choose.
+/// The directory for a lesson's files, which is created next to the demo's socket.
+///
+/// Each lesson starts by deleting this directory. A forwarded socket can be anywhere, such as in the user's home, so
+/// the name is one that a user is unlikely to have chosen.
 const LESSON_DIR_NAME: &str = "wardroom-lesson-files";
 
 #[derive(Debug)]
 pub enum Request {
     /// Writes a lesson's files, and runs the commands that create its starting state.
     Prepare { files: Vec<(String, String)>, lines: Vec<CommandLine> },
-    /// Runs these commands, and then creates the samples of a demo.
+    /// Runs the commands in `before`, and then fills the demo with its sample secrets and services.
     Samples { before: Vec<CommandLine> },
     /// Remembers that the lesson with this name is finished.
     Finish(String),
@@ -65,7 +67,7 @@ pub enum CommandError {
     Timeout,
     #[error(transparent)]
     Start(#[from] io::Error),
-    /// `stderr` is joined into one line.
+    /// The command exited with an error. `stderr` is its error output, joined into one line.
     #[error("{stderr}")]
     Failed { status: ExitStatus, stderr: String },
 }
@@ -101,8 +103,10 @@ pub async fn execute(client: &Client, request: Request) -> Result<u64, RequestEr
     }
 }
 
-/// Fills the new demo at this address with samples. Before each command, `set_clock` is called with how far in the past
-/// the command should appear to run.
+/// Fills the new demo at this address with sample secrets, services and history.
+///
+/// Before each command, `set_clock` is told how far to set the demo's clock back, so that the command seems to have run
+/// that long ago.
 pub async fn fill_new_demo(address: &str, files: &DemoFiles, set_clock: impl Fn(Duration)) -> Result<(), RequestError> {
     let dir = files_dir(address).ok_or(RequestError::NoSocket)?;
     replace_dir(&dir, &samples::files()).map_err(RequestError::WriteFiles)?;
@@ -195,8 +199,8 @@ pub async fn run_command(address: &str, dir: &Path, args: &[String]) -> Result<S
     Err(CommandError::Failed { status: output.status, stderr })
 }
 
-/// The directory that records finished lessons. It is beside the directory of the user's cluster, because that one must
-/// not contain other files.
+/// The directory that records finished lessons. It is next to the data directory of the user's embedded cluster and not
+/// inside it, because that directory must not contain foreign files.
 const PROGRESS_DIR_NAME: &str = "wardroom-lessons";
 
 fn progress_dir() -> Option<PathBuf> {

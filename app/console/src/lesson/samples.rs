@@ -33,12 +33,13 @@ const FILES: [(&str, &str); 5] = [
     ("prod.env", "DATABASE_URL=postgres://db.internal/shop\nMAIL_FROM=orders@shop.example\n"),
 ];
 
-/// How long ago a new demo was created.
+/// How old a new demo pretends to be. Its sample history starts this far in the past.
 pub const DEMO_AGE: Duration = days(30);
 
-/// The commands that run before the services start, each with how long ago it appears to have run. Some fall within the
-/// last day, because the chart of the audit log starts with that day. The times are chosen so that no secret gets close
-/// to its maximum age, which an open console would judge by the real time.
+/// The commands that make up a demo's history, each with how long ago it pretends to have run.
+///
+/// Some fall within the last day, because that is the period that the audit chart shows at first. No secret may come
+/// close to its maximum age, because a console that is already open judges ages by the real clock.
 const HISTORY: [(Duration, &str); 22] = [
     (DEMO_AGE, "operator add ada --role admin --save-context"),
     (DEMO_AGE, "secret create payment_key --generate 32 --label team=shop"),
@@ -130,8 +131,10 @@ pub fn lines() -> Vec<DatedLine> {
     lines
 }
 
-/// Returns the commands that give the cluster itself a history. They are not repeated when the samples are restored.
-/// Each of them may fail: a single manager cannot step down, and some file systems do not allow running hooks.
+/// Returns the commands that give a new demo an alert receiver, two backups and a change of leader.
+///
+/// They run once, and not again when the user resets the demo. They are allowed to fail, because a single manager
+/// cannot step down, and some file systems do not allow running the alert hook.
 pub fn cluster_history(files: &DemoFiles) -> Vec<DatedLine> {
     let alert_hook = files.alert_hook;
     let history = [

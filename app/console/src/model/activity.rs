@@ -1,6 +1,8 @@
-//! Counts what happened to services and nodes within the last hour. The console has to remember this itself: the
-//! cluster keeps only the last tasks of each slot, so a service that keeps failing would seem to have failed only a few
-//! times. This module also remembers the deliveries of alerts, and indexes the active tasks by node.
+//! Counts the restarts, failures and secret reads of services and nodes within the last hour.
+//!
+//! The console has to remember these itself. The cluster keeps only the last few tasks of each slot (a replica such as
+//! `web.1`), so a service that keeps failing would seem to have failed only a few times. This module also remembers
+//! which alerts were delivered, and indexes the active tasks by node.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +15,7 @@ use crate::theme::Tone;
 
 const MINUTE_MS: i64 = 60_000;
 pub const HOUR_MS: i64 = 60 * MINUTE_MS;
-/// The most deliveries that are kept for one receiver.
+/// How many delivered alerts are remembered for each alert receiver.
 const DELIVERIES_MAX: usize = 200;
 
 /// One count for each minute, with the current minute last. A count is `None` if nothing is known about that minute.
@@ -21,7 +23,7 @@ pub type Minutes = Vec<Option<u32>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A task replaced an earlier task of its slot.
+    /// A new task replaced an earlier task of the same replica, such as `web.1`.
     Restart,
     /// A program opened a version of a secret for the first time.
     Read,
@@ -53,7 +55,7 @@ pub struct Failure {
     pub at_ms: i64,
 }
 
-/// All failures of one slot that have the same reason.
+/// The failures of one replica, such as `web.1`, that have the same reason: the newest one, and how many there were.
 #[derive(Debug)]
 pub struct RepeatedFailure<'a> {
     pub newest: &'a Failure,
@@ -71,9 +73,9 @@ struct Restart {
 /// The number of events in each minute of the last hour. Each array is indexed by [`Event`].
 #[derive(Debug, Default)]
 struct EventCounts {
-    /// The counts of each service and node that had an event, by its id.
+    /// The counts by service id or node id, for the services and nodes that had at least one event.
     by_object: BTreeMap<String, [Minutes; 2]>,
-    /// The counts of any object that had no event.
+    /// The counts to use for a service or node that is not in `by_object`: zero for each minute that we know about.
     without_events: [Minutes; 2],
 }
 
@@ -97,7 +99,7 @@ pub struct Activity {
     /// The restarts of the last hour, by the id of the new task.
     restarts: BTreeMap<String, Restart>,
     counts: EventCounts,
-    /// The messages that each receiver has accepted, by the receiver's name and then by their time.
+    /// The alerts that were delivered to each alert receiver, by the receiver's name and then by time.
     deliveries: BTreeMap<String, BTreeMap<i64, String>>,
     /// The ids of the active tasks on each node, by the node's id.
     active_tasks: BTreeMap<String, Vec<String>>,
@@ -119,7 +121,8 @@ impl Activity {
     }
 
     fn record_restarts_and_failures(&mut self, view: &ClusterView, now_ms: i64) {
-        // Every task except the oldest one of its slot is a restart.
+        // A slot is one replica, such as `web.1`. Every task but the oldest in a slot has replaced another task, and so
+        // counts as a restart.
         let mut oldest_ms_by_slot: BTreeMap<(&str, &str), i64> = BTreeMap::new();
         for task in view.tasks.values() {
             let oldest_ms = oldest_ms_by_slot.entry(slot_key(task)).or_insert(i64::MAX);
@@ -149,7 +152,7 @@ impl Activity {
         }
     }
 
-    /// Adds each receiver's latest delivery to its history, and forgets the receivers that were removed.
+    /// Adds the alert that each receiver got last to that receiver's history. Forgets receivers that were removed.
     fn record_deliveries(&mut self, view: &ClusterView) {
         let mut previous_deliveries = std::mem::take(&mut self.deliveries);
         let Some(monitoring) = &view.monitoring else { return };
@@ -172,8 +175,8 @@ impl Activity {
         }
     }
 
-    /// Returns the time and text of the deliveries to a receiver, oldest first. They start with the last delivery
-    /// before the console was started.
+    /// Returns the time and text of the alerts that were delivered to a receiver, oldest first. The cluster reports
+    /// only the latest one, so the history goes back to the last alert before the console was started.
     pub fn deliveries(&self, receiver: &str) -> impl Iterator<Item = (i64, &str)> {
         self.deliveries.get(receiver).into_iter().flatten().map(|(at_ms, text)| (*at_ms, text.as_str()))
     }
@@ -183,7 +186,7 @@ impl Activity {
         task_ids.iter().filter_map(|id| view.tasks.get(id))
     }
 
-    /// Returns the times at which this task or another task of its slot failed.
+    /// Returns the times in the last hour at which this task, or another task of the same replica, failed.
     pub fn failures_in_slot(&self, task: &Task) -> impl Iterator<Item = i64> {
         self.failures
             .values()
@@ -214,7 +217,7 @@ impl Activity {
     fn count_reads(&mut self, view: &ClusterView, now_ms: i64) {
         let service_ids: BTreeMap<&str, &str> =
             view.services.values().map(|service| (format::service_name(service), service.id.as_str())).collect();
-        // If two nodes have the same hostname, the one that is up is sorted last, so it replaces the other in the map.
+        // Two nodes can have the same hostname. Sort the nodes that are up last, so that they win in `node_ids`.
         let mut nodes: Vec<&Node> = view.nodes.values().collect();
         nodes.sort_by_key(|node| !members::is_down(node));
         let node_ids: BTreeMap<&str, &str> =
@@ -241,7 +244,7 @@ impl Activity {
         &counts[event as usize]
     }
 
-    /// Returns the failures of the last hour, grouped by slot and reason.
+    /// Returns the failures of the last hour, grouped by replica (such as `web.1`) and reason.
     pub fn grouped_failures(&self) -> Vec<RepeatedFailure<'_>> {
         let mut groups = BTreeMap::new();
         for failure in self.failures.values() {
@@ -260,7 +263,8 @@ fn is_in_last_hour(at_ms: i64, now_ms: i64) -> bool {
     now_ms.saturating_sub(at_ms) < HOUR_MS
 }
 
-/// Identifies the slot of a task. All tasks of a slot have the same service and the same name.
+/// Returns a key for the task's slot, that is, the replica that it runs, such as `web.1`. A task that replaces another
+/// one has the same key.
 fn slot_key(task: &Task) -> (&str, &str) {
     (&task.service_id, &task.name)
 }

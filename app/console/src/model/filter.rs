@@ -6,8 +6,9 @@ use std::cmp::Ordering;
 
 use wardroom_view::order::natural_order;
 
-/// The fields of one row that a filter searches, stored in lower case as one line `name=text` for each field. A single
-/// string takes much less time and memory than a string for each field, and one search in it rules out most rows.
+/// The searchable fields of one row, stored in lower case in a single string with one `name=text` line per field.
+///
+/// One string is much cheaper than one per field, and a single substring search in it rules out most rows.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Fields(String);
 
@@ -19,7 +20,7 @@ impl Fields {
         self.0.push('\n');
     }
 
-    /// Compares two rows in natural order, by their first field and then by the following ones.
+    /// Compares two rows field by field in natural order, in which `key_2` comes before `key_10`.
     pub fn compare(&self, other: &Self) -> Ordering {
         natural_order(&self.0, &other.0)
     }

@@ -1,4 +1,5 @@
-//! Follows the changes that the cluster has accepted, and sums up their verdicts in one message.
+//! Tracks changes that the cluster has accepted but may still be carrying out, such as a rotation, and sums up their
+//! progress or result in one message.
 
 use std::time::Duration;
 
@@ -12,17 +13,17 @@ use wardroom_view::format;
 use super::records::OlderRecords;
 use super::{Level, MESSAGE_VISIBLE_MS, Model};
 
-/// The most results that one message lists. More results are only counted.
+/// If the user has made more than this many changes at once, the message counts the results instead of listing them.
 const LISTED_RESULTS_MAX: usize = 3;
 
-/// The changes that one page has sent, with their combined progress or result.
+/// The changes that the user has confirmed together on one page, with their combined progress or result.
 #[derive(Debug)]
 pub struct FollowedChanges {
     changes: Vec<FollowedChange>,
-    /// The level of the result, or `None` while the changes are under way.
+    /// Whether the result is a success, a warning or a failure. `None` while the changes are still under way.
     pub level: Option<Level>,
     pub text: String,
-    /// Whether the screen lists what remains to be done, so that the message need not repeat it.
+    /// Whether the current screen already shows the result's notes on what is left to do. The message then omits them.
     pub screen_shows_notes: bool,
     /// When the changes began, or when they got their result.
     pub since_ms: i64,
@@ -59,13 +60,16 @@ impl FollowedChanges {
         }
     }
 
-    /// Whether the verdict on an unfinished change depends on the audit records.
+    /// Whether we need the audit records to tell how one of the unfinished changes has turned out.
     pub fn needs_records(&self, view: &ClusterView) -> bool {
         self.changes.iter().any(|change| !change.has_ended() && change.needs_records(view))
     }
 
-    /// Judges the changes again. A verdict that needs the audit records stays under way until `has_records` is true.
-    /// Returns the result if it is new, so that the caller adds it to the messages only once.
+    /// Updates the progress of the changes from the current state of the cluster.
+    ///
+    /// Returns the level and text of the result the first time that there is one, or when it has changed, so that the
+    /// caller shows it once. A change whose result depends on the audit records stays under way until `has_records` is
+    /// true.
     pub fn refresh(&mut self, facts: &VerdictInputs<'_>, has_records: bool) -> Option<(Level, String)> {
         let may_still_fail = self.may_still_fail(facts.now_ms);
         let had_ended = self.have_all_ended();
@@ -96,8 +100,8 @@ impl FollowedChanges {
         self.changes.iter().all(FollowedChange::has_ended)
     }
 
-    /// Whether the screen still reports the success of a single service's change. Such a change is judged again,
-    /// because the service can fail right afterwards.
+    /// Whether this is a change to a single service whose success message is still on the screen. We keep checking such
+    /// a change, because the service can crash right after it has started.
     fn may_still_fail(&self, now_ms: i64) -> bool {
         let is_one_service =
             matches!(self.changes[..], [FollowedChange { accepted: Some((_, Change::Service { .. })), .. }]);
@@ -123,7 +127,8 @@ impl FollowedChange {
         self.accepted.as_ref().is_some_and(|(_, change)| verdict::needs_records(change, view))
     }
 
-    /// Judges the change by the current view. A change that has made no progress for too long becomes stalled.
+    /// Recomputes the change's progress or result from the current view of the cluster. If the progress has not moved
+    /// for too long, the change is reported as stalled.
     fn update_verdict(&mut self, facts: &VerdictInputs<'_>, has_records: bool) {
         let Some((index, change)) = &self.accepted else { return };
         let mut verdict = Verdict::of(change, *index, facts);
@@ -141,7 +146,8 @@ impl FollowedChange {
             }
         }
 
-        // A result that depends on the audit records is accepted only once the console has them.
+        // If the result depends on audit records that the console has not loaded yet, it could be wrong. Keep the
+        // previous verdict until the records are there.
         if has_records || verdict.is_under_way() || !self.needs_records(facts.view) {
             self.verdict = verdict;
         }
@@ -157,7 +163,8 @@ impl FollowedChange {
         }
     }
 
-    /// Returns the verdict and its warnings in one line. After a failure, the line also includes the other notes.
+    /// Returns the change's progress or result as one line, followed by its warnings. After a failure, the line also
+    /// includes the notes.
     fn text(&self) -> String {
         let notes = self.verdict.notes.iter().filter(|note| match note.level {
             NoteLevel::Warning => true,
@@ -169,8 +176,10 @@ impl FollowedChange {
     }
 }
 
-/// Returns the level and text of one message for all the changes. It reports the failures if there are any, else the
-/// progress, else the warnings, else the success.
+/// Sums up several changes in one message, such as `2 of 5 are done`, and returns its level and text.
+///
+/// The message reports the most important thing: failures first, then changes still under way (with no level), then
+/// warnings, and otherwise success.
 fn summarize(changes: &[FollowedChange]) -> (Option<Level>, String) {
     if let [change] = changes {
         return (change.level(), change.text());
@@ -213,7 +222,8 @@ fn changes_with_level(changes: &[FollowedChange], level: Option<Level>) -> Vec<&
 }
 
 impl Model {
-    /// Begins to show the progress of a change. An earlier one that is still under way reports its result later.
+    /// Starts to show the progress of a change. If the previous change is still under way, it is tracked in the
+    /// background and its result is shown when it arrives.
     pub fn follow_change(&mut self, change: FollowedChanges) {
         if let Some(previous_change) = self.last_change.replace(change)
             && previous_change.is_under_way()
@@ -241,7 +251,8 @@ impl Model {
         }
     }
 
-    /// Judges the changes by the current view and the audit records, and shows a message if they have a new result.
+    /// Updates the progress of `changes` from the current view and the audit records. Shows a message if there is a new
+    /// result.
     fn refresh_change(&mut self, changes: &mut FollowedChanges) {
         let audit_records: Vec<&AuditRecord> =
             if changes.needs_records(&self.cluster) { self.records().collect() } else { Vec::new() };

@@ -9,7 +9,7 @@ use super::map::MachineArea;
 use super::{List, ListId, ScreenId};
 use crate::widgets::table::Layout;
 
-/// Stands for a line of a list that belongs to no row, such as the heading of a group.
+/// A placeholder row index for a screen line that belongs to no row of the list, such as a group's heading.
 pub const NO_ROW: usize = usize::MAX;
 
 /// The positions and sizes that are only known once a frame is drawn. It has entries only for what the frame shows.
@@ -26,7 +26,8 @@ pub struct Geometry {
 }
 
 impl Geometry {
-    /// The viewport of a list in this frame. It begins as a copy of the one in the previous frame.
+    /// Returns the viewport of a list in this frame. On first use, it is copied from the previous frame, so that the
+    /// list keeps its scroll position.
     pub fn viewport(&mut self, id: ListId, list: &List) -> &mut Viewport {
         self.viewports.entry(id).or_insert_with(|| list.viewport.clone())
     }
@@ -39,13 +40,14 @@ pub struct Viewport {
     offset: usize,
     height: usize,
     area: Rect,
-    /// The row that each line of the area belongs to.
+    /// For each screen line of `area`, the index of the row that is drawn there, or `NO_ROW`.
     lines: Vec<usize>,
     pub columns: Layout,
 }
 
 impl Viewport {
-    /// Scrolls as little as possible to make the selected row visible. Returns the first row to draw.
+    /// Scrolls as little as possible to make the selected row visible, in a list of `total` rows of which `height` fit.
+    /// Returns the index of the first row to draw.
     pub fn scroll_to(&mut self, selected: Option<usize>, total: usize, height: usize) -> usize {
         self.height = height;
         self.offset = self.offset.min(total.saturating_sub(height));
@@ -61,7 +63,7 @@ impl Viewport {
         self.height
     }
 
-    /// Records where the rows are drawn, and the row of each line.
+    /// Records the screen area of the list, and for each of its lines the index of the row that is drawn there.
     pub fn set_lines(&mut self, area: Rect, lines: impl IntoIterator<Item = usize>) {
         self.area = area;
         self.lines = lines.into_iter().collect();

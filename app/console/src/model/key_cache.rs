@@ -6,18 +6,20 @@ use wardroom_view::key_changes::KeyChange;
 
 #[derive(Debug, Default)]
 pub struct KeyCache {
-    /// The number of versions that have a value. Each has a key of its own.
+    /// How many secret versions still have a stored value. Each value is encrypted with its own key, so this is also
+    /// the number of those keys.
     pub version_keys: usize,
     /// The number of secrets that have a current value. Configs are not secret, so they do not count.
     pub secrets: usize,
-    /// Whether the current unlock key was last read whole or in shares, according to the audit records.
+    /// Whether the current unlock key was last handed out in one piece or split into shares, according to the audit
+    /// log.
     pub unlock_key_form: Option<UnlockKeyForm>,
     pub thefts: Vec<Theft>,
     pub certificates: Vec<Certificate>,
     pub changes: Vec<KeyChange>,
 }
 
-/// Something that a thief could steal, which secrets that would expose, and what to do about it.
+/// One "what if this is stolen" row on the Keys screen: the item, the secrets it would expose, and what to do about it.
 #[derive(Debug)]
 pub struct Theft {
     pub item: Item,
@@ -55,7 +57,7 @@ pub enum Opens {
 
 #[derive(Debug)]
 pub struct Fix {
-    /// Whether the fix helps only if it is applied before the theft.
+    /// Whether the steps help only if they are taken before the theft, as opposed to repairing the damage afterwards.
     pub is_preventive: bool,
     pub steps: &'static str,
     /// The command of the first step.
@@ -68,7 +70,7 @@ pub struct Certificate {
     pub key: String,
     pub name: String,
     pub kind: CertificateKind,
-    /// The ids of the nodes or operators.
+    /// The ids of the nodes or operators that hold these certificates or tokens.
     pub holders: Vec<String>,
     /// The earliest expiry date, or 0 if the certificates do not expire or the date is not reported.
     pub expires_ms: i64,

@@ -12,7 +12,8 @@ pub struct Leader {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// The last known leader. It stays while there is no leader.
+    /// The last known leader. We keep it during an election, so that a message can say whom the next leader has
+    /// replaced.
     pub last: Option<Leader>,
     /// When the leader was lost, by this machine's clock. `None` while there is a leader.
     pub gone_since_ms: Option<i64>,

@@ -8,14 +8,15 @@ use crate::input::Key;
 use crate::lesson::OpenedLesson;
 use crate::lesson::file::{self, Lesson};
 
-/// The lesson beside the screens.
+/// The open lesson (an interactive tutorial) and the learner's progress in it. It is shown next to the normal screens.
 #[derive(Debug)]
 pub struct LessonState {
     pub lesson: Lesson,
     /// The number of a built-in lesson, or `None` for a lesson from a trainer's own file.
     pub number: Option<usize>,
     pub stage: LessonStage,
-    /// The changes up to this Raft index were made by earlier lessons, or while this one was prepared.
+    /// The Raft index at which the lesson began. Changes up to this index come from earlier lessons or from this
+    /// lesson's setup, and not from the learner.
     pub start_index: u64,
     /// The number of goals that the user has reached, which is also the index of the current goal.
     pub goals_reached: usize,
@@ -24,18 +25,18 @@ pub struct LessonState {
     pub is_hidden: bool,
     /// The keys that the lesson still has to press to demonstrate a goal, each with the pause after it in milliseconds.
     pub pending_keys: VecDeque<(Key, i64)>,
-    /// When the first of those keys is due.
+    /// When to press the first of `pending_keys`.
     pub next_key_at_ms: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LessonStage {
-    /// The lesson removes what this demo contains, so the user has to confirm it.
+    /// Starting the lesson would delete what is in the demo, so we are waiting for the user to confirm that.
     Confirming,
     /// The cluster is starting.
     Starting,
     Preparing(RequestId),
-    /// The demo is prepared at this index, which the view has not reached yet.
+    /// The setup commands have finished at this Raft index. We are waiting for the console's view to catch up with it.
     CatchingUp(u64),
     Running,
     Ended,
@@ -47,7 +48,7 @@ pub enum LessonStage {
 pub enum DemoReset {
     #[default]
     Idle,
-    /// The key was pressed once, and has to be pressed again.
+    /// F4 was pressed once. A second press starts the reset.
     AwaitingConfirmation,
     Running(RequestId),
 }
@@ -90,6 +91,7 @@ impl Model {
         self.lesson_state.as_ref().is_some_and(|lesson_state| index <= lesson_state.start_index)
     }
 
+    /// Whether the demo's slow motion is on, which slows down deliveries and elections so that they can be watched.
     pub fn is_in_slow_motion(&self) -> bool {
         // Ignore unreachable managers, because the view keeps their last status, which may be out of date.
         let mut managers = self.cluster.managers.iter();

@@ -1,5 +1,7 @@
-//! Keeps the rows, selection, marks and order of a list. The selection refers to the key of an object and never to an
-//! index, so that new or removed rows cannot move it before a destructive key is pressed.
+//! Keeps the rows, selection, marks and order of a list.
+//!
+//! Each row has a key, such as an object's id, and the selection stores that key and not an index. Otherwise a row that
+//! appears or disappears could shift the selection just before the user deletes the selected object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,7 +14,7 @@ use wardroom_view::secrets::SecretState;
 use super::geometry::Viewport;
 use super::{Fields, Filter};
 
-/// The key of the row that stands for the older rows, which stay folded until the user opens that row.
+/// The key of the summary row that hides a list's older rows. Opening that row shows them.
 pub const OLDER_ROWS_KEY: &str = "(older)";
 
 const GROUP_PREFIX: &str = "(group)";
@@ -52,18 +54,18 @@ impl SortOrder {
     }
 }
 
-/// The older rows of a list: their number, and the time of the newest one.
+/// A summary of the older rows that a list hides: how many there are, and the time of the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Folded {
     pub count: usize,
     pub newest_ms: i64,
 }
 
-/// A fold in a long list of secrets: one row that stands for all secrets whose names have a common prefix.
+/// One collapsible row in a long list of secrets. It stands for all secrets whose names have a common prefix.
 #[derive(Debug, Default)]
 pub struct PrefixFold {
     pub text: String,
-    /// The number of other folds that contain this one.
+    /// How deeply this row is nested inside rows for shorter prefixes. 0 at the top level.
     pub depth: usize,
     pub is_open: bool,
     pub count: usize,
@@ -72,7 +74,7 @@ pub struct PrefixFold {
     pub files: FileCounts,
     /// The time and kind of the earliest renewal that is due among these secrets.
     pub due: Option<(i64, Renewal)>,
-    /// The secrets that were marked when the rows were built.
+    /// The keys of the secrets under this row that the user had marked when the rows were built.
     pub marked: Vec<String>,
 }
 
@@ -86,25 +88,27 @@ pub struct List {
     /// Number of rows without the filter.
     pub total: usize,
     pub selected: Option<String>,
-    /// The last index of the selection. If the selected row disappears, the row at this index is selected.
+    /// The index at which the selected row was last seen. If that row disappears, the row now at this index is
+    /// selected.
     last_position: usize,
     pub filter: Filter,
     /// The order that the user has chosen, or `None` for the list's default order.
     pub sort: Option<SortOrder>,
-    /// The keys of the marked rows. The next change applies to those of them that pass the filter.
+    /// The keys of the rows that the user has marked for a bulk action. Marked rows that the filter hides are not
+    /// affected by that action.
     pub marked: BTreeSet<String>,
-    /// The key and the searchable fields of each row, in order, so that the next letter of a filter need not build them
-    /// again. It is empty until a filter is typed, and has only the first rows if `has_more` is set.
+    /// The key and the searchable fields of each row, in order. They are cached so that each further letter of a filter
+    /// does not have to build them again. Empty until a filter is typed, and incomplete if `has_more` is set.
     pub search_cache: Vec<(String, Fields)>,
     /// The summary of the older rows, if there are any.
     pub older_rows: Option<Folded>,
     /// Whether the user has unfolded the older rows.
     pub shows_older_rows: bool,
-    /// The rows that stand for other rows, by key. In the audit log, each has the sequence numbers of its records.
+    /// The collapsible rows of the audit log, by row key. Each has the sequence numbers of the records that it hides.
     pub folds: BTreeMap<String, Vec<u64>>,
-    /// The keys of the open folds, both from `folds` and from `prefixes`.
+    /// The keys of the collapsible rows (in `folds` and `prefixes`) that the user has expanded.
     pub open_folds: BTreeSet<String>,
-    /// The folds of a long list of secrets, by the keys of their rows.
+    /// The collapsible rows that group a long list of secrets by name prefix, by row key.
     pub prefixes: BTreeMap<String, PrefixFold>,
     /// The number of columns that are scrolled out of view. The first column never scrolls.
     pub skipped_columns: usize,
@@ -130,7 +134,7 @@ impl List {
         self.filter.passes(|field_name, pattern| fields.matches(field_name, pattern))
     }
 
-    /// Sets the rows to those cached rows that pass the filter.
+    /// Applies the filter to `search_cache`, and makes the rows that pass it the rows of the list.
     pub fn filter_cached_rows(&mut self) {
         let matching_rows = self.search_cache.iter().filter(|(_, fields)| self.passes(fields));
         let keys: Vec<String> = matching_rows.map(|(key, _)| key.clone()).collect();
@@ -197,7 +201,8 @@ impl List {
         }
     }
 
-    /// Returns the marked keys that a row stands for: its own key, or the keys inside it if the row is a closed fold.
+    /// Returns the marked keys that the row `key` represents. For a collapsed group of secrets, those are the marked
+    /// secrets inside it. For any other row, it is `key` itself if that is marked.
     pub fn marks_of<'a>(&'a self, key: &'a String) -> impl Iterator<Item = &'a String> {
         let rows = match self.prefixes.get(key) {
             Some(fold) if !fold.is_open => fold.marked.as_slice(),
@@ -206,13 +211,15 @@ impl List {
         rows.iter().filter(|row| self.marked.contains(*row))
     }
 
-    /// Returns the marked rows that pass the filter, in order, including those inside closed folds.
+    /// Returns the keys of the marked rows that pass the filter, in order, including those inside collapsed groups.
     pub fn visible_marks(&self) -> Vec<String> {
         self.keys.iter().flat_map(|key| self.marks_of(key)).cloned().collect()
     }
 
-    /// Scrolls by one column to the right or to the left. Returns false if the list is not scrolled and has no more
-    /// columns in that direction, so that the caller can use the key for something else.
+    /// Scrolls by one column to the right or to the left, if possible.
+    ///
+    /// Returns false if the list is at its left edge and cannot move in that direction. The caller can then use the
+    /// arrow key for something else.
     pub fn scroll_sideways(&mut self, to_right: bool) -> bool {
         if to_right && self.viewport.columns.has_more {
             self.skipped_columns += 1;
@@ -237,12 +244,13 @@ impl List {
         format!("{}{}", format::number(self.keys.len()), if self.has_more { "+" } else { "" })
     }
 
-    /// The number of rows that fit into the last frame, but at least 1.
+    /// How many rows were visible in the last frame, but at least 1. Page up and page down move by this many.
     pub fn page_height(&self) -> isize {
         isize::try_from(self.viewport.height()).unwrap_or(1).max(1)
     }
 
-    /// Sorts by that criterion. The second call reverses the order, and the third restores the original one.
+    /// Sorts the list by `by`. Calling this again with the same `by` reverses the order, and a third call restores the
+    /// list's default order.
     pub fn toggle_sort(&mut self, by: Sort) {
         self.sort = match self.sort {
             Some(order) if order.by == by && order.is_reversed => None,

@@ -1,5 +1,5 @@
-//! Keeps the state of the unlock screen, with the key that is being typed: which managers are locked, the number of
-//! shares so far, and when the next attempt is allowed.
+//! Keeps the state of the unlock screen: the key that is being typed, which managers are locked, how many shares of the
+//! key have been entered, and when the next attempt is allowed.
 
 use wardroom_api::v1::LockStatus;
 
@@ -7,7 +7,8 @@ use super::Level;
 use crate::effect::RequestId;
 use crate::input::SecretInput;
 
-/// The prefixes of an unlock key and of a share. Other input is probably not meant for this field, and is not sent.
+/// How an unlock key starts, and how a share (one part of a split key) starts. Input with any other start was probably
+/// pasted by mistake, so it is not sent.
 const PREFIXES: [&[u8]; 2] = [b"SWMKEY-", b"SWMSHARE-"];
 /// The limit for the input, in bytes. Every key or share is shorter.
 const LENGTH_MAX: usize = 512;
@@ -21,7 +22,7 @@ pub enum PendingRequest {
     Unlock(RequestId),
 }
 
-/// The shares of an unlock key that the manager has received, and those that it needs.
+/// An unlock key can be split into shares. This counts how many the manager has received, and how many it needs.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Shares {
     pub have: u32,
@@ -61,7 +62,8 @@ impl UnlockScreen {
     pub fn apply_status(&mut self, status: LockStatus, now_ms: i64) -> bool {
         let wait_ms = i64::try_from(status.wait_ms).unwrap_or(i64::MAX);
         let deadline_ms = if wait_ms > 0 { now_ms.saturating_add(wait_ms) } else { 0 };
-        // Each report yields a slightly different deadline for the same wait, so ignore differences below a second.
+        // The manager reports the remaining wait, so network delays give a slightly different deadline each time.
+        // Ignore differences below a second, or the countdown would jitter.
         let has_deadline_moved = deadline_ms.abs_diff(self.retry_at_ms) >= 1000;
         if has_deadline_moved {
             self.retry_at_ms = deadline_ms;

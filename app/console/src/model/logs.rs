@@ -1,4 +1,4 @@
-//! Keeps the newest lines of one log stream, up to a limit, in the order of their times.
+//! Keeps the newest lines of the tasks' log output, sorted by time.
 
 use std::collections::VecDeque;
 
@@ -28,16 +28,17 @@ pub struct Line {
     pub text: String,
 }
 
-/// What a log stream is read for.
+/// Why the console is reading the logs of tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// This screen shows the stream. Leaving the screen ends the stream.
+    /// To show them on this screen. Leaving the screen ends the stream.
     Screen(ScreenId),
-    /// The last lines of these failed tasks, by id. They are shown beside the tasks.
+    /// To show the last lines of these failed tasks, given by id, next to the tasks.
     Failures(Vec<String>),
 }
 
-/// A task whose output was read. A task that replaces another one keeps its name and its colour.
+/// A task that has appeared in the log. If the task is replaced by one with the same name, such as `web.1`, this entry
+/// is reused, so that the lines keep their colour.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedTask {
     pub name: String,
@@ -66,7 +67,7 @@ pub struct Logs {
     pub wraps: bool,
     /// The number of columns that are scrolled out of view while long lines are cut.
     pub scrolled_columns: usize,
-    /// Whether the view is held still. New lines then go to `pending` instead of `visible`.
+    /// Whether the user has paused scrolling. New lines then go to `pending` instead of `visible`.
     is_held: bool,
     pending: LineBuffer,
     visible: LineBuffer,
@@ -82,13 +83,16 @@ struct LineBuffer {
 }
 
 impl LineBuffer {
-    /// Inserts a line in the order of time, and drops the oldest lines that exceed the limits. Lines do not always
-    /// arrive in order, because a stream starts with the earlier lines of one task after another.
+    /// Inserts a line at its place by time, and drops the oldest lines if the buffer is over its limits.
+    ///
+    /// Lines can arrive out of order, because a new stream first sends all the past lines of one task, then of the
+    /// next.
     fn push(&mut self, mut line: Line) {
         let newest_ms = match self.lines.back() {
             Some(newest) => newest.at_ms,
             None => 0,
         };
+        // A line without a timestamp goes to the end.
         if line.at_ms == 0 {
             line.at_ms = newest_ms;
         }
@@ -175,12 +179,12 @@ impl Logs {
         self.is_held
     }
 
-    /// The number of lines that arrived while the view was held.
+    /// The number of lines that have arrived since the user paused scrolling.
     pub fn unseen_count(&self) -> u64 {
         self.pending.total_count()
     }
 
-    /// Holds the view still, or releases it and shows all lines that arrived meanwhile.
+    /// Pauses or resumes scrolling. Resuming shows all lines that arrived during the pause.
     pub fn set_held(&mut self, is_held: bool) {
         self.is_held = is_held;
         if !is_held {
@@ -190,6 +194,7 @@ impl Logs {
         }
     }
 
+    /// Adds lines from the log stream. While scrolling is paused, they are held back until it resumes.
     pub fn append(&mut self, lines: Vec<LogLine>) {
         for line in lines {
             self.record_task(&line);

@@ -1,11 +1,11 @@
-//! Identifies the machines on the map, and caches what the map has computed for its list of secrets.
+//! Types for the map, the console's first screen, which draws the managers and workers and lists the secrets they hold.
 
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
 use wardroom_view::secret_index::FileCounts;
 
-/// A manager that runs tasks is on the map twice, once in each role.
+/// A machine on the cluster map, by node id. A manager that also runs tasks is drawn twice, once in each role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Machine<'a> {
     Manager(&'a str),
@@ -39,25 +39,27 @@ impl<'a> Machine<'a> {
 #[derive(Clone, Debug)]
 pub struct MachineArea {
     pub key: String,
-    /// The area that the machine would have if all machines fitted on the screen.
+    /// Where the machine would be if the screen were large enough to show the whole map at once.
     pub area: Rect,
     /// The area in which the machine is actually drawn. It is empty for a machine on another page of the map.
     pub drawn_area: Rect,
     pub shows_tasks: bool,
 }
 
-/// One row in the map's list of secrets in memory: the secrets with a common prefix, or a single secret.
+/// One row in the cluster map's list of the secrets that workers hold. It stands for a single secret, or for all
+/// secrets with a common name prefix.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SecretGroup {
     pub prefix: String,
     pub first_id: String,
-    /// The number of its secrets.
+    /// How many secrets the row stands for.
     pub count: usize,
     pub files: FileCounts,
 }
 
 impl SecretGroup {
-    /// The key of the group's row. The key of several secrets ends with a star, so it cannot collide with an id.
+    /// Returns the row's key: the secret's id for a single secret, and otherwise the prefix with a `*`, such as
+    /// `prod.*`. The star keeps a prefix from colliding with an id.
     pub fn key(&self) -> String {
         if self.count == 1 { self.first_id.clone() } else { format!("{}*", self.prefix) }
     }
@@ -65,8 +67,8 @@ impl SecretGroup {
 
 #[derive(Debug, Default)]
 pub struct MapCache {
-    /// Empty if the secrets are listed one by one.
+    /// The rows of the map's list of secrets, if it groups them by name prefix. Empty if it lists them one by one.
     pub groups: Vec<SecretGroup>,
-    /// The ids of the secrets that are in memory only as a part of a template's file.
+    /// The ids of the secrets that workers hold only inside an expanded template, and not as files of their own.
     pub inserted: BTreeSet<String>,
 }

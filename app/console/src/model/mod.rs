@@ -81,13 +81,14 @@ pub enum Access {
     #[default]
     ReadWrite,
     ReadOnly,
-    /// Started with `--read-only`: `:rw` is refused.
+    /// The console was started with `--read-only`, so the user cannot switch to read-write with `:rw`.
     Locked,
     /// The session's certificate belongs to a viewer. The cluster would refuse every change.
     Viewer,
 }
 
-/// The view of a connected manager whose data is older than what the screen shows.
+/// The data from a manager that we have reconnected to, but that is behind what the screen already shows. It is kept
+/// aside while the manager catches up, so that the screen does not jump back in time.
 #[derive(Debug)]
 pub struct LaggingView {
     pub view: ClusterView,
@@ -95,17 +96,19 @@ pub struct LaggingView {
     pub until_ms: i64,
 }
 
-/// The progress of reading, page by page, the secrets that the watch stream's first snapshot has left out.
+/// Tracks the loading of secrets in a large cluster. The first snapshot from the manager leaves secrets out if there
+/// are many, and the console then fetches them page by page.
 #[derive(Debug, Default)]
 pub struct UnreadSecrets {
-    /// The Raft index of the snapshot. An older page is refused, because it may lack changes that the stream will not
-    /// send again.
+    /// The Raft index of the snapshot. A page from an earlier index is rejected, because the event stream starts at the
+    /// snapshot and would never send the changes in between.
     pub snapshot_index: u64,
     /// The request for the next page, while it is running.
     pub request_id: Option<RequestId>,
     /// The cursor after which the next page starts. It is empty for the first page.
     pub after: String,
-    /// The ids of the secrets that were removed since the snapshot.
+    /// The ids of the secrets that were removed since the snapshot. A page may still contain them, and must not bring
+    /// them back.
     pub removed: BTreeSet<String>,
 }
 
@@ -148,7 +151,7 @@ pub enum Dirty {
     Now,
 }
 
-/// What has to be built again before the next frame or key.
+/// Which rows of the screen's lists must be rebuilt before the next frame is drawn or the next key is handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rebuild {
     #[default]
@@ -174,13 +177,13 @@ pub struct Model {
     pub is_demo: bool,
     /// Whether all nodes of the cluster run in one process.
     pub is_embedded: bool,
-    /// The call whose response sets `is_demo`.
+    /// The pending API call that finds out whether the cluster is a demo. Its response sets `is_demo`.
     pub demo_probe: Option<RequestId>,
-    /// The call whose response sets `is_embedded`.
+    /// The pending API call that finds out whether we are talking to a daemon. Its response sets `is_embedded`.
     pub daemon_probe: Option<RequestId>,
     pub now_ms: i64,
     pub terminal: Size,
-    /// The part of the terminal that the screens use. A lesson may take some columns.
+    /// The part of the terminal that the screens may use. It is narrower than `terminal` while a lesson is at the side.
     pub size: Size,
     pub history: History,
     /// Where the last frame has drawn the names of tabs.
@@ -190,33 +193,35 @@ pub struct Model {
     pub rebuild: Rebuild,
     /// The titles of the columns that the user has hidden.
     pub hidden_columns: BTreeMap<ListId, Vec<String>>,
-    /// Whether the cluster has changed since the rows were built. Unlike `rebuild`, this does not make a key wait for
-    /// new rows.
+    /// Whether the cluster has changed since the rows were built. The rows are then rebuilt for the next frame. Unlike
+    /// with `rebuild`, a key press does not wait for that, and acts on the rows that the user sees.
     pub cluster_changed: bool,
-    /// The derived state of each secret. It is updated with every message of the watch stream, as is `secrets`.
+    /// The state of each secret, such as used or rotating, derived from `cluster`. This and `secrets` are updated with
+    /// every event from the cluster.
     pub states: SecretIndex,
     pub secrets: SecretOrder,
     /// The cluster's problems, worst first. They are computed together with the rows.
     pub problems: Vec<ClusterFinding>,
-    /// The sequence number of the first audit record that breaks the hash chain. It is computed together with the rows.
+    /// The sequence number of the first audit record that breaks the log's hash chain, if any. It is recomputed when
+    /// the rows are rebuilt.
     pub broken_record: Option<u64>,
     pub screen_cache: ScreenCache,
     pub older_records: OlderRecords,
-    /// The object that the user has just created. It is cleared once the view contains it and its row is selected.
+    /// The object that the user has just created. When it appears in the view, its row is selected and this is cleared.
     pub created: Option<Created>,
     /// The text of the selected config.
     pub config_text: Option<ConfigText>,
     pub activity: Activity,
     pub problems_only: bool,
     pub editing: Option<Editing>,
-    /// Changes of grants that have not been sent yet.
+    /// The grants that the user has toggled in the matrix of services and secrets, but has not applied yet.
     pub staged: BTreeMap<GrantCell, GrantEdit>,
     /// The output of tasks, while its screen is shown.
     pub logs: Option<Box<Logs>>,
     pub overlay: Option<Overlay>,
     /// The page of a change that is being prepared.
     pub operation: Option<Box<OperationPage>>,
-    /// Changes that were sent, and whose page was closed before the answer.
+    /// Commands that are still running although the user has closed their page.
     pub detached_jobs: Vec<operation::DetachedJob>,
     /// The last accepted change, and its progress.
     pub last_change: Option<FollowedChanges>,
@@ -236,7 +241,8 @@ pub struct Model {
     pub has_had_input: bool,
     /// Whether the last key was ctrl-c, so that another ctrl-c quits.
     pub quit_armed: bool,
-    /// Keys before this time are dropped, because they belong to a paste that ended early.
+    /// Keys are ignored until this time. If a paste seems to have ended early, its remainder arrives as key presses,
+    /// and must not run as commands.
     pub drop_keys_until_ms: i64,
     pub unmarked_paste: Option<UnmarkedPaste>,
     pub next_request_id: RequestId,
@@ -263,8 +269,8 @@ impl Model {
         Self { options, access, ..self }
     }
 
-    /// The operator of this session. `None` for an admin who is not registered as an operator, and until the view has
-    /// arrived.
+    /// Returns the operator (the user account) that this console is logged in as. Returns `None` before the cluster's
+    /// data has arrived, and for an admin who has no operator account.
     pub fn current_operator(&self) -> Option<&Operator> {
         let operator_id = match &self.options.myself {
             Some(certificate_identity) => &certificate_identity.id,
@@ -396,8 +402,8 @@ impl Model {
         if is_snapshot {
             self.older_records = OlderRecords::NotRead;
             if self.cluster.left_out.all > 0 {
-                // The snapshot lacks some secrets. List none until their first page arrives, so that no row is inserted
-                // above the selected one.
+                // The snapshot has only some of the secrets, and the rest is fetched in pages. Show none until the
+                // first page arrives. Otherwise rows would appear above the one that the user has selected.
                 self.secrets = SecretOrder::default();
             } else {
                 self.order_secrets();
@@ -413,9 +419,11 @@ impl Model {
         *self.screen() == ScreenId::Cluster && !self.options.no_motion
     }
 
-    /// Whether the console already has a later status of the same manager. This happens after a reconnection: the newly
-    /// connected manager forwards the last status that it received, but an isolated leader may have added entries to
-    /// its log since then.
+    /// Whether the console already has a newer status of this manager than `status`.
+    ///
+    /// That can happen after reconnecting to another manager, which passes on the last status that it heard from each
+    /// peer. If we were connected to an isolated leader before, we have seen log entries of that leader which the
+    /// others have not.
     pub fn has_later_status(&self, status: &ManagerStatus) -> bool {
         let Some(existing) = self.cluster.managers.get(&status.node_id) else { return false };
         existing.term == status.term && existing.at_ms > status.at_ms && existing.last_index > status.last_index
@@ -438,7 +446,8 @@ impl Model {
         self.request_rebuild(Rebuild::Rows);
     }
 
-    /// Updates the states and the sorted entries of the secrets that a message or the passing of time has changed.
+    /// Recomputes the state, and the entry in the sorted list, of each secret that has changed. A secret can change
+    /// through an event from the cluster, or just because time has passed.
     pub fn refresh_states(&mut self) {
         let changed_ids = self.states.refresh(&self.cluster, self.now_ms);
         #[cfg(test)]
@@ -447,7 +456,8 @@ impl Model {
         self.states.added_secrets.clear();
     }
 
-    /// Requests a full rebuild if a filter was applied to only a part of its list, as it is while the user types it.
+    /// Requests a full rebuild of the rows if a filter has searched only part of its list. While the user types a
+    /// filter, the search stops after one screenful to stay fast.
     pub fn finish_search(&mut self) {
         let has_partial_list = self.screen().lists().iter().any(|id| self.list(*id).is_some_and(|list| list.has_more));
         if has_partial_list || matches!(self.rebuild, Rebuild::Filter(_)) {
@@ -464,7 +474,7 @@ impl Model {
         }
     }
 
-    /// Whether the request for a page of secrets has failed, and can be repeated.
+    /// Whether secrets are still being loaded page by page, but no request is running because the last one failed.
     pub fn must_retry_secret_page(&self) -> bool {
         self.link == Link::Live && self.unread_secrets.as_ref().is_some_and(|unread| unread.request_id.is_none())
     }
@@ -480,7 +490,8 @@ impl Model {
 
         let mut next_ms = wardroom_view::time::next_minute(now_ms);
         if self.needs_tick_every_second(now_ms) {
-            // Round to the next whole second, so that keys in between do not delay the tick.
+            // Aim for the next whole second and not for one second from now. Otherwise each key press would postpone
+            // the tick.
             let next_second_ms = now_ms.saturating_sub(now_ms.rem_euclid(1000)).saturating_add(1000);
             next_ms = next_ms.min(next_second_ms);
         }

@@ -1,4 +1,5 @@
-//! Remembers the latest events, which the map animates. Nothing moves without an event.
+//! Tracks the short animations on the cluster map, such as a secret travelling to a worker. Each is started by an
+//! event.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ pub enum Motion {
     Delivered { secret_id: String, node_id: String },
     /// A worker has confirmed the erasure of a task's file.
     Erased { secret_id: String, task_id: String },
-    /// Another manager has replaced this one as the leader.
+    /// The manager with this id has lost the leadership to another manager.
     LeaderReplaced { node_id: String },
 }
 
@@ -81,7 +82,8 @@ impl Motions {
         }
     }
 
-    /// Starts an animation, unless it is already running. Otherwise the receipt of each task would restart it.
+    /// Starts an animation, unless the same one is already running. Several tasks on a node each confirm the same
+    /// secret, and the animation should not start over for each of them.
     pub fn start(&mut self, motion: Motion, now_ms: i64) {
         if self.progress(&motion, now_ms).is_none() {
             self.started_ms.insert(motion, now_ms);
@@ -100,12 +102,13 @@ impl Motions {
         self.started_ms.retain(|_, started_ms| (0..DURATION_MS).contains(&now_ms.saturating_sub(*started_ms)));
     }
 
-    /// When the next frame is due. The last one is drawn after every motion has ended.
+    /// Returns when to draw the next animation frame, or `None` if nothing is animated. One last frame is due when the
+    /// final animation ends, to clear it from the screen.
     pub fn next_frame_ms(&self, now_ms: i64) -> Option<i64> {
         if self.started_ms.is_empty() {
             return None;
         }
-        // Round to the next multiple of the frame time, so that messages in between do not delay the frame.
+        // Aim for the next multiple of `FRAME_MS`. Otherwise each message in between would postpone the frame.
         let next_frame_ms = now_ms.saturating_sub(now_ms.rem_euclid(FRAME_MS)).saturating_add(FRAME_MS);
         Some(next_frame_ms.min(self.ends_ms.max(now_ms)))
     }

@@ -14,7 +14,7 @@ use crate::operations::GrantCell;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListId {
     Attention,
-    /// The secrets that workers have in memory, on the map.
+    /// The secrets that workers hold, as listed on the cluster map.
     Memory,
     /// The managers and workers on the map.
     Machines,
@@ -23,7 +23,7 @@ pub enum ListId {
     Managers,
     Changes,
     Keys,
-    /// The secrets, one of which is drawn inside the layers of keys.
+    /// The secrets on the Keys screen. The diagram there shows which keys encrypt the selected one.
     KeyValues,
     /// What a thief could steal, and which secrets that would expose.
     Stolen,
@@ -31,7 +31,7 @@ pub enum ListId {
     Tokens,
     KeyChanges,
     People,
-    /// The rows that head the groups of `People`.
+    /// The team rows in the `People` list, each of which is the heading for its members.
     Teams,
     Backups,
     Secrets,
@@ -42,7 +42,7 @@ pub enum ListId {
     Due,
     LeakSteps,
     LeakHolders,
-    /// The rows that head the groups of `Services`.
+    /// The stack rows in the `Services` list, each of which is the heading for its services.
     Stacks,
     /// The nodes that have joined since the screen was opened.
     Joined,
@@ -51,7 +51,7 @@ pub enum ListId {
     Services,
     ServiceTasks,
     ServiceGrants,
-    /// The two axes of the matrix: services across, secrets down.
+    /// The service axis (the columns) of the grant matrix. `MatrixSecrets` is the secret axis (the rows).
     Matrix,
     MatrixSecrets,
     Nodes,
@@ -64,11 +64,11 @@ pub enum ListId {
     RotationTasks,
     Tasks,
     Logs,
-    /// The chains of steps from a grant to the program that reads the secret.
+    /// The explanations of why a service can or cannot read a secret, step by step from the grant to the program.
     Why,
 }
 
-/// A screen and the object that it shows, by its id.
+/// A screen of the console. Screens about one object, such as a secret, contain that object's id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScreenId {
     Cluster,
@@ -81,7 +81,7 @@ pub enum ScreenId {
     Environments,
     Sources,
     Secret(String),
-    /// Who had the value of this version, and the steps that close its leak.
+    /// The report on a leaked secret: who had this version's value, and what to do to contain the leak.
     Leak {
         /// The name of the secret. It is not an id, because the report remains after the secret is removed.
         secret: String,
@@ -119,7 +119,8 @@ pub enum ScreenId {
 /// Which audit records a screen lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditView {
-    /// What people, schedules and sources did, and what has failed. Receipts are folded under their cause.
+    /// What people, schedules and sources did, and what has failed. Workers' confirmations of delivered or erased files
+    /// are collapsed under the action that caused them.
     People,
     Everything,
     Refused,
@@ -142,9 +143,10 @@ pub struct Tab {
     pub noun: Option<&'static str>,
     /// The screen exists only on a cluster that meets this requirement.
     pub requirement: Requirement,
-    /// Whether the name is shown among the tabs of its digit. Otherwise only `:` and other screens lead to the tab.
+    /// Whether the tab is shown next to the other tabs that share its digit. If not, the user reaches it only by typing
+    /// its name after `:`, or from another screen.
     pub is_listed: bool,
-    /// The list that the name stands for, if it does not stand for the whole screen.
+    /// Set if the name refers to one list on the screen, and not to the screen as a whole.
     pub part: Option<ListId>,
 }
 
@@ -263,7 +265,8 @@ impl ScreenId {
 #[derive(Debug)]
 pub struct Visit {
     pub screen: ScreenId,
-    /// The filter that was set when this screen was opened. `esc` goes back without clearing it first.
+    /// The filter that the screen was opened with. `esc` normally clears a filter before it goes back, but the user did
+    /// not type this one, so `esc` goes back at once.
     pub initial_filter: String,
     /// The index of the list that receives the keys.
     pub focus: usize,
@@ -275,7 +278,7 @@ pub struct Visit {
 
 impl Visit {
     fn new(screen: ScreenId) -> Self {
-        // The map starts with the focus on its secrets even if there are none, because `n` creates one there.
+        // The cluster map keeps the focus on its list of secrets even if that is empty, so that `n` creates a secret.
         let needs_initial_focus = screen != ScreenId::Cluster;
         Self {
             screen,
@@ -324,7 +327,8 @@ impl History {
         }
     }
 
-    /// Removes the marks on all visited screens, after the marked rows have been changed.
+    /// Unmarks the rows on all screens in the history. Call this once a bulk action has been applied to the marked
+    /// rows.
     pub fn forget_marks(&mut self) {
         for list in self.0.iter_mut().flat_map(|visit| visit.lists.values_mut()) {
             list.marked.clear();

@@ -1,4 +1,5 @@
-//! Keeps the state of an operation's page. No change is sent before its plan has been shown.
+//! Keeps the state of the page on which the user prepares a change: its form, its plan (a preview of the effects) and
+//! the confirmation. No change is sent before its plan has been shown.
 
 use wardroom_api::ClusterView;
 use wardroom_commands::output::Overview;
@@ -26,7 +27,8 @@ pub struct OperationPage {
     pub overview: Option<Overview>,
     /// When `overview` last changed.
     pub planned_ms: i64,
-    /// The running job that computes a plan, and whether the input has changed since that job began.
+    /// The background job that is computing a plan, if any. The flag is set if the form has changed since the job
+    /// began, which makes its result outdated.
     pub planning: Option<(RequestId, bool)>,
     /// What a command has printed before it failed.
     pub failure_output: Vec<Text>,
@@ -34,7 +36,7 @@ pub struct OperationPage {
     pub path_lookup: Option<PathLookup>,
     /// The job that runs the confirmed change, while the console waits for its result.
     pub running_job: Option<RequestId>,
-    /// What the failed attempts so far have done to the cluster.
+    /// Whether earlier, failed attempts to run this change have modified the cluster anyway.
     pub changed: Changed,
     /// Warnings about the typed value, which are shown with the plan.
     pub value_warnings: Vec<String>,
@@ -59,20 +61,24 @@ pub enum Changed {
     Unknown,
 }
 
-/// The kind of the previous key on a page. It tells whether the next character is probably part of a text that no field
-/// accepts. Such a character must not confirm the change.
+/// What the previous key press on an operation's page did.
+///
+/// A user may type a word while no text field has the focus. This helps to detect that, so that a `y` in the word does
+/// not confirm the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastKey {
     /// A character that no field accepted.
     Stray,
-    /// A confirmation that was refused. The user may press it again, or may have typed it as the start of a word.
+    /// The key that confirms the change (`y`), which we refused. The user may press it again, or it may have been the
+    /// first letter of a word.
     RefusedRun,
     /// A key that moved the focus to another field, where the user may expect to type.
     MovedFocus,
     Other,
 }
 
-/// A running job that has no page, or whose page was closed.
+/// A command that is running in the background without a page, either because it needs none or because the user has
+/// closed it.
 #[derive(Debug)]
 pub struct DetachedJob {
     pub request_id: RequestId,
@@ -91,12 +97,13 @@ pub struct PathLookup {
 #[derive(Debug)]
 pub enum Editing {
     Service(EditedService),
-    /// This call is reading the config with this id. The editor opens when the text arrives.
+    /// We are fetching the text of a config; the fields are the request and the config's id. The editor opens next.
     Reading(RequestId, String),
     Config(EditedConfig),
 }
 
-/// The latest paste that the terminal delivered as plain keys. More parts of it may follow.
+/// The latest paste that arrived as ordinary key presses, because the terminal does not support bracketed paste. A long
+/// paste arrives in chunks, so more of it may follow.
 #[derive(Clone, Copy, Debug)]
 pub struct UnmarkedPaste {
     pub at_ms: i64,
@@ -135,7 +142,8 @@ impl OperationPage {
         self.describe_plan(view, now_ms);
     }
 
-    /// Rebuilds the overview from the plan and from the warnings about the value.
+    /// Rebuilds `overview`, the text of the plan that the user reads, from the plan and the warnings about the typed
+    /// value.
     pub fn describe_plan(&mut self, view: &ClusterView, now_ms: i64) {
         if self.operation.is_ok()
             && let Some(page_plan) = &self.plan
@@ -155,20 +163,20 @@ impl OperationPage {
         self.current_plan().is_some_and(|page_plan| !page_plan.plan.effects.runnable)
     }
 
-    /// Whether planning has to wait until the focus leaves the current field, because the plan is slow to compute or
-    /// would read a path that is only half typed.
+    /// Whether to wait with computing the plan until the user leaves the current field. We wait if the plan is too slow
+    /// to compute for each key, or if it would read a file whose path is only half typed.
     pub fn is_planning_deferred(&self) -> bool {
         let form = &self.page.form;
         (self.page.has_slow_plan && form.takes_text()) || form.focused_path_use() == Some(PathUse::Existing)
     }
 
-    /// Whether the change is confirmed with the name of its object, because it cannot be undone.
+    /// Whether the user must confirm by typing the name of the affected object, because the change cannot be undone.
     pub fn needs_name_confirmation(&self) -> bool {
         self.operation.as_ref().is_ok_and(|operation| operation.command.destroys)
     }
 
-    /// Whether the page has an equivalent command line. It has none while a choice is missing, because the line would
-    /// name an object that the user has not chosen.
+    /// Whether the page can show the equivalent shell command. It cannot while the user has yet to pick an option, such
+    /// as a secret, because the command would name one that the user has not chosen.
     pub fn has_command_line(&self) -> bool {
         let lacks_choice = matches!(
             self.operation,
@@ -193,13 +201,14 @@ impl OperationPage {
         None
     }
 
-    /// Whether the change needs a typed value, and has none yet.
+    /// Whether the change needs a secret value from the form, and the user has not entered one yet.
     pub fn lacks_value(&self) -> bool {
         let needs_value = self.operation.as_ref().is_ok_and(|operation| operation.reads_input);
         needs_value && self.page.typed_value().is_none_or(SecretInput::is_empty)
     }
 
-    /// The name that has to be typed, if the focus is on its field. It is empty until the plan has arrived.
+    /// If the focus is on the confirmation field, returns the name that the user must type there. The name is empty
+    /// until the plan has arrived.
     pub fn name_to_confirm(&self) -> Option<&str> {
         // The field for the name comes after all fields of the form.
         if !self.needs_name_confirmation() || self.page.form.focus < self.page.form.visible_indexes().len() {
@@ -218,8 +227,10 @@ impl OperationPage {
         self.name_to_confirm().is_some() || self.page.form.takes_text()
     }
 
-    /// Whether a letter goes to the form, even if it is also bound to an action. The key that runs the change never
-    /// starts a value, because users press it routinely.
+    /// Whether a typed letter goes to the form, instead of triggering the action that it is bound to.
+    ///
+    /// If the form is waiting for a secret value, a letter starts that value even before its field has the focus. The
+    /// exception is the key that runs the change (`is_run_key`), because users press it out of habit.
     pub fn takes_letter(&self, letter: char, is_run_key: bool) -> bool {
         let form = &self.page.form;
         self.takes_text() || form.searches_with_letter(letter) || (form.awaits_value_below() && !is_run_key)

@@ -37,7 +37,8 @@ pub struct Command {
     pub last_search: Option<SecretSearch>,
 }
 
-/// The result of searching all secrets for suggestions. While the user extends the query, only these are searched.
+/// The secrets that matched the last query in the command prompt. If the user types more letters, only these need to be
+/// searched again.
 #[derive(Debug)]
 pub struct SecretSearch {
     pub query: String,
@@ -70,7 +71,7 @@ pub struct TextPage {
     pub selected_link: Option<usize>,
 }
 
-/// A part of a text page that opens another one.
+/// A link on a text page to a section of the manual, with its position on the page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
     pub line: usize,
@@ -128,8 +129,8 @@ pub const REVEAL_MS: i64 = 30_000;
 /// Every token or key is shorter than this number of bytes.
 const LENGTH_MAX: usize = 1024;
 
-/// Returns the text if it can be a token or an unlock key, which is a single word of printable ASCII. Any other text is
-/// dropped, and thereby wiped.
+/// Returns the text if it looks like a token or an unlock key, that is, one word of printable ASCII. Otherwise returns
+/// `None`, and dropping the text wipes it from memory.
 pub fn validate_token(text: Option<Confidential>) -> Option<Confidential> {
     let text = text?;
     let is_valid = (1..=LENGTH_MAX).contains(&text.bytes.len()) && text.bytes.iter().all(u8::is_ascii_graphic);
@@ -156,22 +157,23 @@ pub fn token_lines(token: &[u8], width: usize) -> Vec<&[u8]> {
 pub enum RevealKind {
     Token(Role),
     UnlockKey,
-    /// The token of a new runner, which cannot be shown again.
+    /// The token of a newly added runner (the account of a CI job, for example). It is shown once, and cannot be
+    /// fetched again.
     RunnerToken,
 }
 
 #[derive(Debug)]
 pub enum RevealStage {
-    /// The text is not on the screen. Contains a message that says why, which may be empty.
+    /// The token or key is not on the screen. The string, which may be empty, tells the user why.
     Hidden(String),
     Waiting(RequestId),
     Open {
         text: Confidential,
         /// The address that a machine joins at, `host:port`. Empty for an unlock key.
         address: String,
-        /// The epoch of the unlock key, or 0 for a token.
+        /// The unlock key's epoch, a number that grows with each new key. 0 for a token.
         epoch: u32,
-        /// When the text is hidden again.
+        /// When the token or key will be hidden again.
         until_ms: i64,
     },
 }
@@ -187,12 +189,13 @@ impl Reveal {
         Self { kind, stage: RevealStage::Hidden(String::new()) }
     }
 
-    /// Wipes the text and shows `message` instead. A response that is still on its way will be ignored.
+    /// Hides and wipes the token or key, and shows `message` instead. If a request for it is pending, its response will
+    /// be ignored.
     pub fn hide(&mut self, message: &str) {
         self.stage = RevealStage::Hidden(message.to_owned());
     }
 
-    /// When the text is hidden again, or `None` if it is not on the screen.
+    /// When the token or key will be hidden again, or `None` if it is not on the screen.
     pub fn until_ms(&self) -> Option<i64> {
         match self.stage {
             RevealStage::Open { until_ms, .. } => Some(until_ms),

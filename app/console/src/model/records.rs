@@ -1,4 +1,5 @@
-//! Keeps the audit records that are older than those of the watch stream, and gives access to all of them.
+//! The stream of cluster events carries only recent audit records. This module keeps the older ones, which the console
+//! fetches separately, and gives access to both together.
 
 use wardroom_api::v1::AuditRecord;
 
@@ -17,17 +18,18 @@ pub enum OlderRecords {
 
 #[derive(Debug)]
 pub struct ReadRecords {
-    /// The records, oldest first. They start with earlier changes by operators, whose sequence numbers have gaps. After
-    /// those comes the chain of consecutive records.
+    /// The records, oldest first. From the distant past, the cluster keeps only the changes that operators made, so the
+    /// first records have gaps in their sequence numbers. The rest are consecutive.
     records: Vec<AuditRecord>,
-    /// The number of records before the chain of consecutive records starts.
+    /// How many of the first `records` come before the last gap in the sequence numbers.
     pub earlier_change_count: usize,
-    /// The sequence number of the first record that does not contain the hash of the one before it.
+    /// The sequence number of the first record that breaks the hash chain: it lacks the hash of the record before it.
     pub broken_record: Option<u64>,
 }
 
 impl ReadRecords {
-    /// Keeps the records that are older than the watch stream's first one, and checks their hash chain up to that one.
+    /// Takes the fetched `records`, drops those that the event stream already has, and checks the hash chain of the
+    /// rest. `first_of_stream` is the oldest record that the stream has delivered.
     pub fn new(mut records: Vec<AuditRecord>, first_of_stream: Option<&AuditRecord>) -> Self {
         if let Some(first) = first_of_stream {
             records.retain(|record| record.sequence < first.sequence);
@@ -76,13 +78,13 @@ impl Model {
         older_records.get(index)
     }
 
-    /// The audit record of the row with this key. For a row that groups a burst of records, returns the oldest one.
+    /// Returns the audit record for the row with this key. If the row groups several records, returns the oldest.
     pub fn record_of(&self, key: &str) -> Option<&AuditRecord> {
         let sequence = group_name(key).unwrap_or(key).parse().ok()?;
         self.record(sequence)
     }
 
-    /// Whether the console has every record that the cluster keeps.
+    /// Whether the console has loaded all audit records that the cluster keeps.
     pub fn has_all_records(&self) -> bool {
         let stream_has_all = self.cluster.audit.keys().next().is_none_or(|first_sequence| *first_sequence <= 1);
         stream_has_all || matches!(self.older_records, OlderRecords::Read(_))

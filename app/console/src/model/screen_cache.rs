@@ -13,43 +13,45 @@ use wardroom_view::why::Why;
 use super::key_cache::KeyCache;
 use crate::effect::RequestId;
 
-/// Only the parts that the current screen needs are filled.
+/// Data that is expensive to compute, cached for the current screen. Fields that this screen does not use stay empty.
 #[derive(Debug, Default)]
 pub struct ScreenCache {
     pub map: super::map::MapCache,
     pub environments: Environments,
-    /// The secrets that follow each source, by the source's name in lower case.
+    /// The secrets that get their values from each external source, by the source's name in lower case.
     pub followers: BTreeMap<String, Followers>,
     pub stacks: BTreeMap<String, Stack>,
     pub grants: GrantIndex,
     pub calendar: Calendar,
     /// The secrets that each team owns, by the team's name.
     pub secrets_of_team: BTreeMap<String, OwnedSecrets>,
-    /// How many secrets each operator can read, by the operator's id: one count for each team, then one for the rest.
+    /// How many secrets each operator can read, by the operator's id. There is one count for each team's secrets, and a
+    /// last one for all other secrets.
     pub readable: BTreeMap<String, Vec<usize>>,
-    /// The recent changes of each node's state, by hostname, newest first.
+    /// When each node recently went down or came back, by hostname, newest first.
     pub outages: BTreeMap<String, Vec<NodeChange>>,
-    /// The recent changes of each node's availability, by hostname, newest first.
+    /// When each node's availability (active, paused or drained) was recently changed, by hostname, newest first.
     pub drains: BTreeMap<String, Vec<NodeChange>>,
     pub audit: AuditIndex,
     /// The number of audit records in each bar of the audit chart, by the start time of the bar.
     pub audit_counts: BTreeMap<i64, AuditCount>,
     pub audit_step: AuditStep,
     pub exposure: Option<Exposure>,
-    /// The id of the secret that has leaked, unless it was removed.
+    /// The id of the secret that the leak screen reports on. `None` if that secret has been removed.
     pub leaked_id: Option<String>,
-    /// What a revocation has done to services.
+    /// The problems that revoking the secret has caused for services, as listed on the leak screen.
     pub disruptions: Vec<Remainder>,
     pub checklist: Vec<CheckResult>,
     pub keys: KeyCache,
-    /// One explanation for each pair of the Why screen.
+    /// For the Why screen: for each pair of a service and a secret, the explanation of why the service can or cannot
+    /// read it.
     pub whys: Vec<Why>,
     pub revoked: Vec<RevokedValue>,
     /// The log entry that the Raft screen has selected automatically. `None` once the user has chosen another one.
     pub followed_entry: Option<u64>,
 }
 
-/// The secrets and configs that are granted.
+/// An index of which services are granted which secrets and configs, for the grant matrix.
 #[derive(Debug, Default)]
 pub struct GrantIndex {
     /// The ids of the services that are granted each secret, by the secret's id.
@@ -64,11 +66,12 @@ pub struct GrantIndex {
 
 #[derive(Debug, Default)]
 pub struct Environments {
-    /// The names of the environments. The first one is the reference, with which the others are compared.
+    /// The names of the environments, such as `prod`. The first is the reference: a variable that it has is reported as
+    /// missing in any environment that lacks it.
     pub names: Vec<String>,
     /// For each variable, the id of its secret in each environment that has it.
     pub variables: BTreeMap<String, BTreeMap<String, String>>,
-    /// The ids of the secrets that have no value.
+    /// The ids of the variables' secrets that have no value, because they were revoked.
     pub revoked: BTreeSet<String>,
     /// The ids of the secrets that have the same value in another environment.
     pub shared: BTreeSet<String>,
@@ -106,18 +109,19 @@ impl Environments {
     }
 }
 
-/// The secrets that follow one source.
+/// The secrets that get their values from one external source, such as a Vault server.
 #[derive(Debug, Default)]
 pub struct Followers {
     /// The ids of the secrets, in the order of their names.
     pub ids: Vec<String>,
-    /// The shortest interval at which the source is checked, if any of the secrets is copied from it.
+    /// The shortest interval at which any of these secrets is checked for a new value in the source. `None` if none of
+    /// them is copied from the source.
     pub every_ms: Option<i64>,
     /// The earliest time at which the source has to create a new value for one of the secrets.
     pub next_value_ms: Option<i64>,
 }
 
-/// The ids of a stack's objects.
+/// The services and secrets that belong to one stack, by id.
 #[derive(Debug, Default)]
 pub struct Stack {
     pub services: Vec<String>,
@@ -136,7 +140,7 @@ pub struct NodeChange {
 #[derive(Debug, Default)]
 pub struct OwnedSecrets {
     pub count: usize,
-    /// The number of these secrets that no service of the owner reads.
+    /// How many of the team's secrets none of its services reads.
     pub unread_count: usize,
     /// The names of a few of the unread secrets.
     pub unread_names: Vec<String>,
@@ -156,7 +160,8 @@ impl AuditStep {
     /// The number of bars that fit into a narrow chart.
     const BARS: i64 = 24;
 
-    /// Returns the shortest step at which a history of this length fits into a narrow chart.
+    /// Returns the shortest time per bar with which a history of `length_ms` fits into `BARS` bars, but at most an
+    /// hour.
     pub fn for_history(length_ms: i64) -> Self {
         let short_steps = [Self::TenSeconds, Self::Minute, Self::FiveMinutes];
         short_steps.into_iter().find(|step| length_ms < Self::BARS * step.ms()).unwrap_or(Self::Hour)
@@ -189,7 +194,7 @@ impl AuditStep {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AuditCount {
     pub records: usize,
-    /// Whether a call was refused or has failed.
+    /// Whether any of these records is about an API call that was refused or has failed.
     pub has_problem: bool,
 }
 
@@ -209,11 +214,12 @@ pub struct ConfigText {
 #[derive(Debug)]
 pub struct Difference {
     pub since_version: u32,
-    /// Every line of both texts.
+    /// The diff: every line of the two versions, each tagged as inserted, deleted or equal.
     pub lines: Vec<(similar::ChangeTag, String)>,
 }
 
-/// Something that the operator still has to do after a leak or a revocation, besides the steps that close the leak.
+/// An extra to-do item on the leak screen. It is something that the operator must take care of after a leak or a
+/// revocation, in addition to the standard steps.
 #[derive(Clone, Debug)]
 pub struct Remainder {
     pub key: &'static str,

@@ -1,5 +1,5 @@
-//! Keeps the secrets in the natural order of their names, each with the data that filtering, sorting and counting need.
-//! A change updates only the entries of the secrets that it affects.
+//! Keeps all secrets sorted by name in natural order (`key_2` before `key_10`), each with a small entry for filtering,
+//! sorting and counting. A change to the cluster updates only the entries that it affects.
 //!
 //! Whatever a screen needs from all secrets comes from these entries. They are contiguous in memory, so 100,000 of them
 //! are read in a millisecond. Going through the secrets of the view instead would delay every key noticeably.
@@ -20,7 +20,7 @@ use wardroom_view::{environments, keys, sources};
 
 use super::Fields;
 
-/// The most digits that may follow a prefix in a name for a search by that prefix to find it.
+/// When a search prefix ends in a digit, such as `key_1`, we find names with up to this many further digits after it.
 const DIGITS_MAX: usize = 20;
 
 #[derive(Debug, Default)]
@@ -63,11 +63,11 @@ pub struct Entry {
     /// Whether a worker has the secret in memory.
     pub is_in_memory: bool,
     pub is_config: bool,
-    /// Whether it belongs to an environment.
+    /// Whether the secret is a variable of an environment, such as `prod.DATABASE_URL`.
     pub is_variable: bool,
     pub has_labels: bool,
     pub is_granted: bool,
-    /// The number of the current version, or 0 if there is none.
+    /// The number of the secret's current version, or 0 if there is none.
     pub version: u32,
     /// The size of the current version, or 0 if there is none.
     pub size: u32,
@@ -77,7 +77,8 @@ pub struct Entry {
     pub files: FileCounts,
     pub state: SecretState,
     pub at_ms: i64,
-    /// When the first version with the current value was created. `None` if there is no current value.
+    /// Since when the secret has had its current value. That can be earlier than its current version, if an older
+    /// version had the same value. `None` if there is no current value.
     pub value_since_ms: Option<i64>,
     pub stack: Option<Box<str>>,
 }
@@ -156,8 +157,9 @@ impl SecretOrder {
 
     /// Finds the secrets whose names start with `prefix`, by binary search.
     ///
-    /// If the prefix ends with a digit, these names are not adjacent in natural order: `key_2` lies between `key_1` and
-    /// `key_10`. They then form one range for each number of additional digits, and each range is searched separately.
+    /// If the prefix ends with a digit, the matching names are not adjacent in natural order. For the prefix `key_1`,
+    /// `key_2` lies between `key_1` and `key_10`. So we search one range for each number of further digits: first
+    /// `key_1`, then `key_10` to `key_19`, and so on.
     fn entries_with_prefix<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a String, &'a Entry)> {
         let ends_with_digit = prefix.ends_with(|last: char| last.is_ascii_digit());
         let extra_digits_max = if ends_with_digit { DIGITS_MAX } else { 0 };
@@ -171,7 +173,7 @@ impl SecretOrder {
         })
     }
 
-    /// The ids of the secrets whose names match one of the patterns, without configs.
+    /// Returns the ids of the secrets whose names match one of the glob patterns. Configs are left out.
     pub fn matching(&self, patterns: &[String]) -> Vec<&String> {
         let patterns: Vec<String> = patterns.iter().map(|pattern| pattern.to_lowercase()).collect();
         let mut ids = Vec::new();
@@ -240,8 +242,10 @@ impl SecretOrder {
         }
     }
 
-    /// Returns the current index of a secret. A binary search with its new entry usually finds it. A linear search is
-    /// needed only if the secret was removed, or now sorts differently.
+    /// Returns the index at which the secret `id` is stored, or `None` if it is not in the list.
+    ///
+    /// A binary search for `new_entry` usually finds it. If the secret was removed, or its labels or name have changed
+    /// its position, we fall back to a linear search.
     fn find_index(&self, id: &String, new_entry: Option<&Entry>) -> Option<usize> {
         if let Some(entry) = new_entry {
             let index = self.sorted_index(entry);
@@ -271,8 +275,8 @@ impl SecretOrder {
     }
 }
 
-/// Inserts each new item before the item that is currently at the corresponding index. `indexes` must be ascending, and
-/// must not be empty.
+/// Inserts each of `new_items` into `items` in one pass. The nth new item goes before the item that is at `indexes[n]`
+/// when the call begins. `indexes` must be ascending, and must not be empty.
 fn insert_at<T>(items: &mut Vec<T>, indexes: &[usize], new_items: Vec<T>) {
     let mut previous_index = indexes[0];
     let mut tail = items.split_off(previous_index).into_iter();

@@ -17,7 +17,8 @@ pub enum Call {
     /// Asks a locked manager what it needs to be unlocked.
     GetLock,
     Unlock(v1::UnlockRequest),
-    /// Finds out whether the cluster is a demo. It requests a fault without naming a node, which only a demo accepts.
+    /// Finds out whether the cluster is a demo. This calls the API that simulates a node's failure, without naming a
+    /// node. Only a demo accepts that call.
     Demo,
     /// Finds out whether a daemon serves the local socket. An embedded cluster has no daemon.
     Daemon,

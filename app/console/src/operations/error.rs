@@ -112,8 +112,8 @@ pub enum OperationError {
 }
 
 impl OperationError {
-    /// If the parser has rejected text that came from a field of the form, returns an error that names the field
-    /// instead of the command-line option. Any other error is returned unchanged.
+    /// Rewords an error of the command-line parser for a user who has filled in a form. If the rejected value came from
+    /// a field, the error names that field instead of the option. Any other error is returned unchanged.
     pub fn with_field_label(self, form: &Form) -> Self {
         if let Self::Usage(error) = &self
             && let Some(invalid_value) = error.get(ContextKind::InvalidValue)

@@ -35,9 +35,10 @@ pub struct Job {
 pub enum Request {
     /// A command line without the program's name.
     Line(Vec<String>),
-    /// The changes that are staged in the matrix of grants.
+    /// The edits that the user has collected in the grant matrix, to be applied in one request.
     Grants(Vec<GrantChange>),
-    /// A spec from the editor. It replaces the spec of the service `id` if that service still has version `expected`.
+    /// A service spec that the user has edited as text. It replaces the spec of the service `id`, unless someone has
+    /// changed the service since version `expected`.
     Spec { id: String, spec: Box<ServiceSpec>, expected: u64 },
 }
 
@@ -51,13 +52,13 @@ pub struct Operation {
     pub changes: bool,
     /// Whether the command reads the hidden field of its page.
     pub reads_input: bool,
-    /// Lines below the plan, such as the difference between two texts.
+    /// Extra lines to show below the plan, such as the diff of an edited config.
     pub details: Vec<Text>,
 }
 
 impl Operation {
-    /// Creates an operation from one or more command lines. Only the first is parsed here, because the others differ
-    /// only in their object, and there may be thousands.
+    /// Creates an operation from command lines that do the same thing to different objects. Only the first line is
+    /// validated here, because there may be thousands.
     pub fn from_lines(lines: Vec<Vec<String>>) -> Result<Self, OperationError> {
         let verbs: BTreeSet<&String> = lines.iter().filter_map(|line| line.get(1)).collect();
         if verbs.len() > 1 {
@@ -81,7 +82,8 @@ impl Operation {
         Self { requests: vec![request], command, changes: true, reads_input: false, details: Vec::new() }
     }
 
-    /// Whether the command supports a planning run. Any other command must not be run to get a plan.
+    /// Whether the command can do a dry run that only computes its plan. If it cannot, running it for a plan would
+    /// actually execute it.
     pub fn has_plan(&self) -> bool {
         self.command.review != Review::None && (self.changes || self.command.changes == Changes::Never)
     }

@@ -12,7 +12,7 @@ pub fn secret<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Secret, Looku
     if let Some(secret) = view.secrets.get(name) {
         return Ok(secret);
     }
-    // The view of a large cluster contains only some of the secrets.
+    // In a large cluster, the console may not have loaded all secrets yet, so this one could still exist.
     if view.left_out.all > 0 {
         return Err(LookupError::SecretNotLoaded(name.to_owned()));
     }

@@ -15,10 +15,11 @@ use super::{EditedConfig, EditedService};
 use super::{OperationId, Subject};
 use crate::input::SecretInput;
 
-/// A change that depends on the console's own state, which a command line cannot express.
+/// A change whose input exists only in the console, such as text from the editor, so that no command line can express
+/// it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ConsoleChange {
-    /// Send the changes that are staged in the matrix.
+    /// Applies the edits that the user has collected in the grant matrix.
     Staged,
     /// Update a service with the text from the editor.
     Edited(EditedService),
@@ -40,11 +41,13 @@ pub struct PassphraseFields {
     pub repeated: FieldRef<Hidden>,
 }
 
-/// Builds the command line for the object with the given index from the form's input.
+/// Builds a command line from the form's input. A page can apply to several objects, such as marked secrets, and the
+/// index says which of them the line is for.
 type Compose = Box<dyn Fn(&Form, usize) -> Vec<String>>;
 
-/// A form, and one command line for each object that it changes. Secret input is in no command line: it is added to
-/// the call when the operation runs.
+/// A form, and the recipe for turning its input into commands: one for each object that the page applies to.
+///
+/// Secret input is kept out of the command lines. The command gets it separately when it runs.
 pub struct Page {
     pub form: Form,
     /// If set, the page makes this change instead of running its command lines.
@@ -56,13 +59,14 @@ pub struct Page {
     /// Whether a failure of the command probably means that the hidden input is wrong and must be typed again.
     pub retype_value_on_failure: bool,
     passphrase: Option<PassphraseFields>,
-    /// If the page edits an object, the command lines of the unedited form.
+    /// For a page that edits an object: the command lines before the user changed anything. While the form still
+    /// produces these, there is nothing to run.
     initial_lines: Option<Vec<Vec<String>>>,
     pub origin: Option<Origin>,
     pub subjects: Vec<Subject>,
     /// Whether planning reads files or queries other systems. Such a plan is not requested while the user is typing.
     pub has_slow_plan: bool,
-    /// The label of the confirmation key, used if the command has no plan that provides one.
+    /// The label of the key that confirms the change, such as `search`. A plan's own verb takes precedence.
     pub verb: &'static str,
     object_count: usize,
     compose: Compose,
@@ -136,7 +140,8 @@ impl Page {
         Self { value, ..self }
     }
 
-    /// Like [`Self::with_value`], for a passphrase that only the command can check. It is asked for again on failure.
+    /// Like [`Self::with_value`], but for a passphrase that we cannot check in advance, such as that of a backup. If
+    /// the command fails, the user is asked to type it again.
     pub fn with_unchecked_value(self, value: FieldRef<Hidden>) -> Self {
         Self { value: Some(value), retype_value_on_failure: true, ..self }
     }
@@ -174,10 +179,14 @@ impl Page {
         if secret.is_empty() { None } else { Some(Confidential::new(secret.copy(false))) }
     }
 
-    /// Pastes text into the focused field. If no field is focused, or the field does not take this kind of text, the
-    /// text goes into the value field instead, provided that is still empty. A refused private key is not redirected.
+    /// Pastes text into the focused field.
+    ///
+    /// If that field cannot take the text, or none has the focus, the user probably meant to paste the secret value.
+    /// The text then goes into the value field, provided that is empty. A private key that was refused is not moved
+    /// there.
     pub fn paste(&mut self, text: &str) -> Result<(), FormError> {
-        // A single character is not a value, but a key that was pressed right after a paste.
+        // A single character is probably a key pressed right after a paste and mistaken for more of it. Do not make
+        // that the secret's value.
         let may_be_value = text.len() > 1 && self.typed_value().is_some_and(SecretInput::is_empty);
         let result = self.form.paste(text);
         let is_wrong_field = matches!(
@@ -259,7 +268,7 @@ impl Page {
         if fields.first.is_visible(&self.form) { Some(fields) } else { None }
     }
 
-    /// The arguments of `wardroom`, one line for each object.
+    /// Returns the commands that the form currently describes, one per object, as arguments without the program's name.
     pub fn command_lines(&self) -> Vec<Vec<String>> {
         (0..self.object_count).map(|index| (self.compose)(&self.form, index)).collect()
     }

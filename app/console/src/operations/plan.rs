@@ -1,4 +1,4 @@
-//! Combines what the commands of a page have planned into the plan that the page shows.
+//! Merges the plans of a page's commands, such as one per marked secret, into the single plan that the page shows.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,8 @@ use super::{Operation, VersionChange};
 #[derive(Debug)]
 pub struct CombinedPlan {
     pub plan: Plan,
-    /// How the command runs once the plan is confirmed.
+    /// How to run the commands once the user has confirmed. This includes the state that the plan was based on, so that
+    /// the run can stop if that state has changed.
     pub stage_after_confirmation: Stage,
     /// The indexes of the requests that could not be planned. They are skipped when the operation runs.
     pub skipped_requests: BTreeSet<usize>,
@@ -20,8 +21,8 @@ pub struct CombinedPlan {
 }
 
 impl CombinedPlan {
-    /// Combines the transcripts of a planning run, which are in the order of the requests. `title` is used if none of
-    /// them contains a plan.
+    /// Merges the results of a dry run into one plan. `transcripts` has the output of each of the operation's requests,
+    /// in order. `title` is used if none of them has produced a plan.
     pub fn new(transcripts: Vec<Transcript>, operation: &Operation, title: &str, view: &ClusterView) -> Self {
         let mut plans = Vec::new();
         let mut notes = Vec::new();
@@ -45,7 +46,7 @@ impl CombinedPlan {
 
         let has_plans = !plans.is_empty();
         let mut plan = Plan::joined(plans, operation.command.noun).unwrap_or_else(|| Plan::new(title, "run it", ""));
-        // The hidden input is not sent during planning, so the plan could not take it into account.
+        // The dry run does not get the secret value from the form, so the plan could not check it.
         if operation.reads_input {
             plan.lacks_value = true;
         }

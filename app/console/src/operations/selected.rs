@@ -10,13 +10,14 @@ use wardroom_view::format::service_name;
 
 use super::PageError;
 
-/// What the selected row stands for. A row can stand for several kinds of object, such as a service and its secret.
+/// The objects that an operation can apply to, as given by the selected row. One row can refer to several kinds of
+/// object. A grant's row, for example, has both a service and a secret.
 pub struct Selected<'a> {
     pub view: &'a ClusterView,
     pub secret: Option<&'a Secret>,
     /// The version of the secret, in a list of versions.
     pub version: Option<u32>,
-    /// The leak that the screen shows. Its secret may have been removed.
+    /// The report on a leaked secret, if the screen shows one. The secret itself may no longer exist.
     pub leak: Option<&'a Exposure>,
     pub service: Option<&'a Service>,
     pub node: Option<&'a Node>,
@@ -30,7 +31,7 @@ pub struct Selected<'a> {
     pub backup: Option<&'a BackupRecord>,
     pub receiver: Option<&'a Receiver>,
     pub forwarder: Option<&'a Forwarder>,
-    /// The selected row of the list of managers, even if another list has the focus.
+    /// The manager that is selected in the list of managers, even if another list has the focus.
     pub manager: Option<&'a Node>,
     pub token_role: Role,
     pub is_read_only: bool,
@@ -107,7 +108,7 @@ impl<'a> Selected<'a> {
     ) -> Result<Targets<'a, T>, PageError> {
         let objects = match &self.marked {
             None => selected.map(|object| vec![object]),
-            // A filter may hide all marked rows, and hidden rows are never changed.
+            // Rows are marked, but the filter hides all of them. We do not change rows that the user cannot see.
             Some(ids) if ids.is_empty() => return Err(PageError::NoMarkedRowShown),
             Some(ids) => ids.iter().map(|id| by_id.get(id)).collect(),
         };

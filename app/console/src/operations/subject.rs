@@ -7,7 +7,8 @@ use wardroom_view::format::service_name;
 
 use super::{Selected, lookup};
 
-/// A copy of an object from the time when its page was opened. The form's texts and defaults are based on this copy.
+/// A snapshot of an object, taken when a page for it was opened. The form's defaults come from that moment, so we
+/// compare the snapshot with the cluster to detect that they are outdated.
 #[derive(Debug)]
 pub enum Subject {
     Secret(Box<Secret>),
@@ -72,10 +73,11 @@ impl Subject {
         }
     }
 
-    /// Whether the settings that a form can show are still the same in `view`. `None` if the object has been removed.
+    /// Whether the object still has the same settings in `view` as in this snapshot. Only settings that a form shows
+    /// are compared. Returns `None` if the object has been removed.
     pub fn is_unchanged(&self, view: &ClusterView) -> Option<bool> {
         Some(match self {
-            // The view of a large cluster contains only some of the secrets, so a missing secret may still exist.
+            // In a large cluster, the console may not have loaded all secrets yet, so a missing one may still exist.
             Self::Secret(old) if view.left_out.all > 0 && !view.secrets.contains_key(&old.id) => true,
             Self::Secret(old) => {
                 let new = view.secrets.get(&old.id)?;

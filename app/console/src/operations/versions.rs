@@ -13,12 +13,13 @@ pub struct VersionChange {
     pub destroys_old: bool,
     /// The number of files in the workers' memory that contain the old version.
     pub files: usize,
-    /// How many of those files cannot be erased, because their worker is unreachable.
+    /// How many of the old version's files cannot be erased for now, because their worker is unreachable.
     pub unreachable_files: usize,
 }
 
 impl VersionChange {
-    /// Returns `None` unless the plan can run, rotates exactly one secret, and replaces all of its current files.
+    /// Works out what a rotation's plan does to the secret's versions. Returns `None` unless the plan can run, rotates
+    /// exactly one secret, and replaces every file of its current version.
     pub fn from_plan(plan: &Plan, view: &ClusterView) -> Option<Self> {
         if !plan.effects.runnable {
             return None;

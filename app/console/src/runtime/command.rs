@@ -24,7 +24,10 @@ use crate::settings;
 /// The same stack size as the main thread, on which the command-line front end runs the same commands.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
-/// Runs the job in a thread of its own, because commands read files and derive keys without yielding.
+/// Runs the job's commands, and returns the output of each.
+///
+/// They get a thread of their own, because they block while reading files or deriving keys, which would freeze the
+/// screen.
 pub async fn run(
     job: Job,
     client: Client,
@@ -46,8 +49,8 @@ pub async fn run(
     })
 }
 
-/// Runs the job. If the user has confirmed several plans at once, they are all computed again first, and nothing runs
-/// if any of them has changed.
+/// Runs the job. If the user has confirmed a change to several objects, we first compute all their plans again. If any
+/// plan differs from what the user saw, nothing is changed.
 async fn run_confirmed(
     job: Job,
     client: &Client,
@@ -86,8 +89,8 @@ async fn run_all(
     let is_plan = job.stage == Stage::Plan;
     let recorder = Rc::new(Recorder::new(job.stage, on_progress.clone()));
     let output = Output { format: Format::Table, advice: Advice::default(), frontend: recorder.clone() };
-    // The console's own connection stays open for hours, and so do the buffers at both of its ends. Values and
-    // passphrases therefore use a separate connection, which is closed when the job ends.
+    // The console's main connection stays open for hours, and a secret value or passphrase could linger in its buffers.
+    // So the job gets its own connection, which is closed when it ends.
     let mut session = Session::new(client.with_own_connection(), target, Input::Form(job.input), output);
     let mut parser = grammar::parser();
 

@@ -1,5 +1,5 @@
-//! Opens text in the user's editor, from a file that stays in memory. Only this user can read the file, and it is
-//! deleted when the editor exits.
+//! Opens text in the user's editor, through a temporary file on a tmpfs or ramfs. Only this user can read the file, and
+//! it is deleted when the editor exits.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use crate::effect::EditorError;
 
-/// One byte more than the longest text that is accepted.
+/// How much of the edited file is read. This is one byte over the 1 MiB limit, so that a longer text can be detected.
 const LENGTH_MAX: u64 = 1024 * 1024 + 1;
 /// The `statfs` magic numbers of the file systems that are kept in memory: tmpfs and ramfs.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
@@ -44,8 +44,8 @@ fn read_edited_file(path: &Path) -> io::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// Creates a directory in memory that only this user can access, because editors put copies beside the file that they
-/// edit. Dropping it deletes the directory and everything in it.
+/// Creates a private directory on a tmpfs or ramfs, which is deleted with its contents on drop. A private file would
+/// not be enough, because editors write swap and backup files next to it.
 fn create_private_dir() -> Result<TempDir, EditorError> {
     let parent = find_dir_in_memory().ok_or(EditorError::NoInMemoryDirectory)?;
     let only_user = Permissions::from_mode(0o700);

@@ -27,7 +27,8 @@ pub struct EffectExecutor {
     /// The task that reads logs. It is aborted when the user leaves the logs, which also ends the stream.
     logs: Option<AbortHandle>,
     target: ClusterEndpoint,
-    /// The working directory to restore after a lesson. A lesson changes it, because its commands use relative paths.
+    /// The working directory to restore after a lesson. During a lesson, we change to the directory of its files, so
+    /// that the learner can refer to them by name.
     directory_before_lesson: Option<PathBuf>,
 }
 
@@ -40,7 +41,8 @@ impl EffectExecutor {
         Self { client, sender, reconnect: Arc::default(), logs: None, target, directory_before_lesson: None }
     }
 
-    /// Notified when the feed should reconnect at once.
+    /// Returns the signal that makes the stream of cluster events reconnect at once, without waiting for its next
+    /// retry.
     pub fn reconnect_signal(&self) -> Arc<Notify> {
         self.reconnect.clone()
     }
@@ -129,8 +131,8 @@ impl Drop for EffectExecutor {
 }
 
 async fn make_call(client: &Client, call: Call) -> Result<Response, CallError> {
-    // The console's own connection stays open for hours, and so do the buffers at both of its ends. Keys and tokens
-    // therefore use a separate connection (`once`), which is closed after the call.
+    // The console's main connection stays open for hours, and a key or token could linger in its buffers. So calls that
+    // carry one get their own connection, which is closed afterwards.
     match call {
         Call::Status => client.call(StatusRequest {}).await.map(|status| Response::Status(Box::new(status))),
         Call::List(message) => client.call(message).await.map(Response::Listed),
@@ -150,7 +152,7 @@ async fn make_call(client: &Client, call: Call) -> Result<Response, CallError> {
     }
 }
 
-/// The most lines in one message.
+/// The most log lines that are passed to the event loop in one message.
 const LINES_PER_MESSAGE_MAX: usize = 256;
 
 /// Sends the lines of a log stream in batches, until it ends.

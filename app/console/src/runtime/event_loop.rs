@@ -30,13 +30,14 @@ const SIGQUIT: i32 = 3;
 const BACKGROUND_PAUSE: Duration = Duration::from_millis(100);
 /// The most messages that are applied before the loop checks again whether a frame is due.
 const MESSAGES_PER_FRAME_MAX: usize = 512;
-/// If the last frame took less time than this, the rows are rebuilt even for a frame that a key has caused.
+/// If the last frame took less than this, rebuilding the rows is cheap enough to do even while responding to a key.
 const QUICK_FRAME: Duration = Duration::from_millis(10);
 /// The pause before a background frame is at least this many times as long as the last frame took. This limits the CPU
 /// time for drawing, however large the cluster is.
 const BACKGROUND_PAUSE_FACTOR: u32 = 8;
 
-/// Returns this machine's Unix time in milliseconds. Only the console uses it; the cluster never decides by this clock.
+/// Returns this machine's Unix time in milliseconds. It is for the console's own use, such as showing ages, and has no
+/// influence on the cluster.
 pub fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
@@ -83,8 +84,10 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         exit
     }
 
-    /// Waits for running changes that have several steps. The console itself performs those steps, so exiting, such as
-    /// when an SSH session drops, would leave a change half done. Only ctrl-c and ctrl-\ end the wait.
+    /// Before the console exits, waits for the changes that are still running. Only ctrl-c and ctrl-\ end the wait.
+    ///
+    /// A change can take several API calls, which this process makes. Exiting at once, for example because an SSH
+    /// session has dropped, would leave it half done.
     async fn finish_changes(&mut self) {
         let mut changes = self.model.changes_under_way();
         if changes.is_empty() {
@@ -141,7 +144,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 },
                 event = input.next() => match event {
                     Some(msg) => msg,
-                    // The terminal was closed.
+                    // The terminal was closed. Exit as if for SIGHUP, which is signal 1.
                     None => return Ok(Exit::Signal(1)),
                 },
                 msg = self.inbox.recv() => msg,
@@ -161,8 +164,9 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         }
     }
 
-    /// Applies the messages that are already waiting, terminal input first. Their number is limited, so that a task
-    /// that floods its log cannot keep the screen from being drawn.
+    /// Applies the messages that have queued up, terminal input first. Returns `Some` if the console must exit.
+    ///
+    /// This stops after a fixed number, so that a task that floods its log cannot keep the screen from being drawn.
     fn apply_waiting_messages<I: Stream<Item = Option<Msg>> + Unpin>(
         &mut self,
         input: &mut I,
@@ -185,7 +189,8 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         Ok(None)
     }
 
-    /// Applies a message, unless it is a key. Keys are collected first, because they may be part of a paste.
+    /// Applies a message, and returns `Some` if the console must exit. A key press is only collected for now, because
+    /// it may turn out to be part of a paste.
     fn receive(&mut self, msg: Msg) -> io::Result<Option<Exit>> {
         if let Msg::Key(key) = msg {
             let may_confirm = matches!(keymap::current_context(&self.model), Context::Operation | Context::Reveal);
@@ -214,8 +219,8 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         if deadline <= now { self.bursts.take().map(Msg::from) } else { None }
     }
 
-    /// Gives the terminal to the editor until the editor exits. The inbox is read meanwhile, so that no event has to
-    /// wait.
+    /// Hands the terminal to the user's editor, and applies the edited text once it exits. Returns `Some` if the
+    /// console must exit. Cluster events are still applied in the meantime, so that they do not pile up.
     async fn edit(&mut self, file: &str, text: &[u8]) -> io::Result<Option<Exit>> {
         self.screen.release();
         let mut editing = pin!(editor::edit(file, text));
@@ -225,7 +230,8 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 msg = self.inbox.recv() => msg,
                 signal = self.signals.next() => match signal {
                     Signal::End(number) if number != SIGINT => return Ok(Some(Exit::Signal(number))),
-                    // SIGINT comes from a ctrl-c that was meant for the editor. A new size is read after the editor.
+                    // SIGINT comes from a ctrl-c that was meant for the editor. A resize can be ignored, too, because
+                    // we read the size again afterwards.
                     _ => None,
                 },
             };
@@ -238,9 +244,11 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         self.apply(Msg::Edited(response))
     }
 
+    /// Draws a frame if one is needed: at once after user input, and after a pause for other changes. Also rebuilds the
+    /// rows of the lists, and stores the frame's layout in the model.
     fn draw_if_due(&mut self) -> io::Result<()> {
-        // Rebuilding the rows of a large cluster is slow, and would delay the response to a key. In that case, the next
-        // background frame rebuilds them instead.
+        // In a large cluster, rebuilding the rows is slow and would delay the response to a key. So if frames are slow,
+        // a frame for a key keeps the old rows, and the next background frame rebuilds them.
         let may_rebuild_rows = self.model.dirty == Dirty::Background || self.last_frame_duration < QUICK_FRAME;
         if self.model.cluster_changed && may_rebuild_rows {
             self.model.request_rebuild(Rebuild::Rows);
@@ -270,7 +278,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         BACKGROUND_PAUSE.max(self.last_frame_duration * BACKGROUND_PAUSE_FACTOR)
     }
 
-    /// Returns the time at which to draw the pending background frame, if there is one.
+    /// Returns when to redraw for a change that was not caused by a key, or `None` if no such redraw is pending.
     fn next_frame(&self) -> Option<Instant> {
         if self.model.dirty == Dirty::Background { Some(self.last_frame_at + self.background_pause()) } else { None }
     }

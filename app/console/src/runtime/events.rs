@@ -1,6 +1,7 @@
-//! Converts terminal events into messages, and listens for signals that end, resume or resize the console. An SSH
-//! session that breaks off sends SIGHUP. By default such signals would end the program and leave the terminal in raw
-//! mode.
+//! Converts terminal events into messages, and listens for the signals that end, resume or resize the console.
+//!
+//! We have to catch signals such as SIGHUP, which a dropped SSH session sends. By default they would kill the process
+//! and leave the terminal in raw mode.
 
 use std::future::poll_fn;
 use std::io;
@@ -19,16 +20,16 @@ pub fn to_message(event: Event) -> Option<Msg> {
     match event {
         Event::Key(event) => convert_key(event).map(Msg::Key),
         Event::Paste(text) => Some(Msg::Paste(Confidential::new(text.into_bytes()))),
-        // The event loop gets new sizes from the signal, because the library loses a resize that comes together with a
-        // key.
+        // We learn of resizes from SIGWINCH instead, because crossterm loses a resize that arrives together with a key.
         Event::Resize(..) | Event::FocusGained | Event::FocusLost => None,
         Event::Mouse(event) => convert_mouse(event).map(Msg::Mouse),
     }
 }
 
-/// Recognizes the terminal's reply about its background color (OSC 11) if it arrives after the console has stopped
-/// waiting for it. crossterm reports such a reply as keys, which must be dropped: alt-`]`, the characters of
-/// `11;rgb:1e1e/1e1e/1e1e`, and alt-`\` or ctrl-g.
+/// Filters out the terminal's late reply to our query for its background color (OSC 11).
+///
+/// If the reply arrives after we have stopped waiting for it, crossterm reports it as key presses: alt-`]`, the
+/// characters of `11;rgb:1e1e/1e1e/1e1e`, and alt-`\` or ctrl-g. These would trigger actions unless they are dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LateReply {
     /// No reply is expected any more.
@@ -123,7 +124,7 @@ pub enum Signal {
     End(i32),
 }
 
-/// Each stream of signals, with its meaning.
+/// The Unix signals that the console listens for, each paired with what the console should do about it.
 pub struct Signals([(unix::Signal, Signal); 6]);
 
 impl Signals {

@@ -1,5 +1,4 @@
-//! Forwards events of the cluster's watch stream to the event loop. One task holds one watch and never polls. Other
-//! tasks can make it reconnect at once when they see that the manager answers again.
+//! Subscribes to the cluster's stream of events (the `Watch` API), and forwards them to the event loop.
 
 use std::sync::Arc;
 
@@ -9,7 +8,8 @@ use wardroom_api::{Client, WatchFeed};
 
 use crate::msg::Msg;
 
-/// Starts the feed. It ends when the event loop ends.
+/// Starts the task that forwards cluster events to `sender`, until the receiver is dropped. If the connection is lost,
+/// the task retries after a pause, or at once when `reconnect` is notified.
 pub fn start(client: Client, sender: mpsc::Sender<Msg>, reconnect: Arc<Notify>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut feed = WatchFeed::everything(client).with_summary();

@@ -10,10 +10,11 @@ use wardroom_view::format;
 
 use crate::effect::{PathInfo, ReadFileError};
 
-/// One byte more than the longest value, so that a longer file is detected.
+/// How much of a file is read to describe it. This is one byte more than a secret may have, so that a file that is too
+/// long can be detected.
 const FILE_MAX: usize = 512_000;
 const FILE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most entries of a directory that are compared with a typed name.
+/// A directory with this many entries or more is not searched for completions.
 const ENTRIES_MAX: usize = 20_000;
 
 /// Replaces a leading `~` with the user's home directory, as a shell does.

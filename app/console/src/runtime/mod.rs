@@ -14,9 +14,9 @@ pub mod terminal;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Exit {
     Quit,
-    /// Open the console again on the cluster of that context.
+    /// The user wants to open the console again on the cluster of the named context.
     Switch(String),
-    /// Run this command of the program instead, such as `demo`.
+    /// The user wants to run this wardroom subcommand instead of the console, such as `demo`.
     Start(&'static str),
     /// Ended by a signal: the program exits with 128 plus this number.
     Signal(i32),

@@ -1,6 +1,6 @@
 //! Switches the terminal to full-screen mode, and restores it on every exit: return, error, signal, suspension and
-//! panic. Full-screen mode means raw mode, alternate screen and bracketed paste. Each frame is sent in one write,
-//! between the marks of synchronized output (DEC 2026).
+//! panic. Full-screen mode means raw mode, alternate screen and bracketed paste. To avoid flicker, each frame is sent
+//! in one write, wrapped in the escape sequences for synchronized output (DEC mode 2026).
 
 use std::io::{self, IsTerminal, Stdout, Write};
 use std::sync::Arc;
@@ -33,8 +33,8 @@ use crate::theme::{self, Theme};
 static IS_FULL_SCREEN: AtomicBool = AtomicBool::new(false);
 /// Whether the terminal should report mouse events.
 static WANTS_MOUSE: AtomicBool = AtomicBool::new(false);
-/// Reports clicks and the wheel, with numeric positions. Mouse moves are not reported, because they would slow down a
-/// slow connection.
+/// The escape sequences that make the terminal report clicks and the wheel. We do not ask for mouse movements, which
+/// would flood a slow connection.
 const MOUSE_ON: &[u8] = b"\x1b[?1000h\x1b[?1006h";
 const MOUSE_OFF: &[u8] = b"\x1b[?1006l\x1b[?1000l";
 /// The longest wait for the terminal to reply to the query about its background color.
@@ -52,9 +52,10 @@ pub trait Screen {
     fn suspend(&mut self) -> io::Result<()>;
     /// Gives the terminal to another program until `resume`.
     fn release(&mut self);
-    /// Takes the terminal again after another process has stopped and continued this one.
+    /// Returns to full-screen mode after `release`, or after this process was stopped and continued.
     fn resume(&mut self) -> io::Result<()>;
-    /// Returns whether the terminal has sent input that has not been parsed into events yet, and wakes its reader.
+    /// Whether the terminal has sent input that has not been parsed into events yet. If so, this also wakes the reader
+    /// of terminal events, so that the input gets parsed.
     fn has_unread_input(&mut self) -> bool {
         false
     }
@@ -123,14 +124,14 @@ impl<W: Write> Screen for TerminalScreen<W> {
         Ok(geometry)
     }
 
-    /// Uses `resize` instead of `clear`. `clear` asks the terminal for the cursor position, and the answer would come
-    /// through the input that the event stream reads.
+    /// This calls ratatui's `resize` and not `clear`. `clear` asks the terminal for the cursor position, and would
+    /// compete with our event stream for the answer.
     fn invalidate(&mut self) -> io::Result<()> {
         let Size { width, height } = self.size();
         self.terminal.resize(Rect::new(0, 0, width, height))
     }
 
-    /// Sends OSC 52. The terminal does not report whether it accepts this.
+    /// Copies with the OSC 52 escape sequence. We cannot tell whether that worked, because the terminal does not reply.
     fn copy(&mut self, text: &[u8]) -> io::Result<()> {
         let encoded = Zeroizing::new(BASE64_STANDARD.encode(text));
         write!(self.terminal.backend_mut(), "\x1b]52;c;{}\x07", encoded.as_str())?;
@@ -139,9 +140,9 @@ impl<W: Write> Screen for TerminalScreen<W> {
 
     fn suspend(&mut self) -> io::Result<()> {
         leave_full_screen();
-        // Stop the whole process group, as a shell does with a job. Under some parents, a stop that is sent to this
-        // process alone is lost. Without a shell that could continue it, as after `ssh -t`, the kernel discards
-        // SIGTSTP.
+        // Stop the whole process group, as ctrl-z would. Under some parent processes, stopping only ourselves has no
+        // effect. If there is no shell that could continue us, as after `ssh -t`, the kernel discards SIGTSTP and we
+        // resume at once.
         rustix::process::kill_current_process_group(rustix::process::Signal::TSTP)?;
         self.resume()
     }
@@ -150,7 +151,8 @@ impl<W: Write> Screen for TerminalScreen<W> {
         leave_full_screen();
     }
 
-    /// Leaves full-screen mode before entering it, because a stop from outside did not restore the terminal.
+    /// If another process has stopped us, we still think that we are in full-screen mode, while the shell has changed
+    /// the terminal. So leave that mode first, and then enter it afresh.
     fn resume(&mut self) -> io::Result<()> {
         leave_full_screen();
         enter_full_screen()?;
@@ -262,7 +264,8 @@ fn restore_on_panic() {
     });
 }
 
-/// Collects a frame and sends it in one write, because ratatui flushes in the middle of a frame.
+/// Buffers the output of a whole frame and sends it in one write. ratatui flushes in the middle of a frame, which would
+/// otherwise show half-drawn frames.
 struct FrameWriter<W> {
     buffer: Vec<u8>,
     out: W,

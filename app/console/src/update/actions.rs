@@ -21,6 +21,7 @@ use crate::rows::{Destination, lists, selection};
 /// Executes an action on the current screen.
 pub fn perform(model: &mut Model, action: Action) {
     let list = keymap::movement_list(model);
+    // In the log view, scrolling up also pauses the following of new lines, and going to the end resumes it.
     logs::hold_or_follow(model, action);
     if super::map::handle_movement(model, action) {
         return;
@@ -96,7 +97,9 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Plan => grants::open_plan(model),
         Action::Copy => copy_selection(model),
         Action::SlowMotion => toggle_slow_motion(model),
+        // The id is not needed: the response to a status call is applied whenever it arrives.
         Action::Refresh => _ = model.call(Call::Status),
+        // These only have a meaning on pages and prompts, or were handled before the key got here.
         Action::Redraw
         | Action::Suspend
         | Action::Quit
@@ -111,8 +114,8 @@ pub fn perform(model: &mut Model, action: Action) {
     }
 }
 
-/// Handles a key that has no action in this list. It either sorts by a column, or shows a message that says what to
-/// press instead.
+/// Handles a key that has no action in the focused list. A capital letter may sort by a column. Any other key shows a
+/// message that says what to press instead.
 pub fn handle_unbound_key(model: &mut Model, key: Key) {
     let list = model.focused_list();
     if let Some(column) = column_to_sort_by(model, list, key) {
@@ -120,7 +123,8 @@ pub fn handle_unbound_key(model: &mut Model, key: Key) {
         return model.request_rebuild(Rebuild::Rows);
     }
 
-    // `y` confirms a change. If the user presses it twice, no message must hide the progress of that change.
+    // `y` confirms a change, and users sometimes press it twice. Stay quiet about the second press, because the message
+    // would cover the progress of that change.
     let shows_progress = model.last_change.as_ref().is_some_and(|change| change.is_visible(model.now_ms));
     if key == char_key('y') && shows_progress {
         return;
@@ -130,8 +134,8 @@ pub fn handle_unbound_key(model: &mut Model, key: Key) {
     model.show_message(Level::Info, format!("{} does nothing here; {advice}", key.name()));
 }
 
-/// As in k9s, a capital letter sorts by the column whose title starts with it. This does not apply to the first column,
-/// or to a letter that starts a change in some other list.
+/// Returns the column to sort by for this key, if any. As in k9s, a capital letter stands for the column whose title
+/// starts with it. The first column is excluded, and so is a letter that changes the cluster in some other list.
 fn column_to_sort_by(model: &Model, list: ListId, key: Key) -> Option<usize> {
     let letter = key.typed_char()?;
     if !letter.is_uppercase() || keymap::changes_somewhere(&model.options.keys, key) {
@@ -178,7 +182,8 @@ fn sort(model: &mut Model, list: ListId, action: Action) {
     model.request_rebuild(Rebuild::Rows);
 }
 
-/// Marks or unmarks all rows, or the selected row and then moves down. A fold stands for all secrets inside it.
+/// For `MarkAll`, marks or unmarks all rows. For `Mark`, does so for the selected row and moves down. If that row is a
+/// collapsible group of secrets, all secrets in the group are marked or unmarked.
 fn toggle_marks(model: &mut Model, id: ListId, action: Action) {
     let Some(list) = model.list(id) else { return };
     let has_folds = !list.prefixes.is_empty();
@@ -202,13 +207,14 @@ fn toggle_marks(model: &mut Model, id: ListId, action: Action) {
         model.list_mut(id).step(1);
     }
 
-    // Each fold keeps a copy of the marks inside it.
+    // Each collapsible group has a copy of the marks inside it, which only a rebuild updates.
     if has_folds {
         model.request_rebuild(Rebuild::Rows);
     }
 }
 
-/// Opens the page that rotates the key which is selected in the key tree. The default is the unlock key.
+/// Opens the page that rotates the encryption key that is selected on the Keys screen. If the selection is neither a
+/// disk key nor a secret's key, that is the unlock key.
 fn open_key_rotation(model: &mut Model) {
     if selection::current(model).key == lists::access::keys::layers::MASTER {
         let text = "the master key is never rotated; you can rotate the keys that protect it";
@@ -223,8 +229,8 @@ fn open_key_rotation(model: &mut Model) {
     operation::open_selected(model, rotation);
 }
 
-/// Shows the audit records of the selected row. For a task or a node this includes the receipts, because most of their
-/// records are deliveries.
+/// Shows the audit log, filtered for the selected row. For a task or a node, this picks the view with all records,
+/// because most of their records are confirmations of delivered files, which the default view collapses.
 fn show_audit_records(model: &mut Model) {
     let Some(filter) = selection::history_filter(model) else {
         return model.show_message(Level::Info, "this row has no audit records of its own; press 7 to see all records");
@@ -247,7 +253,8 @@ fn test_source_or_receiver(model: &mut Model) {
     command::run(model, &line);
 }
 
-/// Starts the suggested fix of the selected row. A finding without a fix is opened instead.
+/// Starts the command that is suggested to fix the selected row's problem. If the row is a finding (a detected problem)
+/// without such a command, opens the row as `enter` would.
 fn start_fix(model: &mut Model) {
     if let Some(command_line) = selection::fix(model) {
         match lists::secrets::leak::restart_page(model) {
@@ -273,8 +280,8 @@ fn show_secret_in_matrix(model: &mut Model) {
     navigation::show_with_selection(model, ScreenId::Grants, &secret_id);
 }
 
-/// After a move to another secret in the matrix, selects a service that is granted this secret. While changes are
-/// staged, the selected service stays.
+/// After the user has moved up or down to another secret in the grant matrix, selects the nearest service that is
+/// granted this secret, so that the grant is in view. Does nothing while the user has unapplied edits.
 fn scroll_to_grants(model: &mut Model, action: Action) {
     let is_vertical =
         matches!(action, Action::Down | Action::Up | Action::Top | Action::Bottom | Action::PageDown | Action::PageUp);
@@ -308,7 +315,8 @@ fn show_leak(model: &mut Model) {
     }
 }
 
-/// Selects the newest audit record of the next later day that has records, or of the next earlier one.
+/// Jumps to another day in the audit log, and selects that day's newest record. `is_later` picks the direction. Days
+/// without records are skipped.
 fn select_adjacent_day(model: &mut Model, is_later: bool) {
     let Some(list) = model.list(ListId::Audit) else { return };
     let Some(selected_key) = &list.selected else { return };
@@ -328,7 +336,7 @@ fn select_adjacent_day(model: &mut Model, is_later: bool) {
     model.list_mut(ListId::Audit).select_at(position);
 }
 
-/// Returns the midnight before the audit record in this row, or 0 if the row has no record.
+/// Returns the start of the day on which this row's audit record was written, or 0 if the row has no record.
 fn day_of_row(model: &Model, key: &str) -> i64 {
     match model.record_of(key) {
         Some(record) => start_of_day(record.at_ms),
@@ -336,7 +344,8 @@ fn day_of_row(model: &Model, key: &str) -> i64 {
     }
 }
 
-/// Handles the left and right keys. Most lists scroll their columns, and pass the focus on if none are out of view.
+/// Handles the left and right arrow keys. In most lists they scroll the columns. If there is nothing to scroll, they
+/// move the focus to the neighbouring list.
 fn move_sideways(model: &mut Model, list: ListId, action: Action) {
     let to_right = action == Action::Right;
     let step = if to_right { 1 } else { -1 };
@@ -364,7 +373,8 @@ fn move_sideways(model: &mut Model, list: ListId, action: Action) {
     }
 }
 
-/// Closes the fold that contains the selected row, and selects the fold. Its own row may be thousands of rows above.
+/// Collapses the group of secrets that contains the selected row, and selects the group's row. This saves the user from
+/// scrolling up to that row, which may be thousands of rows away.
 fn close_enclosing_fold(model: &mut Model) {
     let name = match (selection::secret(model), prefixes::selected_fold(model)) {
         (Some(secret), _) => &secret.name,
@@ -378,7 +388,8 @@ fn close_enclosing_fold(model: &mut Model) {
     model.request_rebuild(Rebuild::Rows);
 }
 
-/// Handles `enter`. Opens or closes a fold. For any other row, shows the screen that it leads to, or else its details.
+/// Handles `enter` on a list. A collapsible row is expanded or collapsed. Any other row opens the screen that it leads
+/// to or, if there is none, its details.
 fn open_selected_row(model: &mut Model) {
     let list = model.list_mut(model.focused_list());
     let Some(key) = list.selected.clone() else { return };
@@ -412,12 +423,14 @@ fn copy_selection(model: &mut Model) {
     model.effects.push(Effect::Copy(text));
 }
 
-/// Returns the statement that performs the selected step of a leak, else the fix of the selected row, else its name.
+/// Returns what the copy key puts on the clipboard. On the leak screen, that is the selected step's SQL statement, if
+/// it has one. Otherwise it is the command that fixes the selected row's problem, or else the row's name.
 fn text_to_copy(model: &Model) -> Option<String> {
     if let Some(statement) = lists::secrets::leak::sql_statement(model) {
         return Some(statement);
     }
-    // In the map's list of secrets, the fix belongs to a finding and not to the selected secret.
+    // On the cluster map, the suggested fix may be for a problem that has nothing to do with the selected secret. So in
+    // the map's list of secrets, copy the name.
     if model.focused_list() != ListId::Memory
         && let Some(fix) = selection::fix(model)
     {

@@ -1,5 +1,7 @@
-//! Decides whether keys that arrived together (a burst) are a paste, or were typed ahead on a slow connection. In
-//! neither case may they confirm anything.
+//! Handles a burst: keys that arrived faster than a person types.
+//!
+//! They are either text pasted into a terminal without bracketed paste, or typed keys that piled up on a slow
+//! connection. In both cases the user has not seen the screen that they arrive at, so they must not confirm anything.
 
 use wardroom_api::v1::Confidential;
 
@@ -10,10 +12,11 @@ use crate::keymap::{self, Action, Context};
 use crate::model::{Level, Model, UnmarkedPaste};
 use crate::operations::OperationId;
 
-/// A burst that arrives within this time after a paste is the next part of that paste.
+/// Keys that arrive within this time after a paste are treated as the next chunk of the same paste.
 const NEXT_PART_MS: i64 = 500;
 
-/// Handles a burst piece by piece, because each piece can change the screen that receives the following keys.
+/// Handles keys that arrived together, as a paste or as typed keys. They are processed a few at a time, because earlier
+/// keys can open a prompt or a page, which changes how the later ones are interpreted.
 pub fn handle(model: &mut Model, keys: &[Key]) {
     let mut remaining_keys = keys;
     while !remaining_keys.is_empty() {
@@ -42,8 +45,10 @@ fn is_focus_on_hidden_field(model: &Model) -> bool {
     model.operation.as_ref().is_some_and(|page| page.page.form.hides_input())
 }
 
-/// Whether the text starts with a tab that is meant to move the focus. A leading tab is part of a value only if the
-/// text is too long to be typed, and either goes into a hidden field or continues a paste.
+/// Whether the keys start with a tab that the user has pressed to move to the next field.
+///
+/// A leading tab could also belong to a pasted value. We assume that only if the text is too long to have been typed,
+/// and either goes into a secret field or continues an earlier paste.
 fn starts_with_focus_tab(model: &Model, text: &[Key]) -> bool {
     if text.first().is_none_or(|key| key.pasted_char() != Some('\t')) {
         return false;
@@ -52,7 +57,8 @@ fn starts_with_focus_tab(model: &Model, text: &[Key]) -> bool {
     !expects_value || may_be_typed(text)
 }
 
-/// Whether these characters were pasted instead of typed ahead.
+/// Guesses whether these keys were pasted, as opposed to typed quickly. The guess depends on their number, their line
+/// ends, and what has the focus.
 fn is_paste(model: &Model, text: &[Key]) -> bool {
     if !text.iter().any(is_text_except_tab) {
         return false;
@@ -66,7 +72,8 @@ fn is_paste(model: &Model, text: &[Key]) -> bool {
         None => text.split_at(text.len()),
     };
     match keymap::current_context(model) {
-        // One line of any length counts as typed here. That is safe for a command, which only opens a page.
+        // In a prompt, a single line counts as typed, however long it is. That is safe even with its `enter`, because a
+        // command that changes something first opens a page for confirmation.
         Context::Prompt | Context::Lock => !may_be_typed(later_lines),
         Context::List(_) if opens_input_line(model, first_line) => !may_be_typed(later_lines),
         Context::Operation if continues_name(model, first_line) => !later_lines.is_empty(),
@@ -75,7 +82,7 @@ fn is_paste(model: &Model, text: &[Key]) -> bool {
     }
 }
 
-/// The latest unmarked paste, if it is so recent that the current keys are its next part.
+/// Returns the last paste that arrived as key presses, if it is so recent that the current keys probably continue it.
 fn recent_paste(model: &Model) -> Option<UnmarkedPaste> {
     let paste = model.unmarked_paste?;
     let age_ms = model.now_ms.saturating_sub(paste.at_ms);
@@ -101,7 +108,8 @@ fn continues_name(model: &Model, keys: &[Key]) -> bool {
     page.name_to_confirm().is_some_and(|name| name.starts_with(&typed_name))
 }
 
-/// Pastes the keys up to the last character that is not a tab. Returns how many keys were pasted.
+/// Turns the keys back into text and pastes it. Trailing tabs and keys that are not characters are left for the caller
+/// to handle. Returns how many keys were used.
 fn paste(model: &mut Model, keys: &[Key]) -> usize {
     let keys = match keys.iter().rposition(is_text_except_tab) {
         Some(last_character) => &keys[..=last_character],
@@ -111,12 +119,13 @@ fn paste(model: &mut Model, keys: &[Key]) -> usize {
 
     // Reserve the maximum size, so that growing the string leaves no copy of a secret value on the heap.
     let mut text = String::with_capacity(keys.len() * 4 + 1);
-    // Visible fields refuse text with several lines. The added line end makes them refuse the later parts of it too.
+    // If an earlier chunk of this paste had a line end, the paste is probably a secret, and a visible field must not
+    // show this chunk either. Such fields refuse multi-line text, so prepend a line end.
     if follows_line_end && !is_focus_on_hidden_field(model) {
         text.push('\r');
     }
-    // The original bytes of a key that is not a character are lost. The replacement character marks the value as
-    // binary, so that it is refused.
+    // A key that is not a character means that the paste had control bytes, which we cannot recover. Insert U+FFFD in
+    // its place, so that a secret field refuses the value as binary instead of storing it corrupted.
     text.extend(keys.iter().map(|key| key.pasted_char().unwrap_or(char::REPLACEMENT_CHARACTER)));
 
     let has_line_end = follows_line_end || keys.iter().any(is_line_end);
@@ -125,7 +134,8 @@ fn paste(model: &mut Model, keys: &[Key]) -> usize {
     keys.len()
 }
 
-/// Handles the keys as if they were typed, but refuses those that would confirm something. Returns the number of keys.
+/// Handles the keys as if they were typed one by one, except that a key which would confirm something is dropped with a
+/// warning. Returns how many keys were used, which is all of them.
 fn type_ahead(model: &mut Model, keys: &[Key]) -> usize {
     const REFUSAL: &str = "fast input is treated as a paste: press the key again";
     for key in keys {

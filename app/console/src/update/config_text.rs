@@ -1,4 +1,4 @@
-//! Reads the text of the selected config while the list of configs is shown, and compares it with the previous one.
+//! Fetches the text of the selected config for the Configs screen, along with a diff against its previous version.
 
 use std::time::Duration;
 
@@ -50,7 +50,8 @@ pub fn awaits(model: &Model, request_id: RequestId) -> bool {
     model.config_text.as_ref().is_some_and(|text| text.request_id == request_id)
 }
 
-/// Handles a response. The first one has the current version, and the second one has the previous version.
+/// Handles the response to a request for a config's text. We first request the current version. When that arrives, we
+/// request the previous version, and when that arrives, we compute the diff.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(text) = &mut model.config_text else { return };
     match (&text.data, response) {

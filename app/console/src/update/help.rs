@@ -105,7 +105,8 @@ struct Entry {
 }
 
 impl Entry {
-    /// Describes an action. One that has no key of its own is listed with its way through the `.` menu.
+    /// Creates the help entry for an action. If the action has no key of its own, the entry shows how to reach it
+    /// through the menu, such as `. P`.
     fn from_offer(Offer { keys, binding }: &Offer) -> Self {
         let term = if !keys.is_empty() {
             keys.iter().map(|key| key.name()).collect::<Vec<_>>().join(" ")
@@ -164,11 +165,11 @@ fn legend(width: usize) -> Vec<Text> {
     lines
 }
 
-/// The layout of the columns, which is the same for all sections.
+/// The column layout of the help page. All sections share it, so that they line up.
 struct Grid {
     column_count: usize,
     column_width: usize,
-    /// The width of the widest term, including the gap before its meaning.
+    /// The width reserved for an entry's key or term: that of the widest one, plus the gap before the explanation.
     term_width: usize,
 }
 

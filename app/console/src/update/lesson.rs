@@ -1,4 +1,5 @@
-//! Follows a lesson: prepares the demo, checks the goals after every message, and types the keys of a goal on request.
+//! Runs a lesson (an interactive tutorial): prepares the demo cluster, and checks after every message whether the
+//! learner has reached the goal. On request, it demonstrates a goal by pressing the keys itself.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +26,8 @@ use crate::model::{Dirty, History, Level, Link, Model, Rebuild};
 use crate::rows::lesson::fact_source;
 use crate::widgets::Text;
 
-/// The pause after each step of a demonstration, so that the user can see its effect. It must be longer than the time
-/// for which a new plan has to be on the screen before it can be confirmed.
+/// The pause after each step when a lesson presses keys for the learner, so that the effect can be seen. It must be
+/// longer than `READING_MS`, or the lesson would confirm a plan too early and be refused.
 const STEP_PAUSE_MS: i64 = 700;
 /// The pause between two letters of a text that a demonstration types.
 const LETTER_PAUSE_MS: i64 = 30;
@@ -37,7 +38,8 @@ const MANAGERS: usize = 3;
 const WORKERS: usize = 2;
 const STILL_PREPARING: &str = "this lesson is still being prepared: try again in a moment";
 
-/// Opens the lesson and the notice that the console was started with, if any.
+/// At startup, opens the lesson from the command-line options, and shows the notice about a shared demo, if there are
+/// any.
 pub fn open(model: &mut Model, finished_lessons: BTreeSet<String>) {
     model.finished_lessons = finished_lessons;
     if let Some(lesson) = model.options.lesson.take() {
@@ -112,7 +114,7 @@ fn built_in_lesson(number: usize) -> Option<OpenedLesson> {
 /// Handles the function keys that control a lesson or reset a demo. Returns false for any other key.
 pub fn handle_key(model: &mut Model, key: Key) -> bool {
     let Some(lesson_state) = &mut model.lesson_state else { return handle_demo_reset_key(model, key) };
-    // Any key of the user stops a running demonstration.
+    // If the lesson is pressing keys to demonstrate a goal, any key from the user stops it.
     lesson_state.pending_keys.clear();
 
     match key.code {
@@ -154,7 +156,7 @@ fn handle_demo_reset_key(model: &mut Model, key: Key) -> bool {
     is_reset_key
 }
 
-/// Queues the keys that reach the current goal, or says that there is nothing to press.
+/// Starts to demonstrate the current goal, by queueing the keys that reach it. If the goal has none, shows a message.
 fn demonstrate_goal(model: &mut Model) {
     let esc_count = esc_presses_to_close_pages(model);
     let Some(lesson_state) = &mut model.lesson_state else { return };
@@ -189,7 +191,8 @@ fn esc_presses_to_close_pages(model: &Model) -> usize {
     presses
 }
 
-/// Whether the demo is being emptied and refilled. No other lesson may start meanwhile, or their commands would mix.
+/// Whether the demo is being emptied and refilled, for a lesson or a reset. No other lesson may start meanwhile, or the
+/// two sets of commands would interleave.
 fn is_preparing(model: &Model) -> bool {
     if matches!(model.demo_reset, DemoReset::Running(_)) {
         return true;
@@ -208,7 +211,7 @@ fn open_next_lesson(model: &mut Model) {
         return model.show_message(Level::Info, STILL_PREPARING);
     }
     let Some(lesson_state) = &model.lesson_state else { return };
-    // The user has to confirm only once that lessons empty this demo.
+    // A lesson empties the demo, so the user must confirm the first one. If that has happened, do not ask again.
     let is_confirmed = lesson_state.stage != LessonStage::Confirming;
     let next_number = lesson_state.number.unwrap_or(0) % LESSONS.len() + 1;
     if let Some(lesson) = built_in_lesson(next_number) {
@@ -233,7 +236,8 @@ fn prepare_lesson(model: &mut Model) {
     let Some(lesson_state) = &mut model.lesson_state else { return };
     let is_new_cluster = lesson_state.stage == LessonStage::Starting;
     lesson_state.stage = LessonStage::Preparing(request_id);
-    // The real index is known once the demo is prepared. Until then, no change belongs to the lesson.
+    // We learn the lesson's starting index only when the setup has finished. Until then, the maximum makes every change
+    // count as earlier than the lesson.
     lesson_state.start_index = u64::MAX;
     lesson_state.goals_reached = 0;
     lesson_state.shows_hint = false;
@@ -254,7 +258,8 @@ fn prepare_lesson(model: &mut Model) {
     model.request_rebuild(Rebuild::Rows);
 }
 
-/// Returns the commands that end all faults, restore the settings, and remove everything that lessons create.
+/// Returns the commands that reset the demo to an empty, healthy cluster. They clear simulated faults, restore the
+/// settings, and remove the services, secrets, sources, operators and teams.
 fn reset_commands(view: &ClusterView) -> Vec<CommandLine> {
     let mut lines = fault_recovery_commands(view);
 
@@ -292,7 +297,8 @@ fn fault_recovery_commands(view: &ClusterView) -> Vec<CommandLine> {
     for node in view.nodes.values() {
         let is_unreachable = view.unreachable_managers.contains_key(&node.id) || node.state() != NodeState::Ready;
         if is_unreachable {
-            // The view does not say which fault the node has, so try every recovery. The wrong ones are refused.
+            // We cannot tell whether the node was stopped, frozen or cut off, so try to undo all three. The commands
+            // that do not apply fail, which is fine.
             for recovery in ["start", "thaw", "join"] {
                 lines.push(command_line(Outcome::Any, &["demo", "fault", recovery, &node.hostname]));
             }
@@ -362,10 +368,11 @@ pub fn check_progress(model: &mut Model) {
     }
 }
 
-/// Starts a prepared lesson once the view has caught up, or moves a running lesson past every goal that is reached.
+/// Starts a prepared lesson once the console's view includes its setup. For a running lesson, moves past each goal that
+/// has been reached, and ends the lesson after the last one.
 fn advance(model: &Model, lesson_state: &mut LessonState) {
     let fact_source = fact_source(model);
-    // A page accepts no keys while its change is running, so the user could not start on the next goal yet.
+    // While a change is running, its page accepts no input. Do not show the next goal before the learner can act on it.
     let is_change_running = model.operation.as_ref().is_some_and(|page| page.running_job.is_some());
     match lesson_state.stage {
         LessonStage::CatchingUp(index) if model.cluster.index >= index && is_cluster_ready(model) => {
@@ -427,7 +434,8 @@ pub fn tick(model: &mut Model) {
     rebuild_rows(model);
 }
 
-/// Presses a key on behalf of a lesson. The key keeps the meaning that it had when the lesson's format was current.
+/// Presses a key as part of a lesson's demonstration. If the lesson is in the old file format, the key gets the meaning
+/// that it had back then.
 fn press_demonstration_key(model: &mut Model, key: Key, format: Format) {
     if format == Format::First
         && let Some(action) = former_action(model, key)
@@ -437,12 +445,12 @@ fn press_demonstration_key(model: &mut Model, key: Key, format: Format) {
     }
 
     match bound_action(model, key) {
-        // In a lesson, enter moves to the very next field instead of skipping those that are filled in.
+        // Normally enter skips the fields that are already filled in. Lessons expect it to go to the very next field.
         Some(Action::Accept) if model.operation.as_ref().is_some_and(|page| page.page.form.takes_text()) => {
             operation::handle_key(model, Some(Action::Next), key);
         }
-        // Bypass the protection against accidental confirmations. A lesson types nothing by mistake, and may have been
-        // written for a release that accepted a confirmation in more places.
+        // Turn off the guard that ignores a `y` which looks like stray typing. A lesson makes no typing mistakes, and
+        // an older one may confirm at a point where the guard would now step in.
         Some(Action::Run) if keymap::current_context(model) == Context::Operation => {
             if let Some(page) = &mut model.operation {
                 page.last_key = LastKey::Other;
@@ -453,7 +461,7 @@ fn press_demonstration_key(model: &mut Model, key: Key, format: Format) {
     }
 }
 
-/// Returns the action that the key had here in earlier releases, if that differs from its current action.
+/// Returns what the key did in the current list or menu in earlier releases, or `None` if it needs no translation.
 fn former_action(model: &Model, key: Key) -> Option<Action> {
     match keymap::current_context(model) {
         Context::List(list) => keymap::legacy::action(list, key),

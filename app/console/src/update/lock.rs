@@ -1,5 +1,5 @@
-//! Handles the unlock screen: asks for the lock's state, and sends keys and shares. After the unlock, the console
-//! returns to the previous screen.
+//! Handles the screen that appears while the connected manager is locked. The user enters the unlock key there, or its
+//! shares if the key was split. Afterwards the console returns to the previous screen.
 
 use wardroom_api::v1::{Confidential, LockStatus, UnlockRequest};
 use wardroom_api::{CallError, CallKind};
@@ -27,7 +27,8 @@ fn open_unlock_screen(model: &mut Model) {
     model.overlay = None;
     if let Some(page) = &mut model.operation {
         page.wipe();
-        // The page that locks the manager has done its job. Any other page reappears after the unlock.
+        // If the open page is the one that has just locked the manager, close it. Any other page reappears after
+        // unlocking.
         if page.lines == [["swarm", "lock"]] {
             model.operation = None;
         }
@@ -53,7 +54,8 @@ fn request_status(model: &mut Model) {
     }
 }
 
-/// Closes the unlock screen when the watch stream connects, because a locked manager would have refused the stream.
+/// Closes the unlock screen, if it is open, when the stream of cluster events connects. A locked manager refuses that
+/// stream, so the manager must be unlocked now.
 pub fn on_connected(model: &mut Model) {
     if model.lock.take().is_none() {
         return;
@@ -66,7 +68,8 @@ pub fn on_connected(model: &mut Model) {
     }
 }
 
-/// Closes the unlock screen because the manager is unreachable, unless that manager has just been unlocked.
+/// Closes the unlock screen when the manager becomes unreachable. If the manager has just been unlocked, the screen
+/// stays until the console has reconnected.
 pub fn on_connection_lost(model: &mut Model) {
     if model.lock.as_ref().is_some_and(|locked| !locked.is_unlocked) {
         model.lock = None;
@@ -80,7 +83,8 @@ pub fn wipe_input(model: &mut Model) {
     }
 }
 
-/// Redraws the screen when the wait that follows wrong keys is over.
+/// After wrong keys, the manager makes the user wait before the next attempt. This redraws the screen when that wait is
+/// over.
 pub fn tick(model: &mut Model) {
     if let Some(locked) = &mut model.lock
         && locked.retry_at_ms > 0
@@ -143,7 +147,7 @@ fn send_key(model: &mut Model) {
         return locked.set_note(Level::Warn, text);
     }
     if let Some(reason) = locked.refusal(now_ms) {
-        // Keep a key that was only sent too early. Wipe any other refused input.
+        // If the only problem is that the user must wait, keep the key for the next try. Otherwise wipe it.
         if now_ms >= locked.retry_at_ms {
             locked.input.clear();
         }
@@ -180,7 +184,8 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
             model.request_frame(Dirty::Now);
             on_attempt_refused(model, &error);
         }
-        // Show the error only if there is no status to show. The watch stream will report when the manager is unlocked.
+        // A request for the lock's status has failed. That is worth showing only if we have no earlier status, because
+        // the event stream tells us anyway when the manager is unlocked.
         Err(error) if locked.status.is_none() => {
             let text = format!("{}; run `wardroom swarm unlock` on its machine", error_text(&error));
             locked.set_note(Level::Bad, text);
@@ -190,7 +195,8 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     }
 }
 
-/// Sets the note that says what an accepted key or share has achieved. `status` is the status after the attempt.
+/// Tells the user what an accepted key or share has achieved, such as `share accepted: 2 of 3`. `status` is the lock's
+/// status after the attempt.
 fn describe_accepted_attempt(locked: &mut UnlockScreen, status: &LockStatus) {
     let previously_locked = locked.status.as_ref().map(|previous| previous.managers.len()).unwrap_or_default();
     let still_locked = status.managers.len();
@@ -234,8 +240,8 @@ fn on_attempt_refused(model: &mut Model, error: &CallError) {
     request_status(model);
 }
 
-/// Returns the text of an error. A refusal by the manager gets no hint, because the general advice about accounts and
-/// connections does not apply to unlocking.
+/// Formats an error for the unlock screen. If the manager has refused the attempt, the usual hint is left out, because
+/// its advice about accounts and connections does not apply to unlocking.
 fn error_text(error: &CallError) -> String {
     match error.kind() {
         CallKind::PermissionDenied | CallKind::Unavailable | CallKind::Invalid | CallKind::Precondition => {

@@ -14,7 +14,7 @@ use crate::model::size::WIDEST;
 use crate::model::{Dirty, Level, List, ListId, Model, Rebuild, ScreenId};
 use crate::rows::selection;
 
-/// The number of earlier lines that are requested for each task.
+/// How many past lines of each task the Logs screen starts with.
 const TAIL_LINES: u32 = 500;
 /// The number of lines that are shown beside a failed task.
 const FAILURE_TAIL_LINES: u32 = 4;
@@ -45,7 +45,8 @@ pub fn sync_stream(model: &mut Model) {
     }
 }
 
-/// Returns whose logs the current screen shows, or `None` if it shows no logs.
+/// Returns which logs the current screen needs: a live stream on the Logs screen, or the last lines of the failed tasks
+/// that it shows. Returns `None` if it needs no logs.
 fn needed_subject(model: &Model) -> Option<Subject> {
     if model.lock.is_some() {
         return None;
@@ -89,7 +90,8 @@ fn recently_failed_tasks(model: &Model) -> Vec<String> {
     newest_failure_per_slot(failed_tasks)
 }
 
-/// Returns the id of the task that failed last in each slot, newest first, and at most `FAILURES_MAX` of them.
+/// Returns the id of the most recently failed task of each replica, such as `web.1`. The newest come first, and there
+/// are at most `FAILURES_MAX`.
 fn newest_failure_per_slot<'a>(failed_tasks: impl Iterator<Item = &'a Task>) -> Vec<String> {
     let mut newest_by_name: BTreeMap<&str, &Task> = BTreeMap::new();
     for task in failed_tasks {
@@ -111,7 +113,8 @@ fn start_stream(model: &mut Model, subject: Subject) {
     model.effects.push(Effect::ReadLogs(request_id, request));
 }
 
-/// Builds the request for a stream. `tail` and `since_ms` apply only to the Logs screen, which also follows new lines.
+/// Builds the request for a log stream. For the Logs screen, `tail` limits the past lines per task, and `since_ms`
+/// skips older lines (0 skips none). For failed tasks, both are ignored and we ask for a few last lines.
 fn logs_request(subject: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequest {
     let reference = match subject {
         Subject::Failures(task_ids) => {
@@ -164,7 +167,7 @@ pub fn on_stream_ended(model: &mut Model, request_id: RequestId, result: Result<
     }
 }
 
-/// Switches between holding the view still and following new lines.
+/// Pauses or resumes the automatic scrolling to new log lines.
 pub fn toggle_hold(model: &mut Model) {
     if let Some(logs) = &mut model.logs {
         logs.set_held(!logs.is_held());
@@ -172,7 +175,7 @@ pub fn toggle_hold(model: &mut Model) {
     }
 }
 
-/// Holds the view when the user scrolls up to older lines, and follows new lines again when the user goes to the end.
+/// Pauses the automatic scrolling of the logs when the user scrolls up, and resumes it when the user jumps to the end.
 pub fn hold_or_follow(model: &mut Model, action: Action) {
     let Some(logs) = &mut model.logs else { return };
     if !matches!(logs.subject, Subject::Screen(_)) {
@@ -208,7 +211,8 @@ pub fn set_search(model: &mut Model, text: &str) {
     }
 }
 
-/// Selects the next line that matches the search, and holds the view there. Wraps around at the end of the logs.
+/// Selects the next log line that matches the search, wrapping around at the ends. This pauses the automatic scrolling,
+/// so that the line stays in view.
 pub fn select_next_hit(model: &mut Model, direction: Direction) {
     let position = model.list(ListId::Logs).and_then(List::position).unwrap_or(0);
     let Some(logs) = &mut model.logs else { return };

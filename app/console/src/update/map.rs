@@ -1,4 +1,4 @@
-//! Moves the selection on the map. An arrow key goes to the nearest machine in its direction.
+//! Moves the selection on the cluster map, the first screen. An arrow key goes to the nearest machine in its direction.
 
 use ratatui::layout::{Position, Rect};
 
@@ -64,7 +64,8 @@ fn selected_machine(model: &Model) -> Option<&MachineArea> {
     model.machine_areas.iter().find(|machine| machine.key == key)
 }
 
-/// Selects the nearest machine in this direction. If there is none, moves the focus to the list on that side.
+/// Selects the nearest machine in this direction on the cluster map. If there is none, left moves the focus to the list
+/// of secrets, and down moves it to the list of problems.
 fn go_to_neighbour(model: &mut Model, direction: Action) {
     let Some(origin) = selected_machine(model).map(|machine| machine.area) else {
         // No frame has drawn the machines yet, so move in the order of the list.
@@ -103,7 +104,7 @@ fn lies_in_direction(direction: Action, origin: Rect, other: Rect) -> bool {
     }
 }
 
-/// Returns the row, in the list of machines, of the machine that is drawn at this position.
+/// Finds the machine that the cluster map shows at this screen position, and returns its index in the `Machines` list.
 pub fn machine_row_at(model: &Model, position: Position) -> Option<usize> {
     let machine = model.machine_areas.iter().find(|machine| machine.drawn_area.contains(position))?;
     model.list(ListId::Machines)?.keys.iter().position(|key| *key == machine.key)

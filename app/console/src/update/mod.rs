@@ -33,11 +33,12 @@ use feed::{catch_up, records, secret_pages};
 use operation::edit;
 pub use rebuild::rebuild_rows;
 
-/// Keys that follow a paste within this time belong to the paste. The terminal ends a paste early if the text contains
-/// the end marker.
+/// Keys that arrive within this time after a bracketed paste are dropped. If the pasted text itself contains the
+/// end-of-paste marker, the rest of it arrives as key presses, which must not run as commands.
 const PASTE_WINDOW_MS: i64 = 100;
 
-/// A page with more objects than this checks them for changes only when it is confirmed, and not after every event.
+/// After each cluster event, an open page checks whether the objects that it applies to have changed. With more objects
+/// than this, that is too slow, and the check waits until the user confirms.
 const SUBJECTS_FOLLOWED_MAX: usize = 100;
 
 /// Applies one message at the time `now_ms`, in Unix milliseconds.
@@ -46,7 +47,8 @@ pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
     dispatch(model, msg);
     navigation::select_created(model);
     lesson::check_progress(model);
-    // Any message may have switched the screen, and the following data is read only while a screen shows it.
+    // Logs, older audit records and config texts are fetched only while a screen needs them. Any message may have
+    // switched the screen, so check what is needed now.
     logs::sync_stream(model);
     records::sync(model);
     config_text::sync(model);
@@ -91,8 +93,8 @@ fn dispatch(model: &mut Model, msg: Msg) {
             model.terminal = size;
             lesson::fit_screen(model);
             model.request_frame(Dirty::Now);
-            // Redraw even if the size is unchanged. The terminal may have been smaller for a moment that was too short
-            // to be noticed here, and that has cut off parts of the screen.
+            // Redraw even if the size is unchanged. The terminal may have shrunk and grown back before we read its
+            // size, and lost part of its contents in between.
             model.effects.push(Effect::Redraw);
         }
         Msg::Resumed => {
@@ -149,8 +151,8 @@ fn handle_key(model: &mut Model, key: Key) {
         return;
     }
     model.request_frame(Dirty::Now);
-    // A key must act on current rows. Letters in an input line skip this, so that the next frame builds the rows only
-    // once for all of them.
+    // Bring the rows up to date first, so that the key acts on the right one. Letters typed into a prompt skip this:
+    // during fast typing, one rebuild for the next frame is enough.
     if !is_letter_for_input_line(model, key) {
         model.finish_search();
         rebuild_rows(model);
@@ -176,7 +178,8 @@ fn dispatch_key(model: &mut Model, key: Key) {
     let binding = keymap::find_binding(&model.options.keys, context, key);
     let action = binding.map(|binding| binding.action);
 
-    // A digit switches the screen even while a page is open, unless the page needs the digit or would lose something.
+    // The digits switch between the main screens. Let them work on top of an open page, too, unless the page takes
+    // digits as input or closing it would lose something.
     if action.is_none()
         && let Some(index) = main_screen_of_key(model, key)
         && can_digit_close_page(model)
@@ -223,7 +226,7 @@ fn can_digit_close_page(model: &Model) -> bool {
     }
     match &model.overlay {
         Some(Overlay::Page(page)) => page.search_input.is_none(),
-        // A runner's token cannot be shown again.
+        // Do not close the page while it shows a new runner's token, because that token cannot be shown again.
         Some(Overlay::Reveal(reveal)) => reveal.kind != RevealKind::RunnerToken || reveal.until_ms().is_none(),
         Some(Overlay::Columns(_)) => true,
         Some(_) => false,
@@ -231,7 +234,8 @@ fn can_digit_close_page(model: &Model) -> bool {
     }
 }
 
-/// Whether the page of an operation has neither fields nor an edited text, and has not sent its change.
+/// Whether closing this operation's page would lose nothing: it has nothing to type into, it carries no edits from the
+/// editor or the grant matrix, and its change is not running.
 fn is_idle_without_input(page: &OperationPage) -> bool {
     page.page.form.fields.is_empty()
         && page.page.console_change.is_none()
@@ -243,10 +247,11 @@ fn is_terminal_too_small(model: &Model) -> bool {
     model.size.width < MIN_TERMINAL_SIZE.width || model.size.height < MIN_TERMINAL_SIZE.height
 }
 
-/// Returns true if input that arrives now has to be dropped, because it is the rest of a paste that ended early. Each
-/// dropped key extends the time window, so that the rest of a long paste is dropped completely.
+/// Returns true if the current key must be dropped, because it follows a paste so closely that it is probably the rest
+/// of the pasted text. Each dropped key extends that time window, so that a long remainder is dropped completely.
 fn drop_if_rest_of_paste(model: &mut Model) -> bool {
-    // The second condition ends the window if the clock has been set back.
+    // If the clock was set back, the deadline could be far in the future. The second condition keeps that from blocking
+    // the keyboard.
     let is_in_window =
         model.now_ms < model.drop_keys_until_ms && model.drop_keys_until_ms - model.now_ms <= PASTE_WINDOW_MS;
     if is_in_window {
@@ -273,8 +278,8 @@ fn to_zeroizing_string(text: &Confidential) -> Zeroizing<String> {
     Zeroizing::new(String::from_utf8_lossy(&text.bytes).into_owned())
 }
 
-/// Suspends, quits or redraws, which works the same in every context. Quitting needs the key twice in a row, and
-/// `was_quit_armed` says whether this is the second time.
+/// Handles the keys that work everywhere: suspend, quit and redraw. Quitting takes two presses in a row, and
+/// `was_quit_armed` is true if the previous key was the first of them.
 fn perform_global_action(model: &mut Model, action: Action, was_quit_armed: bool) {
     match action {
         Action::Suspend if model.options.hosts_cluster => {

@@ -1,5 +1,5 @@
-//! Handles the mouse, which selects screens, rows and keys, sorts by a column and scrolls pages. It never changes the
-//! cluster: a click on a key that runs a change only says which key to press.
+//! Handles the mouse, which can select screens and rows, sort by a column, scroll, and press the keys in the key bar.
+//! It cannot confirm a change to the cluster: clicking such a key only tells the user to press it.
 
 use ratatui::layout::Position;
 
@@ -50,7 +50,8 @@ pub fn handle(model: &mut Model, event: Mouse) {
     rebuild_rows(model);
 }
 
-/// Presses the key whose hint the user has clicked in the bottom line, unless that key would run a change.
+/// Acts as if the user had pressed the key that was clicked in the key bar. If that key would run a change, shows a
+/// message instead.
 fn press_clicked_key(model: &mut Model, key: Key) {
     let would_run_change = match bound_action(model, key) {
         Some(Action::Run | Action::Change(OperationId::PauseOrResumeRotation)) => true,

@@ -7,7 +7,8 @@ use crate::model::{AuditView, Filter, Level, ListId, Model, Rebuild, ScreenId, T
 use crate::operations::{PageError, row_key};
 use crate::rows::lists;
 
-/// Closes any overlay and shows this screen. If the cluster does not have the screen, shows a message instead.
+/// Closes any overlay and shows this screen. If the screen is not available for this kind of cluster (a Docker Swarm),
+/// shows a message instead.
 pub fn show(model: &mut Model, screen: ScreenId) {
     model.overlay = None;
     if !screen.exists_on(&model.cluster) {
@@ -34,8 +35,8 @@ pub fn step_tab(model: &mut Model, step: isize) {
     }
 }
 
-/// Shows another tab. Switching between views of the audit log does not count as opening a new screen, so the filter
-/// stays and `esc` still leaves the audit log.
+/// Switches to another tab. The audit log's tabs replace each other in the history instead of adding to it. That way
+/// the filter stays, and one `esc` leaves the audit log.
 pub fn switch_tab(model: &mut Model, screen: ScreenId) {
     if matches!((model.screen(), &screen), (ScreenId::Audit(_), ScreenId::Audit(_))) {
         model.history.current_mut().screen = screen;
@@ -58,7 +59,7 @@ pub fn wrapping_step(index: usize, step: isize, count: usize) -> usize {
     (index + count).saturating_add_signed(step) % count
 }
 
-/// The list that `/` filters. It is the focused list, unless that list's description names another one.
+/// Returns the list that `/` filters. That is the focused list, unless its `filter_target` redirects to another list.
 pub fn list_to_filter(model: &Model) -> ListId {
     lists::description(model.focused_list()).filter_target.unwrap_or(model.focused_list())
 }
@@ -86,8 +87,10 @@ pub fn show_filtered(model: &mut Model, screen: ScreenId, filter: &str) {
     show_list(model, screen, main_list, filter);
 }
 
-/// Shows a screen with the focus and a filter on its list `target`. If `target` consists of the group headings of
-/// another list, as the teams do in the list of people, that list gets the focus and its first heading is selected.
+/// Shows a screen, moves the focus to its list `target`, and applies `filter` there.
+///
+/// Some lists exist only as the headings within another list, as teams do among people. In that case the containing
+/// list gets the focus, and its first heading is selected.
 pub fn show_list(model: &mut Model, screen: ScreenId, target: ListId, filter: &str) {
     show(model, screen);
     let ids = model.screen().lists();
@@ -123,8 +126,8 @@ fn select_first_group(model: &mut Model, id: ListId) {
     }
 }
 
-/// Handles `esc`, which undoes one thing at a time: the marks, else a typed filter, else the restriction to problems.
-/// If there is none of these, goes back to the previous screen.
+/// Handles `esc`, which undoes one thing per press. It clears the marks on rows, or else a typed filter, or else the
+/// "only problems" mode. If there is nothing to clear, it goes back to the previous screen.
 pub fn go_back(model: &mut Model) {
     let marks = &mut model.list_mut(model.focused_list()).marked;
     if !marks.is_empty() {
@@ -147,7 +150,8 @@ pub fn go_back(model: &mut Model) {
     }
 }
 
-/// Clears a filter that the user has typed, but not one that the screen was opened with. Returns whether it did.
+/// Clears the filter if the user has typed it, and returns whether it did. A filter that the screen was opened with
+/// stays.
 fn clear_typed_filter(model: &mut Model) -> bool {
     let initial_filter = model.history.current().initial_filter.clone();
     // In the matrix, either axis may have the filter.

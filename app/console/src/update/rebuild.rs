@@ -27,8 +27,8 @@ fn rebuild_screen(model: &mut Model) {
         model.activity.observe(&model.cluster, model.now_ms);
     }
 
-    // Some lists keep their default row selected as that row changes, until the user selects another one. This has to
-    // be decided before the cache is replaced.
+    // In some lists, the default row moves as the data changes. If the user has not selected another row, the selection
+    // should move with it. Check that now, while the old cache still yields the old default row.
     let focused = model.focused_list();
     let description = lists::description(focused);
     let follows_default_row =
@@ -46,23 +46,26 @@ fn rebuild_screen(model: &mut Model) {
     set_initial_focus(model);
 }
 
-/// Rebuilds the rows of one list, and decides which of them is selected.
+/// Rebuilds the rows of one list, and decides which of them is selected. If `follows_default_row` is set, the selection
+/// moves to the list's default row.
 fn rebuild_list(model: &mut Model, id: ListId, follows_default_row: bool) {
     let description = lists::description(id);
     let list = model.history.current_mut().lists.remove(&id).unwrap_or_default();
     let was_at_top = list.position().is_none_or(|position| position == 0);
     let selects_default_row = list.selected.is_none() || follows_default_row;
+    // `usize::MAX` means that there is no limit on the number of rows.
     let mut list = filtering::rebuild_list(model, id, list, usize::MAX);
 
     if selects_default_row && let Some(default_key) = (description.initial_row)(model) {
         list.select(&default_key);
     }
-    // The list of versions stays on the newest one, and a list without the focus stays at its top.
+    // New rows can appear above the selected one. If the top row was selected, keep the selection at the top in the
+    // list of versions (so it shows the newest), and in lists that do not have the focus.
     let sticks_to_top = id == ListId::Versions || (model.focused_list() != id && !description.keeps_selection);
     if was_at_top && sticks_to_top {
         list.select_at(0);
     }
-    // The logs follow the newest line, unless the view is held.
+    // Keep the newest log line selected, unless the user has paused scrolling.
     if id == ListId::Logs && model.logs.as_ref().is_some_and(|logs| !logs.is_held()) {
         list.select_at(usize::MAX);
     }
@@ -80,7 +83,8 @@ fn set_initial_focus(model: &mut Model) {
     }
 }
 
-/// Applies the changed filter of one list. Uses the list's cached rows if they are complete.
+/// Updates one list's rows after its filter has changed. If all rows are in the search cache, only the cache is
+/// filtered. Otherwise the rows are built again, up to `SEARCHED_ROWS_MAX` matches.
 fn apply_filter(model: &mut Model, id: ListId) {
     let mut list = model.history.current_mut().lists.remove(&id).unwrap_or_default();
     let has_complete_cache = !list.search_cache.is_empty() && !list.has_more;

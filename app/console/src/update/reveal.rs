@@ -10,7 +10,7 @@ use crate::model::overlay::{REVEAL_MS, Reveal, RevealKind, RevealStage, validate
 use crate::model::{Dirty, Level, Model, Overlay};
 use crate::operations::{Call, Response};
 
-/// Opens the page for a token or key. The text is not requested until the user confirms.
+/// Opens the page that can reveal a join token or an unlock key. Nothing is fetched until the user confirms there.
 pub fn open(model: &mut Model, kind: RevealKind) {
     if model.is_read_only() {
         return model.warn_read_only();
@@ -32,7 +32,8 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
             reveal.stage = RevealStage::Waiting(request_id);
             model.effects.push(Effect::Call(request_id, call));
         }
-        // The user confirms that the key is stored safely, so the managers may start to require it.
+        // With the key on the screen, the user confirms having saved it. Only then may the managers start to require
+        // it.
         (Some(Action::Run), RevealStage::Open { epoch, .. }) if reveal.kind == RevealKind::UnlockKey => {
             let call = Call::KeepUnlockKey(*epoch);
             reveal.stage = RevealStage::Waiting(request_id);
@@ -61,11 +62,13 @@ pub fn awaits(model: &Model, request_id: RequestId) -> bool {
     matches!(reveal.stage, RevealStage::Waiting(id) if id == request_id)
 }
 
-/// Shows the token or key that has arrived, or closes the page once the managers have accepted the confirmation.
+/// Handles the response for the reveal page. If it has a token or key, shows that. If it acknowledges that the user has
+/// saved the unlock key, closes the page.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let until_ms = model.now_ms.saturating_add(REVEAL_MS);
     let Some(Overlay::Reveal(reveal)) = &mut model.overlay else { return };
     match response {
+        // A join token has no epoch, hence the 0.
         Ok(Response::JoinToken(response)) => reveal.stage = open_stage(response.token, response.address, 0, until_ms),
         Ok(Response::UnlockKey(response)) if response.key.is_some() => {
             reveal.stage = open_stage(response.key, String::new(), response.epoch, until_ms);
@@ -80,7 +83,8 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     }
 }
 
-/// Returns the stage that shows the text until `until_ms`. Text that cannot be a token or key gives an error instead.
+/// Returns the page state that shows the token or key until `until_ms`. If `text` does not look like one, returns a
+/// hidden state with an error message.
 fn open_stage(text: Option<Confidential>, address: String, epoch: u32, until_ms: i64) -> RevealStage {
     match validate_token(text) {
         Some(text) => RevealStage::Open { text, address, epoch, until_ms },
@@ -88,7 +92,7 @@ fn open_stage(text: Option<Confidential>, address: String, epoch: u32, until_ms:
     }
 }
 
-/// Hides the text when its time is over.
+/// Hides the revealed token or key once its time on the screen is over.
 pub fn tick(model: &mut Model) {
     if let Some(Overlay::Reveal(reveal)) = &mut model.overlay
         && reveal.until_ms().is_some_and(|until_ms| model.now_ms >= until_ms)
@@ -98,7 +102,7 @@ pub fn tick(model: &mut Model) {
     }
 }
 
-/// Hides the text at once. A response that is still on its way will be ignored.
+/// Hides the revealed token or key at once. If it was requested but has not arrived yet, it will not be shown.
 pub fn hide(model: &mut Model) {
     if let Some(Overlay::Reveal(reveal)) = &mut model.overlay
         && !matches!(reveal.stage, RevealStage::Hidden(_))

@@ -54,7 +54,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
     }
 }
 
-/// Whether this is a page of the manual, from which `esc` returns to the table of contents.
+/// Whether this is one of the manual's pages other than the table of contents. `esc` then goes back to the contents.
 fn is_manual_page(page: &TextPage) -> bool {
     page.title != CONTENTS_TITLE && manual::page(&page.title).is_some()
 }
@@ -94,8 +94,8 @@ fn step_link(page: &mut TextPage, step: isize) {
     page.scroll_into_view(page.links[next].line);
 }
 
-/// Applies a key to the search that is being typed on a page. The caller has taken `input` out of the page, so
-/// returning early closes the input line.
+/// Applies a key to the search prompt of a text page, and returns the updated page. The caller has taken `input` out of
+/// the page, and the end of this function puts it back. An early return therefore closes the prompt.
 pub fn handle_search_key(mut page: TextPage, mut input: LineInput, action: Option<Action>, key: Key) -> TextPage {
     match action {
         Some(Action::Accept) => return page,
@@ -217,8 +217,8 @@ fn message_line(message: &Message) -> Text {
     time + styled(&message.text, message.level.tone()) + count
 }
 
-/// Shows everything about the selected row on a text page. A row without details of its own is shown as `inspect`
-/// would print it.
+/// Opens a text page with the details of the selected row. If its list defines no details, the page shows the output of
+/// the object's `inspect` command.
 pub fn show_details(model: &mut Model) {
     if model.focused_list() == ListId::Why {
         return show_chain_steps(model);
@@ -261,8 +261,8 @@ fn inspect_selection(model: &Model) -> Option<Value> {
     Some(inspect::node(node, leader_id))
 }
 
-/// Opens the screen that explains why services can or cannot read secrets. It covers the selected service and secret.
-/// If only one of the two is selected, it covers all grants of that one.
+/// Opens the screen that explains why a service can or cannot read a secret. If the selected row has only a service,
+/// the screen covers all of its secrets. If it has only a secret, the screen covers all services that are granted it.
 pub fn show_why(model: &mut Model) {
     let screen = match (selection::service(model), selection::secret(model)) {
         (Some(service), secret) => {
@@ -286,7 +286,8 @@ pub fn show_why(model: &mut Model) {
     navigation::show(model, screen);
 }
 
-/// Explains in full every step of the chain that is selected on the Why screen.
+/// Opens a text page for the service and secret that are selected on the Why screen. It explains each step by which the
+/// value gets from the grant to the program.
 fn show_chain_steps(model: &mut Model) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
     let Some(chain) = lists::services::why::selected_chain(model) else { return };

@@ -1,9 +1,10 @@
 //! Tells the managers when rendered files no longer contain a version of a secret. The managers record each version
 //! that `wardroom render` receives as an unconfirmed copy, and keep reporting that copy until its erasure is confirmed.
 //!
-//! If a file has a command, such as one that reloads a server, the server uses the previous version until that command
-//! has succeeded. The confirmation waits for the command, so that the previous value is not retired too early. The
-//! confirmation of a revoked version does not wait, because a revoke only concerns files.
+//! An output file can have a command, for example one that reloads a server. Until that command succeeds, the server
+//! still uses the previous version. We therefore confirm the erasure only after the command, so that the old credential
+//! is not retired while it is in use. A revoked version is confirmed without waiting for the command, because a revoke
+//! only asks that the value be gone from the files.
 
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -20,7 +21,8 @@ use zeroize::Zeroizing;
 
 use super::{expand_template_file, has_pending_command};
 
-/// The pauses between checks of the files. They are short, because a revoke waits only 10 seconds for the confirmation.
+/// The pauses between checks whether the output files still contain an old value. They are short, because a revoke
+/// waits only 10 seconds for us to confirm that the value is gone.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(3));
 /// How long to wait for a change in the cluster while there is nothing to confirm.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
@@ -29,13 +31,14 @@ fn is_absent(rendered: &RenderedFile) -> bool {
     std::fs::symlink_metadata(&rendered.file).is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
-/// Whether the rendered file is certain to contain no outdated value: either it does not exist, or it equals the result
-/// of its template with the secrets that are now in `secrets_dir`.
+/// Whether we can be sure that the output file contains no old secret value. That is the case if the file does not
+/// exist, or if rendering its template with the current secrets gives exactly the same contents.
 fn has_no_outdated_values(rendered: &RenderedFile, secrets_dir: &Path) -> bool {
     if is_absent(rendered) {
         return true;
     }
-    // A task that has ended has no directory, so there is nothing to compare the file with.
+    // The path is empty once the task has ended. Without the secrets we cannot render the template for comparison, so
+    // assume that the file has old values.
     if secrets_dir.as_os_str().is_empty() {
         return false;
     }
@@ -51,7 +54,8 @@ pub fn recorded_paths(files: &[RenderedFile]) -> String {
     paths.join(", ")
 }
 
-/// Tracks the copies of secret values in the files of one `wardroom render`, and confirms their erasure.
+/// Tracks which secret versions `wardroom render` has written to its output files, and tells the managers when a
+/// version is gone from them.
 pub struct RenderedCopies<'a> {
     files: &'a [RenderedFile],
     files_with_command: &'a [PathBuf],
@@ -62,11 +66,12 @@ pub struct RenderedCopies<'a> {
     min_index: u64,
     /// The task of the temporary service, once it has appeared in a view.
     task: Option<v1::Task>,
-    /// The outdated copies according to the latest view.
+    /// The old versions that the managers still believe to be in the output files, as of the latest view.
     outdated: Vec<OutdatedCopy>,
 }
 
-/// The managers' record of a rendered version that is no longer among the task's secret files.
+/// An old secret version that the worker has dropped, but that the managers still believe to be in the output files.
+/// `id` identifies the managers' record of it.
 #[derive(PartialEq, Eq)]
 struct OutdatedCopy {
     id: String,
@@ -81,8 +86,10 @@ enum Stage {
     Ended,
 }
 
-/// Starts to watch the cluster. Secrets are watched only if a file has a command, because only then does it matter
-/// whether a version is revoked.
+/// Subscribes to changes of the cluster's tasks and file records.
+///
+/// If an output file has a command, this subscribes to secrets as well. We then need to know which versions are
+/// revoked, because their erasure is confirmed without waiting for the command.
 fn watch_cluster(client: &Client, files_with_command: &[PathBuf]) -> LiveView {
     if files_with_command.is_empty() {
         LiveView::new(client, &[Kind::Task, Kind::FileRecord])
@@ -111,7 +118,8 @@ impl<'a> RenderedCopies<'a> {
         }
     }
 
-    /// Confirms the erasure of each version as soon as the files are rewritten without it, or removed. Never returns.
+    /// Keeps checking the output files, and tells the managers as soon as an old version is gone from them. Never
+    /// returns.
     pub async fn confirm_continually(&mut self) -> Infallible {
         let mut backoff = BACKOFF;
         loop {
@@ -170,13 +178,14 @@ impl<'a> RenderedCopies<'a> {
         if self.outdated.is_empty() {
             return;
         }
-        // The files are read after the view was taken, so the directory no longer contains the outdated versions.
+        // The order matters: the view came first, so the worker has already removed the old versions from the secrets
+        // directory. An output file that matches that directory now cannot contain them.
         if !self.files.iter().all(|file| has_no_outdated_values(file, Path::new(&task.secrets_dir))) {
             return;
         }
 
-        // Check the commands after the contents. In the other order, a file could be rewritten between the two checks,
-        // and its pending command would be missed.
+        // Look for pending commands only after checking the contents. Otherwise `render` could rewrite a file between
+        // the two checks, and we would confirm the erasure before that file's command has run.
         let is_command_pending = self.is_any_command_pending(stage);
         let erased_copies = self.outdated.iter().filter(|copy| copy.is_revoked || !is_command_pending);
         let file_records: Vec<String> = erased_copies.map(|copy| copy.id.clone()).collect();
@@ -187,7 +196,8 @@ impl<'a> RenderedCopies<'a> {
         }
     }
 
-    /// Whether the command of any file has yet to succeed. That includes a file that `render` has yet to write.
+    /// Whether any output file's command, such as a server reload, still has to succeed. While `render` runs, a file
+    /// that does not exist yet counts, because its command will run once it is written.
     fn is_any_command_pending(&self, stage: Stage) -> bool {
         self.files_with_command
             .iter()
@@ -195,8 +205,10 @@ impl<'a> RenderedCopies<'a> {
     }
 }
 
-/// Returns the copies in the rendered files at `paths` on this node whose version is no longer among the secret files
-/// of their task. That includes the copies from earlier runs of `render`.
+/// Returns the old secret versions that the managers still believe to be in the output files `paths` on this node.
+///
+/// A version is old once the task that received it no longer has it. Versions that earlier runs of `render` wrote to
+/// the same paths are included.
 fn find_outdated_copies(view: &ClusterView, node_id: &str, paths: &str) -> Vec<OutdatedCopy> {
     let mut outdated = Vec::new();
     for (id, record) in view.unconfirmed_copies.iter() {
@@ -209,7 +221,8 @@ fn find_outdated_copies(view: &ClusterView, node_id: &str, paths: &str) -> Vec<O
     outdated
 }
 
-/// Whether the task that received the copy still has a secret file with the same version.
+/// `copy` records that a task received a secret version for rendering. Returns whether that task still has the version
+/// among its secret files.
 fn task_still_has_version(view: &ClusterView, copy: &v1::FileRecord) -> bool {
     let Some(task) = view.tasks.get(&copy.task_id) else { return false };
     secrets::file_records_of_task(view, task).any(|file| {

@@ -1,5 +1,5 @@
-//! `wardroom render`: writes configuration files from templates and secrets, in memory by default. Each file is
-//! replaced as a whole. If a template fails, the previous file remains.
+//! `wardroom render`: writes configuration files from templates and secrets, by default only to a tmpfs or ramfs. Each
+//! file is replaced atomically. If a template fails, the previous file remains.
 
 pub(super) mod copies;
 pub(super) mod outcome_pipe;
@@ -80,7 +80,8 @@ impl Job {
             if is_stdin || template.exists() {
                 return Err(report);
             }
-            // The user has probably swapped the two paths, so it would be wrong to suggest --on-disk.
+            // The first path does not exist, so the user has probably swapped the template and the output file. Say
+            // that, because the original error would misleadingly suggest `--on-disk`.
             return Err(Report::usage(format!("there is no template {}", template.display()))
                 .hint("the template comes first: write TEMPLATE:FILE, e.g. app.conf.tmpl:/run/app/app.conf"));
         }
@@ -94,8 +95,8 @@ impl Job {
         Ok(Self { template, file: file.to_owned(), command: command.map(str::to_owned), _template_copy: template_copy })
     }
 
-    /// Returns the template and the canonical path of the output file, so that the managers record the same path
-    /// however the user has typed it.
+    /// Returns the paths of the template and the output file. The output's directory is made canonical, so that the
+    /// managers record the same path no matter how the user has typed it.
     fn rendered_file(&self) -> RenderedFile {
         let dir = parent_dir(&self.file);
         let canonical_dir = std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
@@ -119,7 +120,8 @@ impl Job {
     }
 }
 
-/// Copies a template from a pipe into a file in memory, which child processes inherit.
+/// Copies a template that can be read only once, such as a pipe, into a memfd. Child processes inherit the memfd, and
+/// can read it any number of times.
 fn copy_to_memory(template: &Path) -> Result<File, Report> {
     let source = read_template(template)?;
     create_memory_file(&source)
@@ -335,8 +337,9 @@ fn is_temporary_file(entry: &DirEntry) -> bool {
 
 /// Runs the commands of the files that have changed, and returns the failures.
 ///
-/// The caller sets `has_newer_files` if it rewrites the files in the meantime. The command that was running may have
-/// seen the older contents, so it stays pending, and the remaining commands are left for the next call.
+/// The caller sets `has_newer_files` if it rewrites the output files while a command is running. That command may have
+/// read the older contents, so it is not marked as done. This function then returns early, and the next call runs that
+/// command again, along with the remaining ones.
 async fn run_pending_commands<'a>(jobs: &'a [Job], has_newer_files: &Cell<bool>) -> Vec<Failure<'a>> {
     let mut failures = Vec::new();
     for job in jobs {
@@ -369,8 +372,10 @@ async fn run_shell_command(command: &str) -> std::io::Result<ExitStatus> {
     RunningCommand(shell).wait().await
 }
 
-/// Whether the file's command has not succeeded since the file was written. Such a file has a modification time of
-/// 1970. Because this mark is stored with the file, the command also runs after a crash.
+/// Whether the file has been rewritten, and its command has not succeeded since.
+///
+/// We mark such a file by setting its modification time to the Unix epoch. The mark survives a crash, so the next
+/// `render` still runs the command.
 fn has_pending_command(file: &Path) -> bool {
     let Ok(metadata) = std::fs::metadata(file) else { return false };
     metadata.modified().is_ok_and(|time| time == SystemTime::UNIX_EPOCH)
@@ -390,8 +395,10 @@ fn parent_dir(file: &Path) -> &Path {
     }
 }
 
-/// Fails if the path exists and is not a regular file, because the output file would replace it. A link is not
-/// followed, because another user can create one in a shared directory such as `/dev/shm`.
+/// Fails if the output path exists and is not a regular file, because rendering would replace whatever is there.
+///
+/// Symlinks are refused and not followed, because another user could plant one in a shared directory such as
+/// `/dev/shm`.
 fn check_file_type(file: &Path) -> Result<(), Report> {
     let Ok(metadata) = std::fs::symlink_metadata(file) else { return Ok(()) };
     if metadata.is_file() {

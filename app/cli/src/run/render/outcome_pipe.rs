@@ -1,4 +1,5 @@
-//! Carries the outcome of each change from `render --watch` to the `wardroom run` that has started it, through a pipe.
+//! A pipe from `render --watch` to its parent process. After each change of the secrets, `render` reports through it
+//! whether the output files were updated successfully.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -18,7 +19,8 @@ use crate::run::watch_secrets::FileSet;
 /// The environment variable that tells `render --watch` the path of the pipe.
 pub const PIPE_VARIABLE: &str = "WARDROOM_RENDER_PIPE";
 
-/// The reading end of the pipe, in `wardroom run`. Each line contains the name of a file set, a space and an outcome.
+/// The reading end of the pipe, in the parent process. Each line identifies one set of secret files and, after a space,
+/// says whether `render` succeeded with them.
 pub struct OutcomeReader {
     receiver: Receiver,
     /// The writing end of the pipe, which child processes inherit.
@@ -56,8 +58,8 @@ impl OutcomeReader {
             let Some((file_set, outcome)) = line.split_once(' ') else { continue };
             let Some(outcome) = Outcome::decode(outcome) else { continue };
             if outcome == Outcome::Accepted {
-                // This process reads secrets to check the rendered files. Unless it also opens the new versions, the
-                // worker would still count it as a user of the previous ones.
+                // This process reads the secret files to check the rendered files, so the worker counts it as a user of
+                // those versions. Open the new versions now, or the old ones would still count as in use.
                 files.mark_as_read(required);
             }
             outcomes.report(FileSet(file_set.to_owned()), outcome);

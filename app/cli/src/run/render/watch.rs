@@ -83,8 +83,8 @@ impl<'a> OutputFiles<'a> {
 /// Returns the outcome to report to the worker after a change of the secrets.
 fn outcome_of_change(failures: &[Failure<'_>], secrets_dir: &Path) -> Outcome {
     for Failure { job, .. } in failures {
-        // A job that has lost a secret, and with it its file, fails every time. If that counted, no other secret of
-        // this run could ever be rotated.
+        // If one of a template's secrets was revoked, its output file is gone and the job fails on every change. Ignore
+        // that failure, or the rotation of every other secret in this run would fail, too.
         let has_lost_secret = !job.file.exists() && job.secret_paths(secrets_dir).iter().any(|secret| !secret.exists());
         if !has_lost_secret {
             // Other users of the cluster can read this reason, so it quotes neither the command nor the template.

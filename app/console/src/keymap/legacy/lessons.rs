@@ -1,7 +1,9 @@
-//! Translates the keys of a lesson in format 1 to the current screens when the lesson is opened.
+//! Updates lessons (interactive tutorials) in the old file format 1, whose keys were written for an earlier layout of
+//! the console. This happens when the lesson is opened.
 //!
-//! The meaning of a letter or a menu entry depends on the list, which is not always known before the lesson runs. They
-//! are therefore looked up when the lesson presses them. Here they are replaced only in the keys that a goal displays.
+//! What a letter or a menu digit means depends on the focused list, which is not always known in advance. So the keys
+//! that a lesson presses by itself are looked up only at that moment. This module translates letters and menu digits
+//! just in the keys that are displayed to the learner.
 
 use super::{action, menu_entry};
 use crate::input::{Key, KeyOverrides};
@@ -9,9 +11,10 @@ use crate::keymap::{Action, Context, bindings};
 use crate::lesson::file::{Format, Goal, Lesson, Part};
 use crate::model::{ListId, TABS};
 
-/// Key sequences that led to a list in format 1, each with the current sequence. The first matching row is used.
+/// Pairs of an old key sequence, as written in format 1 lessons, and the keys that reach the same place today. The
+/// first matching row is used.
 const ROUTES: &[(&str, &[&str])] = &[
-    // The first part of screen 1 had the findings, the second the secrets, the third the services.
+    // Screen 1 used to have three panes, which tab cycled through: findings, secrets and services.
     ("1 tab tab", &["5"]),
     ("1 tab", &["1"]),
     ("1 . 1", &[":", "backup create", "enter"]),
@@ -20,10 +23,10 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("1 f", &[":", "checks", "enter", "f"]),
     ("1 z", &[":", "checks", "enter", "z"]),
     ("1 enter", &[":", "checks", "enter", "enter"]),
-    // The certificates were the second part of screen 3.
+    // The certificates used to be the second pane of screen 3.
     ("3 tab", &["3", "tab", "tab"]),
     ("3 x", &["9", "x"]),
-    // A repeated digit led to the next tab.
+    // Pressing a screen's digit again used to switch to that screen's next tab.
     ("3 3 3 3", &[":", "backups", "enter"]),
     ("3 3 3 n", NEW_TEAM),
     ("3 3 3", &[":", "teams", "enter"]),
@@ -40,7 +43,8 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("7 7 7 7", &[":", "checks", "enter"]),
     ("7 7 7", &[":", "refused", "enter"]),
     ("7 7", &[":", "everything", "enter"]),
-    // Teams and stacks had lists of their own. In the lists that contain them today, `n` creates a person or a service.
+    // Teams and stacks used to have their own lists, where `n` created one. Today they share a list with people and
+    // services, where `n` creates a person or a service, so we type the command instead.
     (": teams enter n", NEW_TEAM),
     (":teams enter n", NEW_TEAM),
     (": stacks enter n", NEW_STACK),
@@ -65,7 +69,7 @@ fn translate_goal(goal: &mut Goal) {
     }
 
     goal.keys = new_keys.join(" ");
-    // The hint is prose, so it cannot be translated.
+    // The hint is free text, so we cannot replace the old keys in it. Append the current keys instead.
     let hint_parts = &mut goal.hint.0;
     if !hint_parts.is_empty() {
         let note = format!(" (This hint is for an earlier version. The keys are now: {})", goal.keys);
@@ -73,8 +77,10 @@ fn translate_goal(goal: &mut Goal) {
     }
 }
 
-/// Replaces the old key sequences in `ROUTES` with the current ones. A sequence is replaced only where a list is sure
-/// to receive it, because elsewhere a digit may be input for a field.
+/// Replaces the old key sequences in `ROUTES` with the current ones.
+///
+/// A sequence is replaced only at points where a list is known to have the focus. Elsewhere a form may be open, and the
+/// same digits would be text for one of its fields.
 fn translate_routes(mut steps: &[String]) -> Vec<String> {
     let mut translated = Vec::new();
     let mut is_on_list = true;
@@ -105,7 +111,10 @@ fn first_list_of_screen(step: &str) -> Option<ListId> {
     tab.screen.lists().first().copied()
 }
 
-/// Replaces old letters and menu digits with the current keys, for as long as it is known which list receives them.
+/// Replaces old action letters and menu digits with the current keys.
+///
+/// Their meaning depends on the focused list. We know that list only if `steps` starts with a screen's digit, and only
+/// until a key may have moved the focus. Letters after that point are left unchanged.
 fn translate_actions(mut steps: &[String]) -> Vec<String> {
     let mut translated = Vec::new();
     let mut focused_list = None;
@@ -150,6 +159,7 @@ fn keys_for_old_key(list: ListId, key_name: &str) -> Option<String> {
 }
 
 fn keys_for_old_menu_entry(list: ListId, digit: &str) -> Option<String> {
+    // No cluster is at hand, so assume that the menu's conditional entries were not offered.
     let old_action = menu_entry(list, Key::from_name(digit)?, |_| false)?;
     keys_for_action(list, old_action)
 }

@@ -1,5 +1,7 @@
-//! Remembers what keys meant in earlier versions. A lesson in format 1 that presses them gets that meaning, so that
-//! lessons of users keep working. A person who presses a former letter is told where its action is now.
+//! Remembers what keys meant in earlier versions of the console.
+//!
+//! Users' lessons in the old file format 1 still press those keys, and get the old meaning so that they keep working. A
+//! person who presses an old key is told how to reach its action now.
 
 mod lessons;
 
@@ -61,8 +63,8 @@ pub fn action(list: ListId, key: Key) -> Option<Action> {
     movement(list, key)
 }
 
-/// Translates the movement keys of lists whose layout has been rotated. In earlier versions the managers were side by
-/// side, and the matrix had a row for each service and a column for each secret.
+/// Translates arrow keys, `j` and `k` for lists whose rows and columns have been swapped since. In earlier versions the
+/// managers were side by side, and the grant matrix had a row per service and a column per secret.
 fn movement(list: ListId, key: Key) -> Option<Action> {
     match (list, key.code) {
         (Managers | Matrix | MatrixSecrets, Code::Right) => Some(Action::Down),
@@ -81,7 +83,7 @@ const DRAIN: Action = Action::Change(OperationId::SetAvailability);
 const PROMOTE: Action = Action::Change(OperationId::PromoteOrDemoteNode);
 const END_SCHEDULE: Action = Action::Change(OperationId::EndBackupSchedule);
 
-/// Returns the entries that the list's menu numbered in earlier versions, in their order.
+/// Returns the actions that this list's menu had in earlier versions, in the order of their digits, starting with 1.
 fn numbered_entries(list: ListId) -> &'static [Action] {
     match list {
         Attention => &[Action::Change(OperationId::BackUp), Action::Checks],

@@ -1,5 +1,5 @@
-//! Finds the key bindings of each context. The bindings of a single list are part of that list's `Description`. The
-//! last line of the screen and the help show bindings in the order in which they are defined.
+//! Finds the key bindings of each list and page. The bindings of a single list are part of that list's `Description`.
+//! The key bar and the help show bindings in the order in which they are defined.
 
 mod every_list;
 mod pages;

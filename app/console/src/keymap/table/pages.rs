@@ -3,7 +3,7 @@
 use crate::input::{Code, char_key, ctrl, key};
 use crate::rows::binding::{Action, Binding, ENTER, ESC};
 
-/// The page of a change.
+/// The keys of the page on which the user fills in a form and confirms a change to the cluster.
 pub static CHANGE: &[Binding] = &[
     Binding::new("run", &[char_key('y')], Action::Run).bar("run it").help("run the command after reviewing its plan"),
     Binding::new("next", &[key(Code::Tab), key(Code::Down)], Action::Next)
@@ -21,7 +21,7 @@ pub static CHANGE: &[Binding] = &[
     Binding::new("edit", &[char_key('e')], Action::Edit).help("reopen the text in the editor"),
 ];
 
-/// A page of text.
+/// The keys of a scrollable text page, such as the help or the manual.
 pub static TEXT: &[Binding] = &[
     Binding::new("back", &[key(Code::Esc), char_key('q')], Action::Back).bar("back").help("close this page"),
     Binding::new("help", &[char_key('?')], Action::Help).bar("manual").help("open the manual"),
@@ -62,7 +62,7 @@ pub static COLUMNS: &[Binding] = &[
         .help("close this page"),
 ];
 
-/// A revealed join token or unlock key.
+/// The keys of the page that reveals a join token or an unlock key.
 pub static SHOWN: &[Binding] = &[
     Binding::new("run", &[char_key('y')], Action::Run)
         .bar("show it")
@@ -76,7 +76,7 @@ pub static SHOWN: &[Binding] = &[
         .help("hide the token or key, and go back"),
 ];
 
-/// A prompt for a command, a filter or a search.
+/// The keys of the one-line prompt for a command, a filter or a search.
 pub static LINE: &[Binding] = &[
     Binding::new("accept", ENTER, Action::Accept).bar("run").help("run the command, or keep the filter"),
     Binding::new("next", &[key(Code::Tab)], Action::Next).bar("complete").help("complete the word"),
@@ -87,7 +87,7 @@ pub static LINE: &[Binding] = &[
     Binding::new("erase", &[key(Code::Backspace)], Action::Erase).help("delete a character, or close an empty prompt"),
 ];
 
-/// A locked manager.
+/// The keys of the unlock screen, which is shown while the connected manager is locked.
 pub static LOCK: &[Binding] = &[
     Binding::new("accept", ENTER, Action::Accept).bar("unlock").help("send the key or share, then wipe it from memory"),
     Binding::new("clear", &[key(Code::Esc), ctrl('u'), ctrl('w')], Action::Clear)

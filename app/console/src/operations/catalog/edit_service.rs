@@ -25,7 +25,8 @@ pub fn stack_file(spec: &ServiceSpec) -> String {
     compose::to_yaml(&compose::write_service(spec))
 }
 
-/// Writes the service's settings as a stack file for the editor. Fails if the file would lose any setting.
+/// Formats the service's settings as a stack file for the editor. Fails if parsing that file would not give back the
+/// same settings, because saving it would then silently change them.
 pub fn begin_edit(service: &Service) -> Result<EditedService, EditError> {
     let spec = service.spec.clone().unwrap_or_default();
     let text = format!("{FILE_HEADER}{}", stack_file(&spec)).into_bytes();
@@ -87,8 +88,10 @@ fn parse_spec(text: &[u8], before: &ServiceSpec) -> Result<ServiceSpec, EditErro
     Ok(merged_with_previous(stack.services.remove(0).value, before))
 }
 
-/// Copies the settings that a stack file cannot express from `before`, and restores the order of unchanged lists.
-/// Otherwise the spec would differ in ways that replace tasks needlessly.
+/// Makes the spec parsed from the edited file match `before` wherever the user has changed nothing.
+///
+/// A stack file cannot express some settings, and does not keep the order of lists. Any such difference would look like
+/// a change, and restart the service's tasks for no reason.
 fn merged_with_previous(new: ServiceSpec, before: &ServiceSpec) -> ServiceSpec {
     let run = new.run.map(|run| {
         let old = before.run.clone().unwrap_or_default();
@@ -118,13 +121,15 @@ fn unset_if_default<T: PartialEq>(new: Option<T>, old: Option<&T>, default: &T) 
     if old.is_none() && new.as_ref() == Some(default) { None } else { new }
 }
 
-/// Completes a grant from the stack file with the data of the old grant for the same secret and target, if any.
+/// Fills in what a stack file leaves out of a grant, such as the secret's id, from the old grant for the same secret
+/// and target file. A new grant is returned unchanged.
 fn merge_grant(mut grant: Grant, old_grants: &[Grant]) -> Grant {
     let old = old_grants.iter().find(|old| old.secret_name == grant.secret_name && old.target == grant.target);
     let Some(old) = old else { return grant };
     grant.secret_id.clone_from(&old.secret_id);
     if grant.on_change() == OnChange::Unspecified {
-        // If the user has deleted the setting from the text, the default applies instead of the old setting.
+        // The file has no on-change setting for this grant. If the old grant had one, the user has deleted it, so ask
+        // for the default (`Auto`) explicitly. Leaving it unspecified would keep the old setting.
         grant.on_change = match old.on_change() {
             OnChange::Unspecified => OnChange::Unspecified.into(),
             _ => OnChange::Auto.into(),

@@ -21,7 +21,8 @@ const CUT: FaultOption = ("cut", "it loses its network");
 const FILL_DISK: FaultOption = ("fill-disk", "its disk is full");
 const START: FaultOption = ("start", "clears any fault (thaw, join, free-disk)");
 
-/// What the cluster knows about a node. It cannot tell which fault has made a node unreachable.
+/// A node's status, which decides the faults that the page offers for it. All unreachable nodes are alike, because the
+/// cluster cannot tell whether one was stopped, frozen or cut off.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NodeStatus {
     Manager,
@@ -42,7 +43,8 @@ impl NodeStatus {
         }
     }
 
-    /// The faults to offer. `START` is always included, because a node that looks healthy may have an undetected fault.
+    /// Returns the faults to offer for a node with this status. `START`, which clears faults, is always included,
+    /// because the cluster may not have noticed a fault yet.
     fn fault_options(self) -> &'static [FaultOption] {
         match self {
             Self::Manager => &[STOP, FREEZE, CUT, FILL_DISK, START],
@@ -56,7 +58,7 @@ impl NodeStatus {
 pub fn page(view: &ClusterView, selected: Option<&Node>) -> Page {
     let mut form = Form::default();
     let node = form.add(node_field(view, default_node(view, selected)));
-    // Each status has its own field of faults, which is visible while a node with that status is chosen.
+    // The form has one list of faults per node status. Only the list that fits the chosen node is visible.
     let fault_fields = NodeStatus::ALL.map(|status| {
         let nodes = view.nodes.values().filter(|node| NodeStatus::of_node(view, node) == status);
         let names: Vec<String> = nodes.map(|node| node_reference(node).to_owned()).collect();
@@ -75,7 +77,7 @@ pub fn page(view: &ClusterView, selected: Option<&Node>) -> Page {
     })
 }
 
-/// Builds the page with the older layout, which the recorded keys of lessons in format 1 rely on.
+/// Builds the `demo fault` page in its old layout. Lessons in the old file format 1 replay keys that only work there.
 pub fn legacy_page(view: &ClusterView, selected: Option<&Node>) -> Page {
     let node = default_node(view, selected);
     let is_unreachable = node.is_some_and(|node| members::is_node_unreachable(view, node));

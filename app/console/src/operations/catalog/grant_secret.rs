@@ -1,4 +1,5 @@
-//! Grants a secret to a service, as a file in each task, and sends all changes that are staged in the matrix.
+//! Builds the page that grants a secret to a service, and the page that applies the edits which the user has collected
+//! in the grant matrix (the grid of services and secrets).
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use crate::operations::form::{Choice, FieldRef, Form, Line, NewField, choice, li
 use crate::operations::page::args;
 use crate::operations::{ConsoleChange, Operation, Page, PageError, Selected};
 
-/// The effects of a rotation on the tasks with the file.
+/// The choices for what happens to a service's tasks when the granted secret is rotated, each with its label.
 const ON_ROTATION: [(OnChange, &str); 4] = [
     (OnChange::Auto, "restart unless re-read"),
     (OnChange::Swap, "no restart"),
@@ -42,7 +43,8 @@ impl FileFields {
         Self { target, mode, owner, on_change, signal }
     }
 
-    /// Formats the grant as the value of `--secret-add`, omitting default settings. `pinned` is a fixed version, or 0.
+    /// Formats the fields as the argument of `--secret-add`, such as `source=db,mode=0400`, leaving out default
+    /// settings. `pinned` is the secret version that the grant is fixed to, or 0 to follow the current version.
     fn to_option_value(&self, form: &Form, secret: &str, pinned: u32) -> String {
         let mut settings = Vec::new();
         let target = self.target.text(form);
@@ -76,9 +78,11 @@ impl FileFields {
 /// Which service and secret a grant page starts with.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Preselection {
-    /// Only those of the selected row, so that a single key cannot grant a secret to a service that nobody has chosen.
+    /// Preselect only the service or secret of the selected row. The user must choose the other, so that one careless
+    /// key press cannot grant a secret to an arbitrary service.
     SelectedRow,
-    /// Whatever the selected row leaves open is filled in, preferably with a pair that has no grant yet.
+    /// Also preselect the service or secret that the selected row does not determine, preferring a pair that has no
+    /// grant yet.
     ProposePair,
 }
 
@@ -87,7 +91,8 @@ pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
     build_page(selected, Preselection::SelectedRow)
 }
 
-/// Builds the page with the older defaults, which the recorded keys of lessons in format 1 rely on.
+/// Builds the grant page with both the service and the secret preselected, as it used to be. Lessons in the old file
+/// format 1 replay keys that depend on this.
 pub fn legacy_page(selected: &Selected<'_>) -> Result<Page, PageError> {
     build_page(selected, Preselection::ProposePair)
 }
@@ -121,8 +126,9 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
 
     let mut form = Form::default();
     let service_field = form.add(name_choice("Service", &services, service));
-    // A fixed secret needs no field, because the title names it.
+    // If the selected row determines the secret, the title names it, and the form needs no field for it.
     let secret_field = if is_secret_fixed { None } else { Some(form.add(name_choice("Secret", &secrets, secret))) };
+    // The service is already chosen, so start on the second field.
     if selected.service.is_some() {
         form.focus = 1;
     }
@@ -140,7 +146,8 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
         };
         let mut line = args(["service", "update"]);
         let mut pinned = 0;
-        // An existing grant is replaced only if it is the one whose settings the form has shown.
+        // The form was filled from an existing grant. Replace that grant only if the user has not switched to another
+        // service or secret since.
         if let Some(grant) = &existing_grant
             && *service == initial_service
             && grant.secret_name == *secret
@@ -154,7 +161,7 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
     Ok(page.titled(page_title(secret, service)))
 }
 
-/// `secret` and `service` are the preselected names. Each is empty if nothing is preselected.
+/// Returns the title of the grant page. `secret` and `service` are the preselected names, or empty if there is none.
 fn page_title(secret: &str, service: &str) -> String {
     match (secret, service) {
         ("", "") => "Grant a secret to a service".to_owned(),
@@ -178,7 +185,7 @@ fn name_choice(label: &'static str, names: &[&str], preselected: &str) -> NewFie
     choice(label, options).choose(&preselected.to_owned()).required()
 }
 
-/// A service and a secret: one cell of the matrix.
+/// A service and a secret, which together identify one cell of the grant matrix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GrantCell {
     pub service_id: String,
@@ -191,7 +198,7 @@ impl GrantCell {
     }
 }
 
-/// A staged change to one cell of the matrix of grants.
+/// A change that the user has made to one cell of the grant matrix, but has not sent to the cluster yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrantEdit {
     Add(Grant),
@@ -226,7 +233,7 @@ pub fn staged_page() -> Page {
     Page::from_console_change(ConsoleChange::Staged, Vec::new()).titled("Change access to secrets")
 }
 
-/// Creates the operation that sends all staged changes of the matrix in one request.
+/// Creates the operation that sends all of the user's pending edits of the grant matrix in one request.
 pub fn staged_operation(edits: &BTreeMap<GrantCell, GrantEdit>) -> Operation {
     Operation::from_service_request(Request::Grants(changes(edits)))
 }

@@ -1,4 +1,5 @@
-//! Lists the operations that a key opens. Each subject has a file with the functions that build its pages.
+//! Lists the operations, such as rotating a secret, that the user can start with a key. Each opens a page with a form.
+//! The submodules build these pages, one module per topic.
 //!
 //! To add an operation, give it an [`OperationId`]. The compiler then points to the matches that define which clusters
 //! support it and which page it opens. Add a binding to `keymap`. If typing the command without its arguments should
@@ -34,7 +35,7 @@ pub mod steer_rotation;
 pub mod typed;
 pub mod unconfirmed_copies;
 
-/// An operation that a key opens.
+/// An operation that the user can start with a key or from the menu, such as rotating a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OperationId {
     CreateSecret,
@@ -85,7 +86,7 @@ pub enum OperationId {
     RemoveReceiver,
     EditAlertSettings,
     MuteOrUnmute,
-    /// If the secret is being rotated, cancels the rotation instead.
+    /// Restores an earlier value of the secret. If the secret is being rotated, this cancels the rotation instead.
     RollBackSecret,
     EditPolicy,
     FindLeak,
@@ -166,7 +167,7 @@ impl OperationId {
         if is_supported { Ok(()) } else { Err(PageError::NotOnDockerSwarm) }
     }
 
-    /// Whether the operation is possible in an empty list.
+    /// Whether the operation can be started without a selected row, as creating a secret can.
     pub fn needs_no_row(self) -> bool {
         matches!(
             self,
@@ -197,7 +198,8 @@ impl OperationId {
         Ok(self.with_origin_and_subjects(selected, page))
     }
 
-    /// Like [`Self::page`], but with the older layouts that the recorded keys of lessons in format 1 rely on.
+    /// Like [`Self::page`], but a few pages get their old layout. Lessons in the old file format 1 replay keys that
+    /// only work with that layout.
     pub fn legacy_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let page = match self {
             Self::CauseFault => fault::legacy_page(selected.view, selected.without_marks()?.node),
@@ -210,7 +212,8 @@ impl OperationId {
         Ok(self.with_origin_and_subjects(selected, page))
     }
 
-    /// Records how the page was opened and which objects it depends on, so that it can be rebuilt when they change.
+    /// Stores in the page which operation opened it, and a copy of the objects that it applies to. If one of those
+    /// objects changes while the page is open, the console can then notice that and rebuild the page.
     fn with_origin_and_subjects(self, selected: &Selected<'_>, mut page: Page) -> Page {
         page.origin = Some(Origin::Key(self));
         let uses_selection = self == Self::GrantSecret || !self.needs_no_row();
@@ -220,6 +223,8 @@ impl OperationId {
         page
     }
 
+    /// Calls the function that builds this operation's page. Fails if the selection lacks the object that the operation
+    /// needs.
     fn build_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let view = selected.view;
         Ok(match self {

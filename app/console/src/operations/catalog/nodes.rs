@@ -77,8 +77,10 @@ pub fn labels_page(node: &Node) -> Page {
     })
 }
 
-/// Formats the labels as the text of a field, and returns that text with the labels that it contains. A label is
-/// skipped if the field could not hold it unchanged: it has `=` in its key or a control character, or does not fit.
+/// Formats a node's labels for editing in one text field. Returns the text, and the labels that made it in.
+///
+/// A label is left out if it would not survive the trip through the field: if its key has a `=`, if it has a control
+/// character, or if the field is full.
 fn editable_labels(labels: &BTreeMap<String, String>) -> (String, BTreeMap<String, String>) {
     let mut text = String::new();
     let mut included_labels = BTreeMap::new();

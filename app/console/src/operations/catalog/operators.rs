@@ -1,4 +1,4 @@
-//! Adds and changes people, runners and teams.
+//! Builds the pages that add and change people, runners (accounts for CI jobs and scripts) and teams.
 
 use wardroom_api::teams::NODE_LABEL;
 use wardroom_api::v1::{Operator, OperatorRole, Role, Team};
@@ -93,8 +93,9 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
         person_fields = Some((role, file));
     }
 
-    // Normally no field is focused, so that `y` renews at once. If the previous lifetime was so short that the new one
-    // would soon expire too, the focus starts on the expiry.
+    // Normally no field has the focus, so that `y` confirms the renewal at once. But the lifetime defaults to the
+    // previous one. If that was so short that the new certificate or token would get an expiry warning right away,
+    // start on the expiry field.
     let (_, expires_at_ms) = members::operator_lifetime(operator);
     let lifetime_ms = expires_at_ms - operator.created_at_ms;
     form.focus = if (1..WARNING_PERIOD_MS).contains(&lifetime_ms) { 0 } else { form.fields.len() };
@@ -159,7 +160,8 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
     page.titled(title).requiring_change()
 }
 
-/// Returns a file name for a renewed bundle. It contains the time, because the previous bundle may still exist.
+/// Returns a file name for a person's renewed credentials, such as `ada-20270301-120000.bundle`. The timestamp avoids a
+/// clash with the previous file.
 fn new_bundle_name(name: &str, now_ms: i64) -> String {
     let now = jiff::Timestamp::from_millisecond(now_ms).unwrap_or_default();
     format!("{name}-{}.bundle", now.strftime("%Y%m%d-%H%M%S"))
@@ -187,7 +189,8 @@ pub fn assign_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageErr
     Ok(page.titled(format!("Assign a drained worker to team {}", team.name)))
 }
 
-/// Returns the options for a choice of who joins the team: each operator who could join, and `None` for a new person.
+/// Returns the options for who joins the team: each operator who is neither an admin nor a member already, and finally
+/// `None`, which stands for a new person.
 fn member_options(view: &ClusterView, team: &Team) -> Vec<(Option<String>, String)> {
     let mut candidates: Vec<&Operator> = view
         .operators
@@ -246,7 +249,8 @@ pub fn create_team_page() -> Page {
     page.titled("New team")
 }
 
-/// Builds the page that edits a team's patterns. Its command adds and removes only the patterns that differ.
+/// Builds the page that edits a team's name patterns, such as `shop_*`, which decide what the team owns. Its command
+/// adds and removes only the patterns that the user has changed.
 pub fn edit_team_page(team: &Team) -> Page {
     let Team { name, patterns: old_patterns } = team.clone();
     let mut form = Form::default();

@@ -11,16 +11,17 @@ use crate::operations::Page;
 use crate::operations::form::{FieldRef, Form, Line, Switch, number, proposed_line, switch, word_list};
 use crate::operations::page::args;
 
-/// The length of the values that a new schedule generates, if the secret has no current value to take it from.
+/// The length of generated values when the user turns on automatic rotation. It applies only if the secret has no
+/// current value whose length could be kept.
 const DEFAULT_LENGTH: u32 = 32;
 
 /// The fields for a secret's rotation policy, which a Docker Swarm does not support.
 struct PolicyFields {
     max_age: FieldRef<Line>,
     expires: FieldRef<Line>,
-    /// Present only if the secret has a schedule or a generated value.
+    /// The switch for automatic rotation. `None` unless the secret has a rotation schedule or a generated value.
     is_automatic: Option<FieldRef<Switch>>,
-    /// Present only if the secret has a time at which it is due for rotation.
+    /// The field for the hours of the day in which the secret may be rotated. `None` if no rotation is ever due.
     hours: Option<FieldRef<Line>>,
     keep: FieldRef<Line>,
     retire_hook: FieldRef<Line>,

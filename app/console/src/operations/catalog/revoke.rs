@@ -19,7 +19,8 @@ enum Scope {
     WholeSecret,
 }
 
-/// The switch for `--shred`. `None` on a Docker Swarm, which has no keys that could be destroyed.
+/// Returns the form's switch for `--shred`, which also replaces the keys that encrypt the managers' disks. Returns
+/// `None` on a Docker Swarm, where that is not possible.
 fn shred_field(view: &ClusterView) -> Option<NewField<Switch>> {
     let shred = switch("Disks", false, "also make old logs and snapshots unreadable");
     if Capabilities::of(view).has_master_key { Some(shred) } else { None }
@@ -37,8 +38,11 @@ pub fn all_versions_page(view: &ClusterView, names: &Targets<'_, str>) -> Page {
     Page::for_each(form, names.to_vec(), move |form, name| revoke_line(form, shred, name))
 }
 
-/// Whether `version` names a specific version (not 0) whose value the managers do not have. Such a version gets no
-/// form, so that the leader can explain why it cannot be revoked.
+/// Whether the managers no longer have, or never had, the value of `version`. Version 0 means the whole secret, and is
+/// never gone.
+///
+/// Callers skip the form for such a version and send the command as it is, so that the user sees the leader's
+/// explanation of why it cannot be revoked.
 pub fn is_version_gone(view: &ClusterView, secret: &Secret, version: u32) -> bool {
     version > 0 && !secrets::is_value_stored(view, &secret.id, version)
 }
@@ -86,6 +90,7 @@ fn scope_options(view: &ClusterView, secret: &Secret) -> Vec<(Scope, String)> {
 /// options, and otherwise with the whole secret.
 fn scope_page(view: &ClusterView, secret: &Secret, preselected: &Scope) -> Page {
     let mut form = Form::default();
+    // `choose` ignores a value that is not offered, so the first call sets the fallback for the second.
     let scope = choice("Versions", scope_options(view, secret)).choose(&Scope::WholeSecret).choose(preselected);
     let scope = form.add(scope);
     let shred = shred_field(view).map(|field| form.add(field.only_without(&scope, &Scope::OldVersions)));

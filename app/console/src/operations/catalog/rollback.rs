@@ -10,7 +10,8 @@ use crate::operations::form::{Form, choice};
 use crate::operations::page::args;
 use crate::operations::{Page, PageError};
 
-/// Returns the stored versions whose value differs from the current one, newest first. Fails if there are none.
+/// Returns the versions that the secret can be rolled back to, newest first. These are the versions whose value is
+/// still stored and differs from the current one. Fails if there are none.
 pub fn candidates<'a>(view: &ClusterView, secret: &'a Secret) -> Result<Vec<&'a Version>, PageError> {
     if !Capabilities::of(view).reads_stored_values && !is_config(secret) {
         return Err(PageError::ValueNotReadable);
@@ -32,8 +33,8 @@ pub fn page(view: &ClusterView, secret: &Secret, selected: Option<u32>) -> Resul
     let noun = if is_config(secret) { "config" } else { "secret" };
     let name = display_name(&secret.name).to_owned();
 
-    // If the selected version has no value, the page must not offer another version in its place. The command is sent
-    // as it is, so that the leader explains why that version cannot be restored.
+    // If the selected version's value is gone, do not silently preselect a different version. Skip the form and use the
+    // command as it is, so that the user sees the leader's explanation of why it cannot be restored.
     if let Some(number) = selected
         && let Some(version) = secret.version(number)
         && !version.has_value()

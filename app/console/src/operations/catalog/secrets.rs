@@ -19,7 +19,7 @@ use crate::operations::selected::Targets;
 /// The default length of a value that the leader generates.
 const DEFAULT_LENGTH: u32 = 32;
 
-/// The kinds of sources that create a value for each request.
+/// The kinds of external source that issue a new value on each request, as opposed to storing values.
 const ISSUERS: [&str; 3] = ["certificate", "postgres", "mariadb"];
 
 const SOURCE_LABEL: &str = "New value";
@@ -33,7 +33,7 @@ enum ValueSource {
     AtSource,
 }
 
-/// The fields for a new value, which several pages share.
+/// The form fields that say where a secret's new value comes from. The pages for creating and rotating share them.
 struct ValueFields {
     source: FieldRef<Choice<ValueSource>>,
     length: FieldRef<Line>,
@@ -92,9 +92,10 @@ impl ValueFields {
 #[derive(Clone, Copy)]
 struct AgeFields {
     generated: FieldRef<Line>,
-    /// For a source that only stores values.
+    /// The field to show if the value comes from an external source that stores values, such as Vault.
     stored: FieldRef<Line>,
-    /// For a source that issues certificates or accounts, and therefore needs to know their lifetime.
+    /// The field to show if the source issues certificates or database accounts. It is required, because the source
+    /// needs to know how long they should be valid.
     issued: FieldRef<Line>,
     manual: FieldRef<Line>,
 }
@@ -162,7 +163,8 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
     let name = form.add(line("Name", name).required());
     let value = ValueFields::add(&mut form, default_source, DEFAULT_LENGTH, &stores);
     if environment.is_some() {
-        // The focus starts on the value. If the user typed it into the name, it would be shown and stored in plaintext.
+        // The name is already filled in, so start on the value (the third field). A user who typed the value into the
+        // name field by mistake would have it shown and stored in plaintext.
         form.focus = 2;
     }
     let labels = form.add(word_list("Labels", &labels).hint("such as tier=1 app=shop"));
@@ -196,12 +198,13 @@ fn generated_length(secret: &Secret) -> Option<u32> {
     if version.generated { Some(version.size) } else { None }
 }
 
-/// Whether the value is generated or follows a source. A manual value is not replaceable: it may exist nowhere else.
+/// Whether a new value for the secret is easy to get, because it is generated or comes from an external source. A value
+/// that a person has entered is different: wardroom may hold the only copy.
 fn is_replaceable(secret: &Secret) -> bool {
     follow_settings(secret).is_some() || generated_length(secret).is_some()
 }
 
-/// Whether the form of a rotation starts with the switch that erases the old value turned on.
+/// The default for the "erase the old value" switch on the page that rotates a secret.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum OldValue {
     /// The switch is on, because the operator has typed `--erase-old`.
@@ -210,8 +213,10 @@ pub enum OldValue {
     ByKindOfSecret,
 }
 
-/// Builds the page for `secret rotate`. If any of the secrets has a manual value, the defaults neither generate a
-/// random value nor erase the old one.
+/// Builds the page for `secret rotate`.
+///
+/// If a person has entered the value of any of these secrets, the page defaults to typing the new value and keeping the
+/// old one. Otherwise it defaults to a random value, or to the value of the secret's source.
 pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value: OldValue) -> Page {
     let mut form = Form::default();
     let value = if let Some(follow) = follow_settings(secrets.first()) {
@@ -239,8 +244,10 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
     page.with_value(hidden_field)
 }
 
-/// Adds the switch for `--erase-old`, unless no secret has a current value. If its default depends on where the new
-/// value comes from, there are two switches, of which only one is visible at a time.
+/// Adds the switch for `--erase-old` to the form, and returns it. Adds nothing if there is no old value to erase.
+///
+/// The switch's default can depend on where the new value comes from. In that case this adds two switches, one on and
+/// one off, and only one of them is visible at a time.
 fn add_erase_switches(
     form: &mut Form,
     view: &ClusterView,

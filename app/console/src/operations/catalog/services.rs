@@ -73,7 +73,8 @@ fn replica_count(service: &Service) -> u32 {
     service.spec.as_ref().map_or(0, |spec| spec.replicas)
 }
 
-/// Builds the page for `service scale`. `typed_count` is the number of tasks, if the typed command has one.
+/// Builds the page for `service scale`. If the user has typed a number of tasks, as in `web=3`, it is passed as
+/// `typed_count` and fills the field.
 pub fn scale_page(services: &Targets<'_, Service>, typed_count: Option<u32>) -> Page {
     let hint = match services.common_value(replica_count) {
         Some(replicas) => format!("{replicas} now"),

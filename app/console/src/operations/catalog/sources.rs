@@ -1,4 +1,4 @@
-//! Adds a source or gives it new credentials, and imports its values.
+//! Builds the pages that add an external source of values (such as Vault), replace its credentials, and import from it.
 
 use wardroom_api::ClusterView;
 use wardroom_view::sources::Source;

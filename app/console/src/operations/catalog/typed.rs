@@ -1,5 +1,5 @@
-//! Finds the form for a typed command that omits arguments, such as `secret rotate db`. The parser would refuse such
-//! a line, or give it defaults that the user has not seen.
+//! Opens a form when the user types an incomplete command after `:`, such as `secret rotate db` without a value. Run as
+//! it is, such a command would fail, or use defaults that the user has not seen.
 
 use wardroom_api::Labeled;
 use wardroom_api::v1::{Role, Secret};
@@ -34,7 +34,8 @@ fn find_secret<'a>(selected: &Selected<'a>, name: &str) -> Result<&'a Secret, Lo
     }
 }
 
-/// Builds the page with a field for each argument that the line omits. `None` if the line is to be run as it is.
+/// Returns the page whose form asks for the arguments that the typed `line` omits. Returns `None` if there is no such
+/// form, and the line should be run as it is.
 pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, PageError> {
     let view = selected.view;
     Ok(Some(match *line {

@@ -1,4 +1,5 @@
-//! Writes off copies of a secret whose erasure nobody will confirm.
+//! Builds the page that writes off unconfirmed copies of a secret. Such a copy is on a machine that will never confirm
+//! its erasure, such as a removed node. Writing it off tells the cluster to stop reporting it.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +47,8 @@ pub fn is_synced(view: &ClusterView, secret_id: &str) -> bool {
     syncing_services.any(|service| service.spec.as_ref().is_some_and(|spec| spec.grants_secret(secret_id)))
 }
 
-/// Whether the secret has unconfirmed copies, not counting those in a Docker Swarm that a service still watches.
+/// Whether the secret has copies whose erasure nobody will confirm, so that an operator has to write them off. A copy
+/// in a Docker Swarm does not count while a sync service can still confirm its erasure.
 pub fn needs_write_off(view: &ClusterView, secret: &Secret) -> bool {
     !hosts_with_copies(view, &secret.name, Some(secret), |copy| !is_watched_swarm_copy(view, copy)).is_empty()
 }
@@ -59,8 +61,10 @@ fn hosts_to_write_off<'a>(view: &'a ClusterView, secret_name: &str) -> BTreeSet<
     hosts_with_copies(view, secret_name, view.secret_named(secret_name), |_| true)
 }
 
-/// Returns the hosts that have an unconfirmed copy of the secret for which `include_copy` is true, and the removed
-/// machines that may have its value. `secret` is `None` if the secret itself has been removed.
+/// Returns the hostnames of the machines that may still have the secret's value, with no erasure confirmed.
+///
+/// These are the hosts of the unconfirmed copies that pass `include_copy`, and the removed machines that may have kept
+/// the value. `secret` is `None` if the secret itself has been removed.
 fn hosts_with_copies<'a>(
     view: &'a ClusterView,
     secret_name: &str,

@@ -12,10 +12,11 @@ use crate::input::{Code, Key, LineInput, SecretInput, SecretInputError};
 #[derive(Debug)]
 pub enum Input {
     Line(LineInput),
-    /// Accepts only digits, so that other keys still work as commands. The first typed digit replaces the current
-    /// number.
+    /// A number. Only digits are typed into it, so letters still trigger the page's actions. The first digit replaces
+    /// the initial number.
     Number(LineInput),
-    /// `options` are the texts on the screen. The values that they stand for are stored in the field's [`FieldRef`].
+    /// A choice between several options. `options` has only their labels. The values behind the labels are stored in
+    /// the field's [`FieldRef`].
     Choice {
         options: Vec<String>,
         chosen: usize,
@@ -33,16 +34,17 @@ pub struct Field {
     pub hint: String,
     pub input: Input,
     pub(super) visibility: Visibility,
-    /// Whether the initial text is only a proposal, which the first typed character replaces.
+    /// Whether the initial text is only a suggested default, which disappears when the user types the first character.
     is_proposal: bool,
     /// Whether the text is split into words as in a shell.
     pub(super) has_words: bool,
     /// Set if the text is a path on this machine, which `tab` completes.
     pub path: Option<PathUse>,
-    /// The letters that the user has typed to find an option, if the field is a choice.
+    /// The letters that the user has typed to jump to an option, if the field is a choice.
     pub search: Search,
     pub(super) is_required: bool,
-    /// Validates the text unless it is empty. The error for a hidden field must not quote the text.
+    /// A function that validates the text, unless that is empty. For a hidden field, its error message must not quote
+    /// the text, which is secret.
     pub(super) rule: Option<Rule>,
     /// Extracts the part of a hidden text that may be displayed, such as the host of a webhook address.
     public_part: Option<PublicPart>,
@@ -70,8 +72,10 @@ impl Field {
         describe(std::str::from_utf8(&bytes).ok()?.trim())
     }
 
-    /// Records that the field receives input. If the first input is text (`is_text`), it replaces a proposed text. If
-    /// it is another key, such as an arrow, the user edits the proposed text instead.
+    /// Must be called before a key or paste is applied to the field. `is_text` says whether that input adds text.
+    ///
+    /// If the field has a suggested default and the first input is text, this clears the default. If the first input is
+    /// another key, such as an arrow, the default stays so that the user can edit it.
     pub(super) fn begin_input(&mut self, is_text: bool) {
         if is_text && matches!(self.input, Input::Line(_) | Input::Hidden(_)) {
             self.is_edited = true;
@@ -114,8 +118,8 @@ impl Field {
     pub(super) fn paste(&mut self, text: &str) -> Result<(), FormError> {
         match &mut self.input {
             Input::Hidden(secret) => {
-                // A paste that is valid on its own replaces the old text. The user cannot see that text, and would
-                // never want two complete values in a row.
+                // If the pasted text is a complete, valid value by itself, it replaces the field's content. The user
+                // cannot see what is in a hidden field, and would not notice two values stuck together.
                 let is_complete = self.rule.is_some_and(|rule| rule(text.trim()).is_ok());
                 if is_complete {
                     secret.clear();
@@ -153,7 +157,7 @@ impl Field {
         matches!(self.input, Input::Hidden(_))
     }
 
-    /// Whether the field is a hidden field or a required line, and is still empty.
+    /// Whether the user still has to fill in this field: it is empty, and is either hidden or a required text field.
     pub(super) fn needs_input(&self) -> bool {
         match &self.input {
             Input::Hidden(secret) => secret.is_empty(),
@@ -175,6 +179,7 @@ impl Field {
             Input::Line(line) => self.check_text(line.text()),
             Input::Hidden(secret) if self.is_required || self.rule.is_some() => {
                 let bytes = Zeroizing::new(secret.copy(false));
+                // A value that is not UTF-8 is checked as `?`, so that it does not count as empty.
                 self.check_text(std::str::from_utf8(&bytes).unwrap_or("?"))
             }
             Input::Choice { options, chosen } if self.is_required && options[*chosen].is_empty() => {
@@ -220,8 +225,8 @@ fn option_after_key(key: Key, options: &[String], chosen: usize, search: &mut Se
     }
 }
 
-/// Makes a field's visibility depend on the option that is chosen in an earlier field. While that earlier field is
-/// itself invisible, none of its options counts as chosen.
+/// When a field is visible: always, or depending on the option that is chosen in an earlier field. If that earlier
+/// field is itself invisible, it counts as having no option chosen.
 #[derive(Clone, Debug)]
 pub(super) enum Visibility {
     Always,
@@ -229,7 +234,7 @@ pub(super) enum Visibility {
     Without(OptionsRef),
 }
 
-/// Refers to some of the options of one choice field.
+/// Identifies some of the options of a choice field, so that another field's visibility can depend on them.
 #[derive(Clone, Debug)]
 pub(super) struct OptionsRef {
     /// The index of the choice in the form's fields.
@@ -251,22 +256,22 @@ pub struct FieldRef<K> {
     pub(super) kind: K,
 }
 
-/// A line of text, or a number.
+/// Marks a field as a line of text or a number.
 #[derive(Clone, Copy, Debug)]
 pub struct Line;
 
-/// A line that is split into words as in a shell. A word that contains spaces must be quoted.
+/// Marks a field as a line that is split into words as in a shell. A word that contains spaces must be quoted.
 #[derive(Clone, Copy, Debug)]
 pub struct Words;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Switch;
 
-/// A secret value, which is never shown.
+/// Marks a field as holding a secret value, which is not shown on the screen.
 #[derive(Clone, Copy, Debug)]
 pub struct Hidden;
 
-/// A choice between several values, which are stored in the order of the options.
+/// Marks a field as a choice, and holds the value behind each of its options, in order.
 #[derive(Debug)]
 pub struct Choice<T>(Vec<T>);
 
@@ -274,14 +279,14 @@ pub fn line(label: &'static str, text: &str) -> NewField<Line> {
     NewField::new(label, Input::Line(LineInput::with_text(text)), Line)
 }
 
-/// A line with a proposed text, which the first typed character replaces.
+/// Creates a text field with a suggested default, which disappears when the user types the first character.
 pub fn proposed_line(label: &'static str, text: &str) -> NewField<Line> {
     let mut new = line(label, text);
     new.field.is_proposal = true;
     new
 }
 
-/// A path on this machine. Typing replaces the proposed one.
+/// Creates a field for the path of an existing local file. `proposed` is a default that disappears when the user types.
 pub fn path(label: &'static str, proposed: &str) -> NewField<Line> {
     let mut new = proposed_line(label, proposed).hint("a path on this machine; tab completes it");
     new.field.path = Some(PathUse::Existing);
@@ -289,7 +294,8 @@ pub fn path(label: &'static str, proposed: &str) -> NewField<Line> {
     new
 }
 
-/// A path on this machine for a file that the command will create. Typing replaces the proposed path.
+/// Creates a field for the path of a local file that the command will create. `proposed` is a default that disappears
+/// when the user types.
 pub fn new_path(label: &'static str, proposed: &str) -> NewField<Line> {
     let mut new = path(label, proposed);
     new.field.path = Some(PathUse::New);
@@ -350,12 +356,12 @@ impl<K> NewField<K> {
         self
     }
 
-    /// Shows the field only while that value is chosen.
+    /// Shows this field only while `value` is chosen in the field `choice`.
     pub fn only_with<T: PartialEq>(self, choice: &FieldRef<Choice<T>>, value: &T) -> Self {
         self.only_with_any(choice, slice::from_ref(value))
     }
 
-    /// Shows the field only while one of these values is chosen.
+    /// Shows this field only while one of `values` is chosen in the field `choice`.
     pub fn only_with_any<T: PartialEq>(mut self, choice: &FieldRef<Choice<T>>, values: &[T]) -> Self {
         self.field.visibility = Visibility::With(choice.options(values));
         self
@@ -373,7 +379,7 @@ impl<K> NewField<K> {
         self
     }
 
-    /// Hides the field while that value is chosen.
+    /// Hides this field while `value` is chosen in the field `choice`.
     pub fn only_without<T: PartialEq>(mut self, choice: &FieldRef<Choice<T>>, value: &T) -> Self {
         self.field.visibility = Visibility::Without(choice.options(slice::from_ref(value)));
         self
@@ -381,7 +387,7 @@ impl<K> NewField<K> {
 }
 
 impl NewField<Hidden> {
-    /// Sets the function that extracts the displayable part of the hidden text.
+    /// Sets a function that picks a harmless part of the hidden text for display, such as the host of a webhook URL.
     pub fn with_public_part(mut self, public_part: PublicPart) -> Self {
         self.field.public_part = Some(public_part);
         self
@@ -395,7 +401,7 @@ impl<T: PartialEq> Choice<T> {
 }
 
 impl<T: PartialEq> NewField<Choice<T>> {
-    /// Chooses that value, if it is offered.
+    /// Preselects the option with this value. Does nothing if there is no such option.
     pub fn choose(mut self, value: &T) -> Self {
         if let (Input::Choice { chosen, .. }, Some(position)) = (&mut self.field.input, self.kind.position(value)) {
             *chosen = position;

@@ -61,15 +61,16 @@ impl Form {
         self.visible_indexes().into_iter().try_for_each(|index| self.fields[index].check())
     }
 
-    /// Whether the focus is on a choice with an option that starts with `letter`. The letter then searches the options,
-    /// even if it is also bound to an action of the page.
+    /// Whether typing `letter` should jump to an option of the focused choice field, because an option starts with it.
+    /// If so, the letter does not trigger the action that it is bound to.
     pub fn searches_with_letter(&self, letter: char) -> bool {
         let Some(index) = self.focused_index() else { return false };
         let Input::Choice { options, .. } = &self.fields[index].input else { return false };
         !self.controls_hidden_field(index) && options.iter().any(|option| option.starts_with(letter))
     }
 
-    /// Whether the focus is on a choice such as "type or paste", and the hidden field below it is still empty.
+    /// Whether the user is probably about to type a secret value: the focus is on a choice that is set to something
+    /// like "type or paste", and the hidden field right below it is still empty.
     pub fn awaits_value_below(&self) -> bool {
         let visible = self.visible_indexes();
         let Some(index_below) = visible.get(self.focus + 1) else { return false };
@@ -105,14 +106,14 @@ impl Form {
         })
     }
 
-    /// Whether one option of the choice at `choice_index` makes a hidden field visible. Letters that are typed on such
-    /// a choice may be meant as the secret value.
+    /// Whether the choice field at `choice_index` has an option, such as "type or paste", that brings up a field for a
+    /// secret value. Letters typed on such a choice may be meant as that value.
     fn controls_hidden_field(&self, choice_index: usize) -> bool {
         self.option_with_hidden_field(choice_index).is_some()
     }
 
-    /// Finds a hidden field that is visible with exactly one option of the choice at `choice_index`, and returns that
-    /// option.
+    /// Returns the index of the option that brings up a field for a secret value, in the choice field at
+    /// `choice_index`. A secret field that appears with several options does not count.
     fn option_with_hidden_field(&self, choice_index: usize) -> Option<usize> {
         for field in &self.fields {
             if field.is_hidden()
@@ -162,7 +163,8 @@ impl Form {
         self.focused_field().is_some_and(Field::is_hidden)
     }
 
-    /// Whether closing the form would lose real work: a hidden value, or text that was typed into several fields.
+    /// Whether closing the form would lose enough input to warrant a warning: a secret value, or text in two or more
+    /// fields.
     pub fn has_typed_input(&self) -> bool {
         let has_hidden_value =
             self.fields.iter().any(|field| matches!(&field.input, Input::Hidden(secret) if !secret.is_empty()));
@@ -182,7 +184,7 @@ impl Form {
         None
     }
 
-    /// In the choice at `choice_index`, chooses the option that makes a hidden field visible, if there is one.
+    /// In the choice field at `choice_index`, selects the option that brings up a field for a secret value, if any.
     fn choose_hidden_input(&mut self, choice_index: usize) {
         if let Some(option) = self.option_with_hidden_field(choice_index)
             && let Input::Choice { chosen, .. } = &mut self.fields[choice_index].input
@@ -191,8 +193,8 @@ impl Form {
         }
     }
 
-    /// Chooses the option that makes this hidden field visible, and moves the focus to the field. Returns false if the
-    /// field is still invisible.
+    /// Moves the focus to a field for a secret value. If the field appears only with a certain option, such as "type or
+    /// paste", selects that option first. Returns false if the field could not be made visible.
     pub fn focus_hidden(&mut self, field: FieldRef<Hidden>) -> bool {
         if let Visibility::With(OptionsRef { field: choice_index, .. }) = self.fields[field.index].visibility {
             self.choose_hidden_input(choice_index);
@@ -211,7 +213,8 @@ impl Form {
         }
     }
 
-    /// Wipes the hidden fields and focuses the first one, so that a retyped value is not interpreted as commands.
+    /// Wipes the secret fields, and moves the focus to the first of them. When the user types the value again, it then
+    /// goes into that field and is not taken for commands.
     pub fn reset_hidden_fields(&mut self) {
         self.wipe();
         if let Some(position) = self.visible_indexes().iter().position(|index| self.fields[*index].is_hidden()) {
@@ -260,7 +263,8 @@ impl Form {
         let past_last = self.visible_indexes().len();
         for field in &mut self.fields {
             field.has_input_since_focus = false;
-            // A failed search keeps the form invalid, so that the previously chosen option is not used by mistake.
+            // Keep a search that matched no option, because it keeps the form invalid. Otherwise the form would
+            // silently use the option that was chosen before the user mistyped.
             if !field.search.has_failed() {
                 field.search = Search::default();
             }
@@ -273,8 +277,10 @@ impl Form {
         }
     }
 
-    /// Moves the focus to the next field that must be filled in, unless the focused field is invalid. If there is no
-    /// such field, the focus goes past the last field if `may_leave` is set, and otherwise to the first invalid field.
+    /// Moves the focus to the next field that still has to be filled in. Does nothing if the focused field is invalid.
+    ///
+    /// If no such field follows, `may_leave` decides. If it is set, no field gets the focus, so that the user can
+    /// confirm. Otherwise the focus goes to the first invalid field, or stays where it was.
     pub fn focus_next_required(&mut self, may_leave: bool) {
         if self.focused_field().is_some_and(|field| field.check().is_err()) {
             return;
@@ -308,7 +314,8 @@ impl Form {
 
         let visible_before = self.visible_indexes();
         let result = self.fields[index].handle_key(key);
-        // If the key has chosen another option, a value that was typed for the previous one must not be sent.
+        // If the key has changed which fields are visible, wipe the secret values. A value that was typed for the
+        // previous option must not be sent.
         if self.visible_indexes() != visible_before {
             self.wipe();
         }

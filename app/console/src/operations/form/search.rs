@@ -1,12 +1,12 @@
-//! Finds an option of a choice by the letters that are typed.
+//! Lets the user jump to an option of a choice field by typing a part of its label.
 
 /// The letters that the user has typed to find an option. Letters that match no option are counted but not stored,
 /// because they may be a secret value that was typed into the wrong field.
 #[derive(Debug, Default)]
 pub struct Search {
-    /// The typed text, in lower case, as far as some option contains it.
+    /// The longest start of the typed text that some option contains, in lower case.
     matched: String,
-    /// The number of letters that were typed after `matched`.
+    /// How many more letters the user has typed after `matched`. With them, no option matches.
     unmatched: usize,
 }
 

@@ -1,4 +1,5 @@
-//! Handles the command line and the filter line. A line is a wardroom command or a part of an object's name.
+//! Handles the `:` prompt, where the user types a command or the name of a screen or an object, and the `/` filter
+//! prompt.
 
 mod suggestions;
 
@@ -42,7 +43,8 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     }
 }
 
-/// Handles a key in the command line. The caller has taken `prompt` out of the model, so returning early closes it.
+/// Handles a key in the `:` prompt. The caller has taken `prompt` out of the model, and the last line here puts it
+/// back. An early return therefore closes the prompt.
 fn handle_command_key(model: &mut Model, mut prompt: Command, action: Option<Action>, key: Key) {
     let count = prompt.suggestions.len();
     match action {
@@ -55,11 +57,11 @@ fn handle_command_key(model: &mut Model, mut prompt: Command, action: Option<Act
             if !needs_object_name(model, &suggestion.line) {
                 return run(model, &suggestion.line);
             }
-            // Only complete the command, so that the user can choose the name of its object next.
+            // The chosen command still needs an object, such as a secret's name. Fill it in, but do not run it yet.
             prompt.input = LineInput::with_text(&format!("{} ", suggestion.line));
             refresh_suggestions(model, &mut prompt);
         }
-        // The first and best suggestion is drawn at the bottom, so moving up selects the next one.
+        // Suggestions are drawn upwards from the prompt, best first. So the up key goes to the next one in the list.
         Some(Action::Up) if count > 0 => {
             prompt.selected = match prompt.selected {
                 Some(index) => Some((index + 1) % count),
@@ -88,7 +90,8 @@ fn handle_command_key(model: &mut Model, mut prompt: Command, action: Option<Act
     model.overlay = Some(Overlay::Command(prompt));
 }
 
-/// Whether the line is a command that lacks its arguments, and has no form that would ask for them.
+/// Whether `line` is a bare command, such as `secret rm`, that the user must complete with a name before it can run.
+/// That is not necessary if a form would ask for the missing arguments.
 fn needs_object_name(model: &Model, line: &str) -> bool {
     let Some(command) = COMMANDS.iter().find(|command| command.path() == line) else { return false };
     let args: Vec<&str> = line.split(' ').collect();
@@ -147,7 +150,8 @@ pub fn run(model: &mut Model, line: &str) {
     }
 }
 
-/// Returns the tab that the first argument names, unless the arguments are a command such as `raft status`.
+/// Returns the screen that the first word names, as in `:secrets`. Returns `None` if the words are a wardroom command
+/// that merely starts like a screen's name, such as `raft status`.
 fn find_tab(args: &[&str]) -> Option<&'static Tab> {
     if COMMANDS.iter().any(|command| args.starts_with(&[command.noun, command.verb])) {
         return None;
@@ -187,7 +191,7 @@ fn open_only_match(model: &mut Model, is_match: impl Fn(&str) -> bool) -> bool {
     true
 }
 
-/// Returns the name and the noun of the object whose name satisfies `is_match`, if there is exactly one.
+/// If exactly one object's name satisfies `is_match`, returns that name and the object's kind, such as `service`.
 fn find_only_match(model: &Model, is_match: impl Fn(&str) -> bool) -> Option<(&str, &'static str)> {
     let secrets = model.cluster.secrets.values().map(|secret| (secret.name.as_str(), "secret"));
     let mut matches = secrets.chain(object_names(model)).filter(|(name, _)| is_match(name));
@@ -223,7 +227,7 @@ fn screen_of_object(view: &ClusterView, noun: &str, name: &str) -> Result<Screen
 /// Returns the Leak screen for a reference of the form `NAME` or `NAME@VERSION`.
 fn leak_screen(view: &ClusterView, reference: &str) -> Result<ScreenId, OperationError> {
     let (name, number) = split_version(reference)?;
-    // A removed secret may still appear in the audit records, which the screen reads.
+    // The secret may have been removed. Open the screen anyway, because it can build its report from the audit log.
     let Ok(secret) = lookup::secret(view, name) else {
         return Ok(ScreenId::Leak { secret: name.to_owned(), version: number, is_result: false });
     };
@@ -231,13 +235,16 @@ fn leak_screen(view: &ClusterView, reference: &str) -> Result<ScreenId, Operatio
     Ok(ScreenId::Leak { secret: secret.name.clone(), version, is_result: false })
 }
 
-/// Runs a wardroom command that only reads, or opens the screen or the page for it. A single word that is not a valid
-/// command is tried as a part of an object's name.
+/// Handles a wardroom command that the user has typed after `:`.
+///
+/// If a screen shows the same information, that screen opens. Otherwise a command that only reads runs at once, and any
+/// other opens its page for confirmation. A single word that is no valid command is looked up as part of an object's
+/// name.
 fn run_wardroom_command(model: &mut Model, typed_args: &[String]) {
     let Some(first) = typed_args.first() else { return };
     let starts_with_command =
         COMMANDS.iter().any(|command| command.noun == first || (command.noun.is_empty() && command.verb == first));
-    // The noun may be omitted. The first command that has this verb then supplies it.
+    // The user may leave out the noun, as in `rotate db`. We then take the noun of the first command with this verb.
     let implied_noun = if starts_with_command {
         None
     } else {
@@ -323,7 +330,8 @@ fn unknown_command_message(model: &Model, line: &str, first_arg: &str) -> String
     format!("'{line}' is not a known name or command; {advice}")
 }
 
-/// Opens the page of a command. A read-only session opens it only if the command is known to change nothing.
+/// Opens the page on which the user completes and confirms a typed command. In a read-only session, this shows a
+/// warning instead, unless the command is known to change nothing.
 fn open_page(model: &mut Model, args: &[String]) {
     let page = match typed::page(args, &selection::operation_targets(model)) {
         Ok(page) => page,
@@ -338,7 +346,7 @@ fn open_page(model: &mut Model, args: &[String]) {
     }
 }
 
-/// Opens the screen that shows what a reading command would print. Returns false if the command has no such screen.
+/// If a screen shows what the command would print, as for `secret ls`, opens that screen and returns true.
 fn open_equivalent_screen(model: &mut Model, args: &[&str]) -> bool {
     // Options that only format the output for a shell do not matter here.
     let args: Vec<&str> = args.iter().copied().filter(|arg| !matches!(*arg, "--pretty" | "--no-trunc")).collect();
@@ -390,7 +398,8 @@ fn show_logs(model: &mut Model, reference: &str) {
     navigation::show(model, screen);
 }
 
-/// Handles a key in the filter line. The caller has taken `input` out of the model, so returning early closes it.
+/// Handles a key in the `/` filter prompt. The caller has taken `input` out of the model, and the last line here puts
+/// it back. An early return therefore closes the prompt.
 fn handle_filter_key(model: &mut Model, list: ListId, mut input: LineInput, action: Option<Action>, key: Key) {
     match action {
         Some(Action::Accept) => {
@@ -412,9 +421,10 @@ fn handle_filter_key(model: &mut Model, list: ListId, mut input: LineInput, acti
 
 fn apply_filter(model: &mut Model, list: ListId, text: &str) {
     match list {
-        // Logs are searched instead of filtered, because the lines around a match explain it.
+        // In logs, we highlight matching lines and keep the others, because the surrounding lines are needed for
+        // context.
         ListId::Logs => logs::set_search(model, text),
-        // The filter applies to one axis of the matrix, and the other axis shows everything.
+        // In the grant matrix, the text filters either the services or the secrets. Clear the filter on the other axis.
         ListId::Matrix | ListId::MatrixSecrets => {
             let filtered_axis = lists::services::grants::searched_axis(model, &Filter::new(text));
             for axis in [ListId::Matrix, ListId::MatrixSecrets] {
@@ -432,7 +442,8 @@ fn set_filter(model: &mut Model, list: ListId, text: &str) {
     }
 }
 
-/// Pastes into the open input line. Text with several lines is probably a secret value, so it is refused and not shown.
+/// Pastes into the open prompt. Text with several lines is refused, because it is probably a secret value and the
+/// prompt would display it.
 pub fn paste(model: &mut Model, text: &str) {
     if text.trim_end().contains(['\r', '\n']) {
         return model.show_message(Level::Warn, "cannot paste several lines here");

@@ -45,7 +45,7 @@ const CONSOLE_COMMANDS: [ConsoleCommand; 10] = [
 /// Verbs that users of other programs type, each with the equivalent verb of wardroom.
 const SYNONYMS: [(&str, &str); 4] = [("delete", "rm"), ("describe", "inspect"), ("edit", "update"), ("get", "ls")];
 
-/// Returns the names of all objects except secrets, each with the noun of its commands.
+/// Returns the name and kind, such as `("web", "service")`, of each service, node, operator, source and stack.
 pub fn object_names(model: &Model) -> impl Iterator<Item = (&str, &'static str)> {
     let view = &model.cluster;
     let services = view.services.values().map(|service| (format::service_name(service), "service"));
@@ -58,11 +58,11 @@ pub fn object_names(model: &Model) -> impl Iterator<Item = (&str, &'static str)>
     services.chain(nodes).chain(operators).chain(sources).chain(stacks)
 }
 
-/// Returns the names of the secrets to rank for a lower-case query.
+/// Returns the names of the secrets that match the lower-case `query`, for the caller to rank.
 ///
-/// In a small cluster, these are all fuzzy matches. In a large one, they are the first secrets that start with the
-/// query, else those that contain it, else the fuzzy matches. The last two searches go through all secrets, so their
-/// result is saved in `last_search`, and is only narrowed down while the user extends the query.
+/// In a small cluster, these are all fuzzy matches. In a large one, we look for names that start with the query. If
+/// there are none, we try names that contain it, and then fuzzy matches. Those two searches scan all secrets, so their
+/// result is saved in `last_search`. If the user then types more letters, only that result is searched.
 fn matching_secret_names<'a>(
     model: &'a Model,
     last_search: &mut Option<SecretSearch>,
@@ -97,7 +97,8 @@ fn matching_secret_names<'a>(
     }
 
     let names = ids.iter().filter_map(|id| secret_name(model, id)).collect();
-    // A result that was cut off at the limit is incomplete, so it cannot be narrowed down later.
+    // If the search stopped at the limit, there may be more matches. Do not save such a result, or a longer query would
+    // miss them.
     if ids.len() < RANKED_SECRETS_MAX {
         *last_search = Some(SecretSearch { query: query.to_owned(), matching_ids: ids });
     }
@@ -127,8 +128,8 @@ struct TypedCommand<'a> {
     argument: &'a str,
 }
 
-/// Replaces the suggestions with those for the current input, best first, and decides whether the first is selected.
-/// A suggestion is an object, a screen, a command, or a command with an object.
+/// Recomputes the prompt's suggestions for what is typed, best first. If the user probably means the best one, it is
+/// also selected, so that `enter` runs it.
 pub fn refresh_suggestions(model: &Model, prompt: &mut Command) {
     prompt.selected = None;
     let line = prompt.input.text().trim_start().to_owned();
@@ -153,8 +154,10 @@ pub fn refresh_suggestions(model: &Model, prompt: &mut Command) {
     }
 }
 
-/// Whether a suggestion should run instead of the typed line. It should only if the line is a single word that is not
-/// valid by itself. A command that is merely a fuzzy match never should, because the word is then more likely a name.
+/// Whether `enter` should run `suggestion` in place of the typed `line`.
+///
+/// That requires the line to be a single word that means nothing by itself. If the suggestion is a command, it must
+/// also contain the word literally. A mere fuzzy match is more likely to be an attempt at an object's name.
 fn is_probably_meant(suggestion: &Suggestion, line: &str, query: &str) -> bool {
     if line.contains(char::is_whitespace) || is_console_command(line) {
         return false;
@@ -163,7 +166,8 @@ fn is_probably_meant(suggestion: &Suggestion, line: &str, query: &str) -> bool {
     !is_command || suggestion.line.contains(query)
 }
 
-/// Lists the screens that no digit opens directly, then the wardroom commands, then the console's own commands.
+/// Returns the suggestions for an empty prompt: the screens that have no digit key, then the wardroom commands, and
+/// then the console's own commands.
 fn suggestions_for_empty_line(model: &Model) -> Vec<Suggestion> {
     const MOST_USED_NOUNS: [&str; 4] = ["secret", "service", "node", "rotation"];
     let mut suggestions = Vec::new();
@@ -189,7 +193,8 @@ fn suggestions_for_empty_line(model: &Model) -> Vec<Suggestion> {
     suggestions
 }
 
-/// Trims the text, translates a verb of another program, and converts the result to lower case.
+/// Prepares typed text for matching: trims it, converts it to lower case, and translates verbs from tools such as
+/// kubectl, for example `get` to `ls`.
 fn normalize_query(text: &str) -> String {
     let text = text.trim();
     match SYNONYMS.iter().find(|(synonym, _)| *synonym == text) {
@@ -198,7 +203,8 @@ fn normalize_query(text: &str) -> String {
     }
 }
 
-/// Returns the best fuzzy matches for the query. After a `command`, only the objects that it applies to are suggested.
+/// Returns the best fuzzy matches for `query`. If the user has already typed a `command`, such as `secret rm`, only
+/// names of objects that it accepts are suggested.
 fn best_suggestions(
     model: &Model,
     last_search: &mut Option<SecretSearch>,
@@ -226,7 +232,7 @@ fn best_suggestions(
     }
 
     let mut ranking = pattern.match_list(candidates.iter().map(|candidate| candidate.name.as_ref()), &mut matcher);
-    // An exact match comes first, then the names that start with the query, then the commands whose verb it is.
+    // Put an exact match first, then names that start with the query, then commands with the query as their verb.
     ranking.sort_by_cached_key(|(name, _score)| {
         let name = name.to_lowercase();
         (name != query, !name.starts_with(query), !name.ends_with(&format!(" {query}")))
@@ -242,7 +248,7 @@ fn best_suggestions(
     suggestions
 }
 
-/// Whether the name of an object with this noun may follow the command. Without a command, any name may be typed.
+/// Whether `command` takes the name of an object of the kind `noun`. If no command is typed yet, every kind is fine.
 fn accepts_object(command: Option<&command::Command>, noun: &str) -> bool {
     let Some(command) = command else { return true };
     command.noun == noun || (command.noun == "rotation" && noun == "secret")
@@ -263,8 +269,8 @@ fn split_full_command(line: &str) -> Option<TypedCommand<'_>> {
     Some(TypedCommand { command, argument: &line[command.path().len()..] })
 }
 
-/// Splits a line that starts with a verb or the prefix of one, such as `rot db`. The verbs of secrets are tried first,
-/// then those of services and nodes.
+/// Recognizes a line that starts with just a verb, possibly shortened, such as `rot db` for `secret rotate db`.
+/// Commands for secrets are tried first, then those for services and nodes.
 fn split_abbreviated_command(line: &str) -> Option<TypedCommand<'_>> {
     let (first, argument) = line.split_once(' ')?;
     let is_noun = COMMANDS.iter().any(|command| command.path().split(' ').next() == Some(first));

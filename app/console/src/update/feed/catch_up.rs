@@ -1,19 +1,21 @@
-//! Keeps the last view on the screen while the connected manager is behind it. The view is marked as out of date until
-//! the manager has caught up. If the manager does not catch up in time, the cluster itself was restored to an earlier
-//! state, and the console shows that state.
+//! Keeps the screen from jumping back in time after reconnecting to a manager that is behind.
+//!
+//! The newer data stays on the screen, marked as out of date, until the manager has caught up. If it does not catch up
+//! in time, the cluster was probably restored to an earlier state, and the console shows that state.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{WatchMessage, object, watch_message};
 
 use crate::model::{LaggingView, Level, Link, Model};
 
-/// How long a manager may take to catch up. After a restore from a backup, it never does.
+/// How long we wait for a manager to catch up with the data on the screen. We cannot wait forever, because after a
+/// restore from a backup, that data no longer exists in the cluster.
 const TIMEOUT_MS: i64 = 3000;
-/// The deadline while no timeout is running. The timeout starts with the next message from the manager.
+/// A value for `until_ms` that means that the timeout has not started. It starts with the manager's next message.
 const NO_DEADLINE: i64 = i64::MAX;
 
-/// Applies a message to the view on the screen, or to a separate view while the connected manager is behind. Returns
-/// false if the message changed nothing.
+/// Applies a cluster event to the view on the screen. While the connected manager is behind that view, the event goes
+/// to a separate, hidden view instead. Returns false if the event changed nothing.
 pub fn apply(model: &mut Model, message: WatchMessage) -> bool {
     if model.lagging.is_none() && is_older_snapshot(&model.cluster, &message) {
         let view = ClusterView {
@@ -28,7 +30,7 @@ pub fn apply(model: &mut Model, message: WatchMessage) -> bool {
     if lagging.until_ms == NO_DEADLINE {
         lagging.until_ms = model.now_ms.saturating_add(TIMEOUT_MS);
     }
-    // The status of a manager has no Raft index, so it can be shown at once.
+    // A manager's status is live information and not part of the replicated state, so it can be shown at once.
     if let Some(watch_message::Body::Manager(_) | watch_message::Body::ManagerLost(_)) = message.body {
         model.cluster.apply(&message);
     }
@@ -65,14 +67,15 @@ fn mark_stale(model: &mut Model) {
     };
 }
 
-/// Replaces the view on the screen with that of the connected manager, which ends the wait.
+/// Ends the wait for the connected manager: the view that we have built from its events replaces the one on the screen.
 fn show_lagging_view(model: &mut Model) {
     if let Some(lagging) = model.lagging.take() {
         model.replace_view(lagging.view);
     }
 }
 
-/// Stops the timeout while there is no connection. It starts again with the next connection.
+/// Stops the timeout for a manager to catch up, because we cannot see its progress without a connection. The timeout
+/// starts afresh after reconnecting.
 pub fn on_connection_lost(model: &mut Model) {
     if let Some(lagging) = &mut model.lagging {
         lagging.until_ms = NO_DEADLINE;

@@ -1,4 +1,5 @@
-//! Applies the events of the watch stream to the model, and passes each response to the module that requested it.
+//! Applies the stream of cluster events to the model, and passes each API response to the module that is waiting for
+//! it.
 
 pub mod catch_up;
 pub mod records;
@@ -17,7 +18,7 @@ use crate::model::{Dirty, Level, Link, Model};
 use crate::operations::{Call, Response};
 use crate::rows::lists;
 
-/// The longest time between an election and the moment at which the console learns about it.
+/// How long it may take the console to learn of an election. The message about a new leader is backdated by this much.
 const ELECTION_DELAY_MS: i64 = 2000;
 
 pub fn apply(model: &mut Model, event: FeedEvent) {
@@ -35,11 +36,12 @@ pub fn apply(model: &mut Model, event: FeedEvent) {
     }
 }
 
-/// Requests what the watch stream does not deliver, and resumes what the lost connection has interrupted.
+/// Runs after each connection to a manager. Requests the information that the event stream lacks, and resumes the log
+/// stream and the loading of secrets if they were interrupted.
 fn on_connected(model: &mut Model) {
     lock::on_connected(model);
-    // Find out what serves this socket. Only a demo implements the first call, and answers "not found" because the call
-    // names no node. Only a daemon implements the second call.
+    // A local socket may belong to a demo, an embedded cluster or a daemon. Two probes tell them apart: only a demo
+    // implements `Call::Demo`, and only a daemon implements `Call::Daemon`.
     if model.address.starts_with("unix://") {
         model.demo_probe = Some(model.call(Call::Demo));
         model.daemon_probe = Some(model.call(Call::Daemon));
@@ -74,8 +76,8 @@ fn on_message(model: &mut Model, message: WatchMessage) {
     model.request_frame(Dirty::Background);
 }
 
-/// Whether the message may change the rows of the current screen. Audit records come with every change, but most
-/// screens list none.
+/// Whether the message may change the rows of the current screen. This saves a rebuild if the message only adds audit
+/// records, which is frequent, and the screen does not list any.
 fn may_affect_rows(model: &Model, message: &WatchMessage) -> bool {
     let Some(body) = &message.body else { return false };
     let watch_message::Body::Changes(changes) = body else { return true };
@@ -91,7 +93,7 @@ fn affects_only_audit_log(change: &Change) -> bool {
     }
 }
 
-/// Marks the view as current, unless it is still empty or the connected manager is behind.
+/// Marks the data on the screen as up to date, unless none has arrived yet or the connected manager is behind it.
 fn mark_live(model: &mut Model) {
     if model.cluster.index == 0 || model.lagging.is_some() {
         return;
@@ -107,7 +109,8 @@ fn mark_live(model: &mut Model) {
 fn report_leader_change(model: &mut Model) {
     let previous_leader = model.leadership.last.clone();
     let Some(text) = model.leadership.observe(&model.cluster, model.now_ms) else { return };
-    // A new demo changes its leader while its clock is still hours behind. Such an election is not worth reporting.
+    // A new demo stages an election as part of its made-up history, with its clock set back by hours. Do not announce
+    // that one.
     if model.is_demo && model.cluster.leader().is_some_and(|leader| model.now_ms - leader.at_ms > HOUR_MS) {
         return;
     }
@@ -118,7 +121,8 @@ fn report_leader_change(model: &mut Model) {
         model.motions.start(Motion::LeaderReplaced { node_id: previous_leader.node_id }, model.now_ms);
     }
     model.show_message(Level::Info, text);
-    // Backdate the message to the election, so that it does not hide the result of the change that caused the election.
+    // The user's own change, such as a step-down, may have caused the election. Backdate this message, so that it
+    // counts as older than the result of that change and does not hide it.
     if let Some(message) = model.messages.back_mut() {
         message.at_ms -= ELECTION_DELAY_MS;
     }
@@ -154,6 +158,7 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<Re
         return lock::on_response(model, response);
     }
     if model.demo_probe == Some(request_id) {
+        // The probe names no node, so a demo answers "not found". Any other server refuses the call altogether.
         model.is_demo = response.is_err_and(|error| error.kind() == CallKind::NotFound);
         return;
     }

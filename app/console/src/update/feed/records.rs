@@ -1,4 +1,5 @@
-//! Reads the audit records that are older than those of the watch stream, once a screen or a verdict needs them.
+//! Fetches the older audit records, which the stream of cluster events does not include. This happens on demand: when a
+//! screen lists them, or when they are needed to tell the result of a change.
 
 use wardroom_api::v1::{AuditRecord, Kind, ListRequest};
 use wardroom_api::{CallError, ClusterObject};
@@ -44,6 +45,7 @@ pub fn awaits(model: &Model, request_id: RequestId) -> bool {
     matches!(model.older_records, OlderRecords::Reading(awaited) if awaited == request_id)
 }
 
+/// Stores the fetched older audit records, or the error, and updates the rows and the progress that depend on them.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     model.older_records = match response {
         Ok(Response::Listed(listing)) => {

@@ -1,5 +1,5 @@
-//! Reads the secrets that the watch stream's snapshot leaves out in a large cluster. They come in pages, in the order
-//! of their names, so the list soon shows its first rows, and nobody has to process all secrets at once.
+//! Loads the secrets of a large cluster page by page, because the initial snapshot leaves most of them out. The pages
+//! come in name order, so the first rows appear quickly, and neither side has to handle all secrets at once.
 
 use wardroom_api::CallError;
 use wardroom_api::v1::{
@@ -10,11 +10,14 @@ use crate::effect::RequestId;
 use crate::model::{Dirty, Model, UnreadSecrets};
 use crate::operations::{Call, Response};
 
-/// The number of secrets in a page. It is small because a manager applies no log entries while it collects a page.
+/// How many secrets to request at a time. This is kept small because a manager cannot apply Raft entries while it
+/// collects a page.
 const PAGE_SIZE: u32 = 1_000;
 
-/// Starts to read pages after a snapshot that leaves secrets out. While reading, remembers which secrets are removed,
-/// because a page that is already on its way may still contain them.
+/// Must see each cluster event. After a snapshot that leaves secrets out, starts to load them in pages.
+///
+/// During the loading, this also records which secrets get removed. A page that is already on its way may still contain
+/// them, and must not bring them back.
 pub fn observe(model: &mut Model, message: &WatchMessage) {
     match &message.body {
         Some(watch_message::Body::Snapshot(snapshot)) => {
@@ -51,7 +54,7 @@ pub fn request_next_page(model: &mut Model) {
     }
 }
 
-/// Repeats the request for a page if it has failed although the connection still exists.
+/// Retries the request for a page of secrets if it has failed while the connection stayed up.
 pub fn tick(model: &mut Model) {
     if model.must_retry_secret_page() {
         request_next_page(model);
@@ -95,8 +98,8 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     model.request_frame(if is_first_page { Dirty::Now } else { Dirty::Background });
 }
 
-/// Adds the secrets of a page to the view, and returns their ids. Skips those that the watch stream has delivered or
-/// removed, because the stream is at least as current as the page.
+/// Adds a page's secrets to the view, and returns the ids of those that were added. If the event stream has already
+/// delivered or removed a secret, it is skipped, because the stream keeps it up to date and the page may be older.
 fn add_missing_secrets(model: &mut Model, unread: &UnreadSecrets, secrets: Vec<Object>) -> Vec<String> {
     let mut added_ids = Vec::new();
     let mut changes = Vec::new();
@@ -113,7 +116,8 @@ fn add_missing_secrets(model: &mut Model, unread: &UnreadSecrets, secrets: Vec<O
     added_ids
 }
 
-/// Subtracts newly read secrets from the view's counts of left-out secrets, so that they are not counted twice.
+/// Updates the counts of the secrets that are not loaded yet, now that those in `ids` have been. Otherwise the totals
+/// on the screen would count them twice.
 fn subtract_from_left_out(model: &mut Model, ids: &[String]) {
     let view = &mut model.cluster;
     let states = &model.states;
@@ -123,7 +127,8 @@ fn subtract_from_left_out(model: &mut Model, ids: &[String]) {
     view.left_out.all = view.left_out.all.saturating_sub(new_secrets.len() as u64);
     view.left_out.current = view.left_out.current.saturating_sub(with_value_count as u64);
 
-    // Each entry of `alike` counts the left-out secrets that are in the same state as one example.
+    // The snapshot summarizes the missing secrets by state. Each entry of `alike` has the id of one example secret, and
+    // the number of missing secrets that are in the same state.
     for (example_id, count) in &mut view.left_out.alike {
         let Some(example) = view.secrets.get(example_id) else { continue };
         let state = states.state(example, now_ms);

@@ -8,8 +8,10 @@ use crate::model::operation::{DetachedJob, LastKey, OperationPage};
 use crate::model::{Level, Model};
 use crate::operations::{Job, Operation};
 
-/// How long a plan must be on the screen before it can be confirmed. If the user types a word such as "query" on a
-/// list, its `r` opens a page, and its `y` must not run the change of that page.
+/// How long a plan must be on the screen before it can be confirmed.
+///
+/// This guards against stray typing. If the user types "query" while a list has the focus, the `r` opens a page and the
+/// `y` would confirm it at once.
 const READING_MS: i64 = 300;
 
 /// Handles the confirmation of the open page: runs its change, or shows why it cannot run yet.
@@ -23,7 +25,8 @@ pub fn run(model: &mut Model) {
     if let Some(reason) = refusal_reason(page, is_read_only, model.now_ms) {
         page.last_key = LastKey::RefusedRun;
         focus_missing_input(page);
-        // Plan again, because the user may have corrected the file or the cluster since the plan was refused.
+        // If the plan said that the change cannot run, compute it again. The user may have fixed a file or the cluster
+        // since.
         if page.is_refused() {
             page.path_lookup = None;
             plan::replan(model);
@@ -33,7 +36,7 @@ pub fn run(model: &mut Model) {
     }
 
     let (Ok(operation), Some(page_plan)) = (&mut page.operation, &mut page.plan) else { return };
-    // Drop the requests that the plan has left out.
+    // Drop the requests for which no plan could be made. The plan has told the user that those are not changed.
     for (index, request) in std::mem::take(&mut operation.requests).into_iter().enumerate() {
         if !page_plan.skipped_requests.contains(&index) {
             operation.requests.push(request);
@@ -48,8 +51,8 @@ pub fn run(model: &mut Model) {
     model.effects.push(Effect::Run(request_id, job));
 }
 
-/// Runs an operation without a page or a confirmation. Use it only for a command that changes nothing, or for a change
-/// that the same key undoes.
+/// Runs an operation in the background, without a page or a confirmation. Use this only for a command that changes
+/// nothing, or for a toggle that the user can undo by pressing the same key again.
 pub fn run_unconfirmed(model: &mut Model, operation: Operation) {
     let request_id = model.new_request_id();
     let job = Job { requests: operation.requests.clone(), input: None, stage: Stage::Run(None) };

@@ -1,4 +1,5 @@
-//! Opens a service or a config as text in the user's editor, and then the page of the change.
+//! Lets the user edit a service or a config as text in an external editor, and then opens the page that confirms the
+//! change.
 
 use wardroom_api::CallError;
 use wardroom_api::v1::ReadConfigRequest;
@@ -25,6 +26,7 @@ pub fn open_selected_config(model: &mut Model) {
         return model.show_message(Level::Info, "no config is selected");
     };
     let id = secret.id.clone();
+    // Version 0 asks for the current version.
     let request_id = model.call(Call::ReadConfig(ReadConfigRequest { reference: id.clone(), version: 0 }));
     model.editing = Some(Editing::Reading(request_id, id));
 }
@@ -37,7 +39,8 @@ pub fn awaits(model: &Model, request_id: RequestId) -> bool {
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(Editing::Reading(_, id)) = model.editing.take() else { return };
     match response {
-        // If the user has opened a page meanwhile, do not start the editor: it would receive the keys for that page.
+        // Start the editor only if a list still has the focus. If the user has opened a page while we were waiting,
+        // keys meant for that page would go to the editor.
         Ok(Response::Config(config)) if matches!(keymap::current_context(model), Context::List(_)) => {
             let edited = EditedConfig { id, version: config.version, before: config.data.clone(), text: config.data };
             open_config(model, edited);

@@ -1,10 +1,10 @@
-//! Moves the focus of a page to what has to be typed next.
+//! Moves the focus in an operation's form to the field that the user has to fill in next.
 
 use super::paths;
 use crate::model::{Level, OperationPage};
 
-/// Handles `enter`, which moves to the next field that needs input. The focus moves past the last field only if the
-/// change can run.
+/// Handles `enter` in a form, which moves to the next field that needs input. After the last one, the focus leaves the
+/// form so that the user can confirm, but only if the change is able to run.
 pub fn advance(page: &mut OperationPage) {
     if let Some(error) = paths::focused_path_error(page) {
         page.note = Some((Level::Warn, error));
@@ -21,7 +21,8 @@ pub fn advance(page: &mut OperationPage) {
     }
 }
 
-/// Moves the focus back if it has passed a hidden field whose value is missing or whose passphrase is wrong.
+/// Moves the focus back to a secret field that it has skipped, if that field is empty or has an invalid passphrase.
+/// `previous_focus` is where the focus was before the user pressed `enter`.
 fn return_to_hidden_input(page: &mut OperationPage, previous_focus: usize) {
     let (field, problem) = if let Some(value_field) = page.page.value_field()
         && page.lacks_value()
@@ -42,15 +43,16 @@ fn return_to_hidden_input(page: &mut OperationPage, previous_focus: usize) {
         .passphrase()
         .is_some_and(|fields| fields.repeated.visible_position(&page.page.form) == Some(position));
     page.page.form.focus = position;
-    // The user cannot see the repeated passphrase to correct it, so it has to be typed again.
+    // The repeated passphrase is hidden, so the user cannot find a typo in it. Clear it for another try.
     if is_repeated_passphrase {
         page.page.form.clear();
     }
-    // Warn only if the user has already been at that field.
+    // Warn only if the user has already been at that field. Otherwise it is simply the next one to fill in.
     page.note = if position <= previous_focus { Some((Level::Warn, problem)) } else { None };
 }
 
-/// After a command has failed, moves the focus to its hidden input. If that input is the likely cause, it is wiped.
+/// After a command has failed, moves the focus to the form's secret field, if it has one. If that field is the likely
+/// cause, such as a backup's passphrase, it is also wiped.
 pub fn after_failure(page: &mut OperationPage) {
     if page.page.retype_value_on_failure {
         page.page.form.reset_hidden_fields();

@@ -1,4 +1,5 @@
-//! Stages changes in the matrix of grants until they are sent as one plan.
+//! Collects the user's edits in the grant matrix (the grid of services and secrets). The edits are only staged in the
+//! model at first, and are later sent together as one change.
 
 use wardroom_api::v1::Grant;
 
@@ -31,7 +32,8 @@ fn default_grant(model: &Model, pair: &GrantCell) -> Grant {
     }
 }
 
-/// Stages the opposite of the selected cell's current state. If the cell already has a staged change, removes that.
+/// Toggles the selected cell of the grant matrix: stages the addition or removal of its grant, or takes back an edit
+/// that is already staged there.
 pub fn toggle(model: &mut Model) {
     let Some(pair) = selected_pair(model) else { return };
     let was_staged = model.staged.remove(&pair).is_some();
@@ -40,14 +42,14 @@ pub fn toggle(model: &mut Model) {
     }
 }
 
-/// Stages the removal of the grant if it exists, or else its addition.
+/// Stages an edit that removes this grant if the cluster has it, and that adds it otherwise.
 fn stage_opposite(model: &mut Model, pair: GrantCell) {
     let edit = if is_granted(model, &pair) { GrantEdit::Remove } else { GrantEdit::Add(default_grant(model, &pair)) };
     model.staged.insert(pair, edit);
 }
 
-/// Toggles the selected secret for every listed service that is in the same state as the selected service: either all
-/// that are granted the secret, or all that are not.
+/// Toggles the selected cell of the grant matrix, and does the same for the other listed services. If the selected
+/// service lacks the secret, this affects all that lack it. If it has the secret, this affects all that have it.
 pub fn toggle_column(model: &mut Model) {
     let Some(selected) = selected_pair(model) else { return };
     let Some(services) = model.list(ListId::Matrix) else { return };
@@ -81,7 +83,8 @@ pub fn open_plan(model: &mut Model) {
     super::open(model, grant_secret::staged_page());
 }
 
-/// Removes the staged changes that the cluster has already applied or cannot apply any more, and tells the user.
+/// Drops the user's unapplied edits in the grant matrix that have become pointless, and says so in a message. That
+/// happens if someone else has made the same change, or has removed the service or the secret.
 pub fn drop_outdated_marks(model: &mut Model) {
     let mut staged = std::mem::take(&mut model.staged);
     let previous_count = staged.len();

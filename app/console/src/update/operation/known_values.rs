@@ -22,8 +22,10 @@ pub fn rotation_page(operation: &Operation) -> Option<Page> {
     Some(Page::from_line(["operator", "exposure", "--rotate", name].map(str::to_owned).to_vec()))
 }
 
-/// Returns a plan that lists the values which have to be rotated manually, if the operation is `operator exposure
-/// --rotate`. That command makes no plan of its own if it can rotate none of the values.
+/// For `operator exposure --rotate`, returns a plan that lists the secrets to rotate by hand. Returns `None` for any
+/// other operation, or if there are no such secrets.
+///
+/// The command itself makes no plan if it cannot rotate any of the values, so the page would have nothing to show.
 pub fn manual_plan(operation: &Operation, view: &ClusterView, now_ms: i64) -> Option<Plan> {
     let ["operator", "exposure", "--rotate", name] = single_command_args(operation)[..] else { return None };
     let mut plan = Plan::new(format!("The values that {name} could read"), "rotate them", name);

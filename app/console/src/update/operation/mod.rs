@@ -1,4 +1,5 @@
-//! Handles the page of a change: opens it, takes its keys, and keeps its plan up to date.
+//! Handles the page on which the user prepares and confirms a change: opens it, handles its keys, and keeps its plan
+//! (the preview of the effects) up to date.
 
 mod confirm;
 pub mod edit;
@@ -44,7 +45,8 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
     }
 }
 
-/// Whether a lesson is demonstrating keys that may have been written for this page as it was in an earlier release.
+/// Whether to open the old layout of this operation's page. That is the case while a lesson is replaying keys that may
+/// have been recorded with the old layout.
 fn lesson_expects_former_page(model: &Model, id: OperationId) -> bool {
     let Some(lesson_state) = &model.lesson_state else { return false };
     let is_demonstrating = !lesson_state.pending_keys.is_empty();
@@ -57,7 +59,8 @@ pub fn open(model: &mut Model, page: Page) {
     model.opened_ms = model.now_ms;
     let operation = plan::to_operation(model, &page);
     let mut page = OperationPage::new(page, operation);
-    // If a name has to be typed to confirm, start in its field. Anywhere else, its letters would act as commands.
+    // If the user must type a name to confirm, start with the focus in that field. Otherwise the letters of the name
+    // would trigger actions.
     if page.needs_name_confirmation() {
         page.page.form.focus = page.page.form.visible_indexes().len();
     }
@@ -65,8 +68,10 @@ pub fn open(model: &mut Model, page: Page) {
     plan::refresh(model);
 }
 
-/// Handles a key on the page of an operation. Text that the user types by mistake outside a field must never confirm
-/// the change, even if it contains the key that does.
+/// Handles a key on the page of an operation.
+///
+/// Users sometimes type a word while no text field has the focus. Much of the logic here ensures that a `y` in such a
+/// word does not confirm the change.
 pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     if can_digit_close_running_page(model)
         && let Some(index) = main_screen_of_key(model, key)
@@ -149,15 +154,17 @@ fn handle_form_key(model: &mut Model, action: Option<Action>, key: Key) {
     plan::refresh(model);
 }
 
-/// Whether a character that is bound to `action` is probably part of a text that no field accepts, judging by the key
-/// before it.
+/// Whether a typed character probably belongs to a word that the user is typing outside any text field, judging by the
+/// previous key. If so, it must not trigger `action`, the action that it is bound to.
 fn continues_stray_text(page: &OperationPage, action: Option<Action>) -> bool {
     let is_run_key = action == Some(Action::Run);
     match page.last_key {
         LastKey::Stray => true,
-        // The refused key was the first letter of a word, unless the user repeats it or goes on to correct the input.
+        // The previous key was a `y` that we refused. Take it as the start of a word, unless the user now presses `y`
+        // again, reopens the editor, or is typing into a field.
         LastKey::RefusedRun => !is_run_key && !reopens_editor(page, action) && !page.takes_text(),
-        // On the choice above a value, users often start to type the value one field too early.
+        // The focus has just reached the choice of where the value comes from. Users often start typing the value
+        // there, one field too early, so a `y` is not a confirmation.
         LastKey::MovedFocus => is_run_key && page.page.form.is_on_value_source_choice() && !page.takes_text(),
         LastKey::Other => false,
     }
@@ -167,15 +174,15 @@ fn reopens_editor(page: &OperationPage, action: Option<Action>) -> bool {
     action == Some(Action::Edit) && edit::has_edited_text(page)
 }
 
-/// Whether the page's change is running and a digit may close the page. It may not if the page has input that the user
-/// would need again after a failure.
+/// Whether a digit may close the page and switch screens while the page's change is running. It may not if the page has
+/// typed input or edits, which the user would need for another try if the change fails.
 fn can_digit_close_running_page(model: &Model) -> bool {
     let Some(page) = &model.operation else { return false };
     page.running_job.is_some() && !page.page.form.has_typed_input() && page.page.console_change.is_none()
 }
 
-/// Drops a character that no field accepts, with a warning. The following characters are dropped too, until the user
-/// presses a key that is not a character.
+/// Drops a character that no field accepts, and shows a warning. This also makes the page drop all further characters,
+/// so that the rest of a word cannot trigger actions, until the user presses a key such as tab or enter.
 fn refuse_stray_character(page: &mut OperationPage) {
     page.last_key = LastKey::Stray;
     let form = &page.page.form;
@@ -209,7 +216,8 @@ fn close(model: &mut Model) {
     }
 }
 
-/// Pastes text into the form. The name that confirms a change cannot be pasted.
+/// Pastes text into the form. The confirmation field refuses pastes, because the user is meant to type that name
+/// deliberately.
 pub fn paste(model: &mut Model, text: &str) {
     let Some(page) = &mut model.operation else { return };
     if page.running_job.is_some() {

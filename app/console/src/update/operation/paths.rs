@@ -22,7 +22,8 @@ pub fn request_lookup(model: &mut Model) {
     }
 }
 
-/// Stores the result of a lookup. If the default name for a new file already exists, proposes one with a timestamp.
+/// Stores what was found at a path in the form. If the path is the suggested name for a new file, and that file already
+/// exists, changes the suggestion to a name with a timestamp.
 pub fn on_lookup_result(model: &mut Model, request_id: RequestId, info: PathInfo) {
     let Some(page) = &mut model.operation else { return };
     let Some(lookup) = &mut page.path_lookup else { return };
@@ -70,7 +71,8 @@ pub fn complete(page: &mut OperationPage) -> bool {
     true
 }
 
-/// Returns what is wrong with the path in the focused field. Returns `None` until its lookup has finished.
+/// Returns what is wrong with the path in the focused field, such as a missing file. Returns `None` if the path is
+/// fine, or has not been looked up yet.
 pub fn focused_path_error(page: &OperationPage) -> Option<String> {
     let path = page.page.form.focused_path()?;
     let path_use = page.page.form.focused_path_use()?;

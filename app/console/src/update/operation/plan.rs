@@ -13,7 +13,8 @@ use crate::operations::catalog::{edit_config, edit_service, grant_secret, typed}
 use crate::operations::{CombinedPlan, ConsoleChange, Job, Operation, OperationError, Origin, Page, Subject};
 use crate::rows::selection;
 
-/// Converts the filled-in page to an operation.
+/// Turns the page's current input into an operation that can run. Fails if the input is invalid, or if one of the
+/// page's objects has changed since it was opened.
 pub fn to_operation(model: &Model, page: &Page) -> Result<Operation, OperationError> {
     let view = &model.cluster;
     if let Some(subject) = page.changed_subject(view) {
@@ -30,7 +31,8 @@ pub fn to_operation(model: &Model, page: &Page) -> Result<Operation, OperationEr
     }
 }
 
-/// Returns the data that the commands of a page read from `-`: the edited config, or the input of a hidden field.
+/// Returns what the page's commands get as standard input (the file name `-`): the text of an edited config, or the
+/// content of the form's secret field.
 pub fn standard_input(page: &Page) -> Option<Confidential> {
     match &page.console_change {
         Some(ConsoleChange::Config(edited)) => Some(Confidential::new(edited.text.clone())),
@@ -48,7 +50,8 @@ pub fn refresh(model: &mut Model) {
     }
 
     let is_incomplete = matches!(page.operation, Err(OperationError::Form(_))) || page.page.check().is_err();
-    // While planning is deferred, the plan always counts as outdated: its input may change although the lines do not.
+    // While planning is put off until the user leaves a field, always treat the plan as outdated. It may depend on
+    // input that is not in the command lines, such as a secret field or a file.
     if page.page.command_lines() != page.lines || is_incomplete || page.is_planning_deferred() {
         replan(model);
     } else {
@@ -89,7 +92,8 @@ fn request_plan_if_needed(model: &mut Model) {
         return;
     }
 
-    // Most plans are computed while the user is typing. They get no input, so that a half-typed value is never sent.
+    // Most plans are recomputed on each key. They do not get the secret input, so that a half-typed value is not sent
+    // anywhere. Slow plans wait until the user has left the field, and text from the editor is complete.
     let is_input_complete = page.page.has_slow_plan || page.page.console_change.is_some();
     let input = if is_input_complete { standard_input(&page.page) } else { None };
     let job = Job { requests: operation.requests.clone(), input, stage: Stage::Plan };
@@ -107,6 +111,7 @@ pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
         _ => return request_plan_if_needed(model),
     };
 
+    // `operator exposure --rotate` makes no plan if all values must be rotated by hand. List those values instead.
     if let [Transcript { plans, notes, error: None, .. }] = transcripts.as_mut_slice()
         && plans.is_empty()
         && let Some(plan) = known_values::manual_plan(operation, &model.cluster, model.now_ms)
@@ -118,8 +123,8 @@ pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
     page.set_plan(plan, &model.cluster, model.now_ms);
 }
 
-/// Reloads the page if one of the objects that it acts on has changed in the cluster. A page that cannot be reloaded
-/// shows an error instead. Returns whether an object has changed.
+/// Checks whether an object that the open page applies to has changed in the cluster, and returns true if so. The page
+/// is then rebuilt with the new data. If that is not possible, it shows an error.
 pub fn reload_if_subject_changed(model: &mut Model) -> bool {
     let Some(page) = &model.operation else { return false };
     if page.running_job.is_some() {
@@ -140,7 +145,7 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
 
     super::open(model, reloaded_page);
     if let Some(page) = &mut model.operation {
-        // Drop the characters that the user may still be typing, because they were meant for the old page.
+        // The user may be in the middle of typing. Drop those characters, because they were meant for the old page.
         page.last_key = LastKey::Stray;
     }
     let text = format!("{name} has changed, so this page was reloaded: check it, then press tab or enter to continue");
@@ -148,8 +153,10 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
     true
 }
 
-/// Builds a page again from the key or the command line that opened it. Returns `None` if that fails, or if the new
-/// page would act on other objects, as it would after a removal has moved the selection to another row.
+/// Builds the page again with current data, the same way that it was first opened.
+///
+/// Returns `None` if that fails, or if the new page would apply to other objects. That happens if the page's object was
+/// removed, and the selection has moved to the next row.
 fn reload_page(model: &Model, page: &Page) -> Option<Page> {
     let selected = selection::operation_targets(model);
     let new_page = match page.origin.as_ref()? {
@@ -162,7 +169,7 @@ fn reload_page(model: &Model, page: &Page) -> Option<Page> {
 
 /// Returns the warnings about the typed value of a secret, such as whitespace that a paste has added to it.
 fn typed_value_warnings(page: &OperationPage, now_ms: i64) -> Vec<String> {
-    // Only the commands for secrets keep their input as it is. Other commands trim it.
+    // Only `secret` commands store the input exactly as typed. Others trim it, so stray whitespace needs no warning.
     let is_secret = page.operation.as_ref().is_ok_and(|operation| operation.command.noun == "secret");
     let value = match page.page.typed_value() {
         Some(input) if is_secret => Zeroizing::new(input.copy(false)),

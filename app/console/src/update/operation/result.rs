@@ -19,10 +19,12 @@ use crate::widgets::{Text, dim, plain, styled, wrap};
 /// The most lines of a command's output that the console shows.
 const LINES_MAX: usize = 20_000;
 
-/// How long the token of a new runner stays on the screen. It cannot be shown again, so it stays longer than others.
+/// How long the token of a newly added runner stays on the screen. This is longer than for other tokens, because the
+/// user cannot ask for it again.
 const RUNNER_TOKEN_REVEAL_MS: i64 = 300_000;
 
-/// Handles the end of a job, which has run without a page, computed the plan of the open page, or run its change.
+/// Handles the result of a background job. The job may have computed the open page's plan, run that page's change, or
+/// run without a page.
 pub fn on_job_finished(model: &mut Model, request_id: RequestId, transcripts: Vec<Transcript>) {
     model.request_frame(Dirty::Now);
     let mut errors = transcripts.iter().filter_map(|transcript| transcript.error.as_ref());
@@ -44,7 +46,8 @@ pub fn on_job_finished(model: &mut Model, request_id: RequestId, transcripts: Ve
     }
 }
 
-/// Closes the page whose change has finished, and shows the result. A single failed command keeps its page open.
+/// Closes the page whose change has finished, and shows the result. If the page ran one command and it failed, the page
+/// stays open for another try.
 fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
     if let [transcript] = transcripts.as_slice()
         && show_failure_on_page(model, transcript)
@@ -64,7 +67,8 @@ fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
         navigation::show(model, screen);
     }
 
-    // Removing an operator yields a note only if that operator could read current values. Offer to rotate those.
+    // `operator rm` prints a note only if the removed operator could read values that are still current. In that case,
+    // go straight to the page that rotates them.
     if let [Transcript { outcomes, notes, error: None, .. }] = transcripts.as_slice()
         && let [Outcome::Done(text)] = outcomes.as_slice()
         && notes.len() == 1
@@ -123,7 +127,8 @@ fn important_notes(notes: &[Note]) -> impl Iterator<Item = &Note> {
     notes.iter().filter(|note| note.level != NoteLevel::Info)
 }
 
-/// Shows the result of a job that has no page any more: its output, or its outcomes and its error.
+/// Shows the result of a job whose page is closed, or that never had one. For a command that only reads, that is its
+/// output. For changes, it is their progress and any error.
 fn show_result(model: &mut Model, operation: &Operation, mut transcripts: Vec<Transcript>) {
     if let [transcript] = transcripts.as_slice()
         && (transcript.outcomes.is_empty() || operation.only_reads())
@@ -163,8 +168,8 @@ fn show_result(model: &mut Model, operation: &Operation, mut transcripts: Vec<Tr
     }
 }
 
-/// Shows the notes about the changes, and starts to follow their progress. A single change that is already complete
-/// may only get a message.
+/// Tells the user about changes that the cluster has accepted: shows the commands' notes, and starts to track the
+/// progress. If there is just one change and it is already complete, a message may be enough.
 fn report_changes(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
     if let Some(Outcome::Created(created, _)) = changes.first() {
         model.created = Some(created.clone());
@@ -179,7 +184,8 @@ fn report_changes(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
             model.show_message(Level::Good, text);
             return show_text_page(model, text.clone(), Vec::new(), notes);
         }
-        // A complete change must not replace the progress of an earlier one whose result is still to come.
+        // This change is already complete, but an earlier one is still under way. Use a plain message, so that the
+        // earlier change keeps its progress display.
         ([Outcome::Done(text)], []) if model.last_change.as_ref().is_some_and(FollowedChanges::is_under_way) => {
             return model.show_message(Level::Good, text);
         }
@@ -197,7 +203,7 @@ fn report_changes(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
     model.follow_change(followed_changes);
 }
 
-/// Opens the page on which the user can reveal a new unlock key.
+/// Opens the page that offers to show the new unlock key after a rotation. The key stays hidden until the user asks.
 fn offer_unlock_key(model: &mut Model) {
     let message = if Capabilities::of(&model.cluster).confirms_unlock_key {
         "the new key takes effect only after you confirm it: press y to show it"
@@ -217,8 +223,8 @@ fn show_runner_token(model: &mut Model, token: Confidential) {
     model.overlay = Some(Overlay::Reveal(Reveal { kind: RevealKind::RunnerToken, stage }));
 }
 
-/// Opens the Leak screen for the first leak, and lists all leaks in a message. Each leak is the name of a secret and a
-/// version, and there must be at least one.
+/// Shows the result of searching a leaked text for secret values. `leaks` has the name and version of each secret that
+/// was found, and must not be empty. The Leak screen opens for the first, and a message lists all of them.
 fn show_leaks(model: &mut Model, leaks: &[(String, u32)]) {
     let (name, version) = &leaks[0];
     if let Some(secret) = model.cluster.secret_named(name) {
@@ -251,7 +257,8 @@ fn show_output(model: &mut Model, operation: &Operation, transcript: &Transcript
     }
 }
 
-/// Opens a text page with the lines and then the notes, unless that would hide what the user has opened meanwhile.
+/// Opens a text page with `lines`, followed by `notes`. Does nothing if the user has meanwhile opened a form, a menu or
+/// a prompt, which the page would cover.
 fn show_text_page(model: &mut Model, title: String, mut lines: Vec<Text>, notes: &[Note]) {
     let width = usize::from(model.size.width.saturating_sub(2));
     for note in notes {
@@ -275,17 +282,18 @@ fn output_lines(transcript: &Transcript) -> Vec<Text> {
 
 /// Returns the screen that shows the progress of a change, or `None` if the console should stay on the current screen.
 fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
-    // The Leak screen shows the progress of its steps itself.
+    // The Leak screen is a checklist that shows the progress of its own steps, so stay on it.
     if matches!(model.screen(), ScreenId::Leak { .. }) {
         return None;
     }
     let shows_grants = matches!(model.screen(), ScreenId::Secrets | ScreenId::Secret(_) | ScreenId::Grants);
     Some(match change {
-        // A lesson does not expect the Leak screen, and its next keys would not work there.
+        // After a revoke, the Leak screen shows the result. Not during a lesson, though, whose next keys would not work
+        // there.
         Change::Erasure { secret_name, version, .. } if model.lesson_state.is_none() => {
             ScreenId::Leak { secret: secret_name.clone(), version: *version, is_result: true }
         }
-        // The map shows rotations and erasures as they happen.
+        // The cluster map animates rotations and erasures, so there is no need to leave it.
         Change::Rotation { .. } | Change::Erasure { .. } if *model.screen() == ScreenId::Cluster => return None,
         Change::Rotation { secret_id, .. } | Change::Erasure { secret_id, .. } => ScreenId::Secret(secret_id.clone()),
         // Stay on a screen that shows grants, because the user may want to change more of them.

@@ -1,4 +1,4 @@
-//! Adds, edits and removes receivers, mutes findings, and changes the settings of alerts.
+//! Builds the pages that add, edit and remove alert receivers, mute findings, and change the alert settings.
 
 use wardroom_api::v1::{Receiver, ReceiverKind};
 use wardroom_api::{ClusterView, Labeled, receiver};
@@ -66,7 +66,8 @@ pub fn add_page() -> Page {
     page.titled("New alert receiver").with_value(Some(address))
 }
 
-/// Builds the page that edits a receiver. The kind cannot be changed here, because that would discard all settings.
+/// Builds the page that edits an alert receiver. Its kind (Slack, webhook and so on) cannot be changed here, because
+/// each kind has different settings and the old ones would be lost.
 pub fn edit_page(receiver: &Receiver) -> Page {
     let kind = receiver.kind();
     let is_hook = kind == ReceiverKind::Hook;
@@ -99,7 +100,7 @@ pub fn edit_page(receiver: &Receiver) -> Page {
     page.titled(format!("Edit receiver {}", receiver.name)).with_value(address).requiring_change()
 }
 
-/// Builds the page that removes the selected receiver or forwarder.
+/// Builds the page that removes the selected alert receiver, or the selected forwarder of the audit log.
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
     if let Some(Receiver { name, .. }) = selected.receiver {
         return Ok(Page::from_line(args(["alert", "rm", name])).titled(format!("Remove receiver {name}")));

@@ -54,7 +54,7 @@ pub fn schedule_page(view: &ClusterView) -> Page {
     page.titled("Backup schedule")
 }
 
-/// The fields for a backup file and for the passphrase or identity that decrypts it.
+/// The form fields for the path of a backup, and for the passphrase or age identity file that decrypts it.
 struct BackupFields {
     file: FieldRef<Line>,
     has_identity: FieldRef<Choice<bool>>,
@@ -73,8 +73,8 @@ impl BackupFields {
         let has_identity = form.add(keys.choose(&backup.is_some_and(|backup| backup.scheduled)));
         let passphrase = form.add(hidden("Passphrase").only_with(&has_identity, &false));
         let identity = form.add(path("Identity file", "").required().only_with(&has_identity, &true));
-        // If a backup is selected, the focus starts on the passphrase or identity. Otherwise a passphrase that is typed
-        // right away would appear in the file field.
+        // If a backup is selected, its path is already filled in, so start on the third field: the passphrase or
+        // identity. Otherwise a user who starts typing at once would put the passphrase, visibly, into the path.
         if backup.is_some() {
             form.focus = 2;
         }
@@ -85,7 +85,8 @@ impl BackupFields {
         let has_identity = *self.has_identity.chosen(form);
         let (name, value) =
             if has_identity { ("--identity-file", self.identity.text(form)) } else { ("--passphrase-file", "-") };
-        // Without a placeholder for an empty value, the backup's path would be parsed as the value of the option.
+        // `args` drops empty strings. If the identity file is still empty, the backup's path would then be taken for
+        // the option's value, so use a placeholder.
         args([name, if value.is_empty() { "FILE" } else { value }, self.file.text(form)])
     }
 }
