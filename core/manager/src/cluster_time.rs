@@ -19,7 +19,7 @@ use crate::status_table::ManagerStatuses;
 
 /// A clock may differ from the cluster's time by this much before the leader reacts to the difference.
 pub(crate) const TOLERANCE_MS: i64 = 10_000;
-/// How long after its start a manager delays changes while it waits to hear the clock of another manager.
+/// How long after startup a manager holds back changes while it waits for another manager to report its clock.
 const CLOCKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This manager's view of the cluster's time. Cheap to clone. All clones share one time.
@@ -40,14 +40,16 @@ impl ClusterTime {
         Self { clock, managers, started: Instant::now(), steady: Arc::default(), last_agreed: Arc::default() }
     }
 
-    /// Returns the cluster's time in Unix milliseconds. It is never earlier than the last change of `state`, which must
-    /// be the replica's current state.
+    /// Returns the cluster's time in Unix milliseconds.
+    ///
+    /// `state` must be this manager's current copy of the cluster state. The result is never earlier than the timestamp
+    /// of the last change in it.
     pub(crate) fn now_ms(&self, state: &State) -> i64 {
         let has_stopped_waiting = self.started.elapsed() >= CLOCKS_TIMEOUT;
         let now_ms = match self.confirmed_ms(state) {
             Some(confirmed_ms) => confirmed_ms,
-            // A manager that has been cut off since its start still needs a time to report that, so it falls back to
-            // its own clock.
+            // This manager has not reached any other manager since it started. It still needs a time, for example to
+            // report that it is cut off, so it falls back to its own clock.
             None if has_stopped_waiting => self.clock.now_ms(),
             None => state.at_ms(),
         };
@@ -63,7 +65,7 @@ impl ClusterTime {
         }
     }
 
-    /// Returns the leader's time if this manager has it, and otherwise the time on which the clocks agree. Returns
+    /// Returns the leader's time if this manager has it, and otherwise the median of the managers' clocks. Returns
     /// `None` if neither is available.
     fn confirmed_ms(&self, state: &State) -> Option<i64> {
         if is_planted("time.own-clock") {
@@ -73,7 +75,8 @@ impl ClusterTime {
         let mut steady_ms = None;
         self.steady.send_if_modified(|steady| {
             let Some(steady) = steady else { return false };
-            // A leader that began without the other clocks switches to their time as soon as it has heard one.
+            // This manager may have become leader before any other manager reported its clock. Its time is then only an
+            // estimate, so switch to the managers' clocks as soon as one has been reported.
             let mut has_switched = false;
             if steady.waits_for_clocks
                 && let Some(agreed_ms) = self.agreed_ms(state, now)
@@ -87,23 +90,22 @@ impl ClusterTime {
         if steady_ms.is_some() { steady_ms } else { self.agreed_ms(state, now) }
     }
 
-    /// Returns whether the time is only an estimate from the last change of the state, because this manager has heard
-    /// neither the leader's time nor another manager's clock since it started.
+    /// Returns whether the cluster's time is only an estimate, based on the timestamp of the last change. That is the
+    /// case until this manager has received either the leader's time or another manager's clock.
     pub(crate) fn is_provisional(&self, state: &State) -> bool {
         let has_steady_time = self.steady.borrow().is_some_and(|steady| !steady.waits_for_clocks);
         !has_steady_time && self.agreed_ms(state, Instant::now()).is_none()
     }
 
-    /// Waits until this manager has heard another manager's clock, but at most until [`CLOCKS_TIMEOUT`] after its
-    /// start.
+    /// Waits until another manager has reported its clock. Gives up [`CLOCKS_TIMEOUT`] after this manager started.
     pub(crate) async fn wait_for_clocks(&self) {
         let mut statuses = self.managers.subscribe();
         let first_clock = statuses.wait_for(|table| !table.clocks.is_empty());
         let _ = tokio::time::timeout_at(self.started + CLOCKS_TIMEOUT, first_clock).await;
     }
 
-    /// Starts the cluster's time when this manager becomes the leader. It starts from the managers' clocks, or from the
-    /// last change of the state if no other clock has been heard yet.
+    /// Sets the cluster's time when this manager becomes the leader. The time is taken from the managers' clocks. If no
+    /// other manager has reported its clock yet, the timestamp of the last change in `state` is used for now.
     pub(crate) fn begin_term(&self, state: &State) {
         let now = Instant::now();
         let agreed_ms = self.agreed_ms(state, now);
@@ -124,13 +126,14 @@ impl ClusterTime {
         self.steady.send_replace(Some(SteadyTime::new(clocks_ms, Instant::now())));
     }
 
-    /// Subscribes to corrections of the time. After a correction, a loop has to recompute how long it waits.
+    /// Returns a receiver that is notified whenever the cluster's time is set to a new value. A loop that sleeps until
+    /// a deadline then has to recompute how long to sleep.
     pub(crate) fn corrections(&self) -> watch::Receiver<Option<SteadyTime>> {
         self.steady.subscribe()
     }
 
-    /// Returns the time on which the managers' clocks agree, or `None` if this manager has not heard any of the others
-    /// since its start.
+    /// Returns the time on which the managers' clocks agree. Returns `None` if there are other managers, but none of
+    /// them has reported its clock since this manager started.
     ///
     /// The result is the median of the clocks, so a single wrong clock cannot move it. With an even number of clocks,
     /// the previous result is kept as long as it lies between the two middle ones.
@@ -158,7 +161,8 @@ impl ClusterTime {
         has_several_managers && !self.managers.has_no_other_clock()
     }
 
-    /// Returns the time on which the managers' clocks agree, or this manager's own clock if it has heard no other.
+    /// Returns the time on which the managers' clocks agree. Falls back to this machine's clock if no other manager has
+    /// reported one.
     pub(crate) fn clocks_ms(&self, state: &State, now: Instant) -> i64 {
         self.agreed_ms(state, now).unwrap_or_else(|| self.clock.now_ms())
     }
@@ -170,9 +174,10 @@ pub(crate) struct SteadyTime {
     /// The time at the instant `set_at`, in Unix milliseconds.
     base_ms: i64,
     set_at: Instant,
-    /// The state's time at the last call of [`Self::sync_with_state`].
+    /// The timestamp of the cluster state's last change, as of the previous call of [`Self::sync_with_state`].
     last_state_ms: i64,
-    /// Whether this time was started from the state's last change, because no other clock had been heard yet.
+    /// Whether this time is only an estimate. It was taken from the last change in the cluster state, because no other
+    /// manager had reported its clock yet.
     waits_for_clocks: bool,
 }
 
@@ -187,15 +192,19 @@ impl SteadyTime {
         self.base_ms.saturating_add(i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// Returns the time at `now`. If the state's time is ahead of it, or was set back since the last call, this time
-    /// first restarts from the state's time.
+    /// Returns the time at the instant `now`, after checking it against `state_ms`, the timestamp of the cluster
+    /// state's last change.
+    ///
+    /// If `state_ms` is later than this time, or is lower than at the previous call, then this time is reset to
+    /// `state_ms`.
     fn sync_with_state(&mut self, state_ms: i64, now: Instant) -> i64 {
         let now_ms = self.ms_at(now);
         let was_set_back = state_ms < self.last_state_ms;
         self.last_state_ms = state_ms;
         if was_set_back || now_ms < state_ms {
             self.base_ms = state_ms;
-            // Another thread may already have been here with a later instant. Going back would move the time ahead.
+            // Another thread may already have stored a later instant than `now`. Keep the later one, because an earlier
+            // `set_at` would add to the elapsed time and make this time run ahead.
             self.set_at = self.set_at.max(now);
             return state_ms;
         }

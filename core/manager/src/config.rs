@@ -25,7 +25,8 @@ pub struct ManagerConfig {
     /// The maximum number of entries that stay in the log although a snapshot already covers them. They let a follower
     /// catch up after a short absence without receiving a snapshot.
     pub retained_log_entries: u64,
-    /// Whether the manager belongs to a demo or a local cluster. Such a cluster gets no advice on good practice.
+    /// Whether the manager belongs to a demo or a local cluster. The status of such a cluster leaves out the advice
+    /// that is meant for production clusters.
     pub is_embedded: bool,
 }
 

@@ -19,8 +19,8 @@ pub(crate) fn needed_space(payload_sizes: impl Iterator<Item = usize> + Clone) -
     entry_bytes + reserved_bytes
 }
 
-/// Returns whether a proposal of this size makes a small entry. The entry's payload is a little larger than the
-/// proposal.
+/// Returns whether a proposal of this size becomes a "small" log entry, which may use the space that is reserved on a
+/// nearly full disk. The check allows for the bytes that the entry adds to the proposal.
 pub(crate) fn is_small(proposal_bytes: usize) -> bool {
     proposal_bytes + ENTRY_OVERHEAD <= SMALL_ENTRY_BYTES_MAX
 }
@@ -34,6 +34,7 @@ pub(crate) fn fits_on_full_disk(free_bytes: u64, lag: Option<u64>, proposal_byte
     if is_small(proposal_bytes) {
         return needed_bytes as u64 <= free_bytes;
     }
-    // Allow at most one unacknowledged entry, and assume that it has the maximum size.
+    // Entries that are still on their way to the follower will use some of its free space. So accept a large proposal
+    // only if at most one entry is on its way, and assume that this entry has the maximum size.
     lag.is_some_and(|lag| lag <= 1) && (needed_bytes + PROPOSAL_BYTES_MAX) as u64 <= free_bytes
 }

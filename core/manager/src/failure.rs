@@ -4,7 +4,8 @@
 use tokio::sync::watch;
 use wardroom_keys::failpoint::is_planted;
 
-/// Cheap to clone. All clones share the reason.
+/// Holds the fatal error that stops this manager, once one has been reported. Cheap to clone. All clones share the
+/// error.
 #[derive(Clone, Default)]
 pub(crate) struct ManagerFailure(watch::Sender<Option<String>>);
 

@@ -32,7 +32,8 @@ pub trait Hooks: Send + Sync {
     /// value that they store.
     fn generates_values(&self, source: &SecretBytes) -> bool;
 
-    /// If the source is a database, returns the two accounts that alternate for the role at this path.
+    /// If the source is a database, returns the names of the two accounts for the database role at `path`. Rotations
+    /// alternate between the two, so that the old password keeps working while the new one is rolled out.
     fn accounts(&self, _source: &SecretBytes, _path: &str) -> Option<[String; 2]> {
         None
     }
@@ -42,7 +43,8 @@ pub trait Hooks: Send + Sync {
         None
     }
 
-    /// Returns the SQL statement with which an admin can perform this step manually.
+    /// Returns the SQL statement with which a database admin can disable `account` or end its sessions by hand,
+    /// depending on `step`.
     fn sql_for(&self, _source: &SecretBytes, _step: AccountStep, _account: &str) -> String {
         String::new()
     }
@@ -55,7 +57,7 @@ pub trait Hooks: Send + Sync {
         operation: SourceOperation<'a>,
     ) -> BoxFuture<'a, io::Result<SourceReply>>;
 
-    /// Checks that the keys of this issuer of identity tokens can be read.
+    /// Checks that this manager can fetch the public keys of a CI system that issues identity tokens to its jobs.
     fn check_issuer<'a>(&'a self, _issuer: JobIssuer<'a>) -> BoxFuture<'a, io::Result<()>> {
         ready(Err(io::Error::other("this manager cannot reach any issuer"))).boxed()
     }
@@ -72,7 +74,8 @@ pub trait Hooks: Send + Sync {
         ready(Err(io::Error::other("this manager cannot reach any issuer"))).boxed()
     }
 
-    /// Posts an alert as JSON. An error may contain the host of the address, but no other part of it.
+    /// Posts an alert as JSON to a receiver's URL. The URL is secret, so an error may mention its host but no other
+    /// part.
     fn post_alert<'a>(&'a self, _alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
         ready(Err(io::Error::other("this manager cannot reach any receiver").into())).boxed()
     }
@@ -123,7 +126,7 @@ pub struct AlertRequest<'a> {
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
 pub struct AlertError {
-    /// Its kind is `InvalidData` if the receiver will never accept this request.
+    /// The underlying error. Its kind is `InvalidData` if the receiver will never accept this request.
     pub cause: io::Error,
     /// How long the receiver has asked the sender to wait before the next request.
     pub retry_after: Option<Duration>,
@@ -143,7 +146,7 @@ pub struct JobIssuer<'a> {
     pub ca_pem: &'a str,
 }
 
-/// A request to a source.
+/// A request to a source, that is, to an external secret store or a database.
 pub enum SourceOperation<'a> {
     /// Reads the value at the path. With an empty path, only the source's credentials are tested.
     Read,
@@ -160,7 +163,8 @@ pub enum SourceOperation<'a> {
         /// How long the new value will be used.
         max_age_ms: u64,
     },
-    /// Performs one step of withdrawing the named account, which is one of the role's two database accounts.
+    /// Performs one step in shutting out the named database account, which is one of the two accounts between which
+    /// rotations alternate.
     Withdraw(AccountStep, &'a str),
     /// Finds out whether the database accepts these credentials.
     TestLogin(SecretBytes),

@@ -11,8 +11,8 @@ use wardroom_state::model::node::Certificate;
 
 use crate::{Manager, RootError};
 
-/// Issues node certificates. It holds the newest root with its key, and the certificates that a node needs besides its
-/// own.
+/// Issues node certificates. It holds the cluster's newest root CA with its private key, and the root and intermediate
+/// certificates that a node needs in addition to its own certificate.
 pub struct Issuer {
     root: Root,
     /// All trusted root certificates, newest first.
@@ -20,7 +20,8 @@ pub struct Issuer {
     /// The cross-signed certificates that link the newest root to the older ones, newest first.
     intermediates_pem: String,
     lifetime: Duration,
-    /// The Raft index at which the node had the role in its certificate. It is 0 for the first nodes of a cluster.
+    /// A Raft index that is written into each issued certificate. It says that the node had the certified role at that
+    /// index. It is 0 for the first nodes of a cluster.
     state_index: u64,
 }
 
@@ -37,8 +38,10 @@ impl Issuer {
         Self { root, roots_pem, intermediates_pem, lifetime, state_index: 0 }
     }
 
-    /// Copies the state index of the node's current certificate into the new ones. Without the index, a manager that
-    /// has missed the node's promotion would still take the node for a worker, and refuse its log entries.
+    /// Makes new certificates carry the same Raft index as the node's `current` certificate.
+    ///
+    /// The index tells a lagging manager that the certificate is newer than its own copy of the state. Without it, a
+    /// manager that has missed the node's promotion would treat the node as a worker, and refuse its log entries.
     fn with_state_index_of(mut self, current: Option<&CertificateInfo>) -> Self {
         self.state_index = match current {
             Some(certificate) => certificate.state_index,
@@ -47,7 +50,8 @@ impl Issuer {
         self
     }
 
-    /// Generates a key and issues a certificate for it. Returns the files for the node, and the record for the state.
+    /// Generates a key and issues a certificate for it. Returns the files that the node stores, and the record of the
+    /// certificate that goes into the cluster state.
     pub fn issue(
         &self,
         node_id: &str,

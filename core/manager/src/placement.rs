@@ -22,23 +22,26 @@ use crate::wire::own_networks;
 pub(crate) struct Usage {
     by_task: BTreeMap<TaskId, Vec<Resource>>,
     counts: ResourceCounts,
-    /// The replicated tasks on nodes that are down. They use no resources, and wait for space on another node.
+    /// The tasks of replicated services whose node is down, with their service. They are not counted as using
+    /// resources, and wait to be replaced on another node.
     unreachable: BTreeMap<TaskId, ServiceId>,
 }
 
 /// How many tasks use each resource.
 type ResourceCounts = BTreeMap<Resource, usize>;
 
-/// Something that a task uses, and that affects where other tasks are placed.
+/// Something that tasks occupy, such as a node or a port. The number of tasks that occupy it affects where new tasks
+/// are placed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Resource {
-    /// Used by every task that should be running on the node.
+    /// A node. It is occupied by every task that should be running on it.
     Node(NodeId),
-    /// Used by every task of this service that should be running on the node.
+    /// A service's share of a node. It is occupied by every task of that service that should be running on that node.
     ServiceOnNode(ServiceId, NodeId),
     /// A published port, such as `80/tcp`. A task uses it until the task has ended.
     Port { engine: String, port: String },
-    /// A network that a worker creates for services. It is used by every attached task that should be running.
+    /// A Docker network that a worker creates for services. It is occupied by every attached task that should be
+    /// running.
     Network { engine: String, name: String },
 }
 
@@ -72,7 +75,7 @@ impl Usage {
         self.unreachable.values()
     }
 
-    /// Replaces what was counted for the task with what it uses in `state`.
+    /// Recounts one task: subtracts the resources that it used before, and adds those that it uses in `state`.
     fn update_task(&mut self, state: &State, id: &TaskId) {
         self.remove_task(id);
 
@@ -81,7 +84,7 @@ impl Usage {
             return;
         }
         if state.is_unreachable(task) {
-            // Tasks of global services have slot 0, and never move.
+            // Slot 0 marks a task of a global service. Such a task belongs to its node, and is never moved to another.
             if task.slot != 0 {
                 self.unreachable.insert(id.clone(), task.service.clone());
             }
@@ -126,7 +129,8 @@ fn resources_of_task(state: &State, task: &Task) -> Option<Vec<Resource>> {
     }
 }
 
-/// Returns the resources of a task of the service that should be running on the node.
+/// Returns the resources that a running task of `service` occupies on `node`: its ports, its networks and the node
+/// itself.
 fn live_task_resources(state: &State, service: &Service, run: &RunSpec, node: &NodeId) -> Vec<Resource> {
     let engine = engine_id(state, node);
     let mut resources = port_resources(run, engine);
@@ -151,9 +155,10 @@ fn engine_id<'a>(state: &'a State, node: &'a NodeId) -> &'a str {
     }
 }
 
-/// The maximum number of details, such as hostnames, in one reason. The status message of a task has to be short.
+/// How many details, such as hostnames, are listed for each reason why no node accepts a task. The status message of a
+/// task has to be short.
 const DETAILS_MAX: usize = 3;
-/// How long a client may take to create the remaining services of a stack after it has created one of them.
+/// How long a client is assumed to need for creating all services of a stack, counted from the creation of one of them.
 pub(crate) const STACK_DEPLOY_MS: i64 = 5_000;
 
 fn accepts_new_tasks(node: &Node) -> bool {
@@ -167,8 +172,10 @@ pub(crate) fn is_node_eligible(state: &State, node: &Node, spec: &ServiceSpec) -
     is_allowed_on(state, node, spec) && spec.constraints.iter().all(|constraint| constraint.matches(node, node_facts))
 }
 
-/// Returns whether the service may run on the node, apart from its constraints. A runner runs only its own service, and
-/// a node of a team runs only that team's services.
+/// Returns whether the service may run on the node at all, regardless of its placement constraints.
+///
+/// A runner (the temporary worker for one program) runs only its own service, and a node that is reserved for a team
+/// runs only that team's services. A restored cluster also holds back services that write to a Docker Swarm.
 fn is_allowed_on(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
     state.admits_service(&node.id, spec)
         && !is_reserved_for_other_team(state, node, spec)
@@ -192,11 +199,12 @@ fn is_swarm_manager(state: &State, node: &NodeId) -> bool {
     state.node_info(node).contains_key(SWARM_MANAGER_FACT)
 }
 
-/// For a service of the swarm executor, returns the eligible nodes whose engine is a manager of a Docker Swarm, even if
-/// they are down. The service is limited to these nodes.
+/// For a service that syncs secrets into a Docker Swarm, returns the eligible nodes whose Docker Engine is a Swarm
+/// manager, even if they are down. The service may run only on these nodes.
 ///
-/// An empty result means no limit. That also applies if no Swarm manager is known, because nodes report the role of
-/// their engine only when they connect, so any of them may have become a manager since.
+/// An empty result means that there is no such restriction. That is the case for all other services, and also if no
+/// Swarm manager is known. Nodes report their engine's role only when they connect, so any of them may have become a
+/// Swarm manager since.
 fn swarm_managers<'a>(state: &'a State, spec: &ServiceSpec) -> Vec<&'a Node> {
     if !spec.run.executor.is_swarm() {
         return Vec::new();
@@ -207,8 +215,8 @@ fn swarm_managers<'a>(state: &'a State, spec: &ServiceSpec) -> Vec<&'a Node> {
         .collect()
 }
 
-/// For a service of the swarm executor, returns when a task of it was last created on the node. Returns `None` if there
-/// was no such task, and for all other services.
+/// For a service that syncs secrets into a Docker Swarm, returns when its latest task on `node` was created. Returns
+/// `None` if it has had no task there, and for all other services.
 fn last_swarm_attempt_ms(state: &State, service: &Service, node: &NodeId) -> Option<i64> {
     if !service.spec.run.executor.is_swarm() {
         return None;
@@ -226,7 +234,8 @@ fn shared_networks(state: &State, service: &Service) -> Vec<String> {
     networks
 }
 
-/// Returns until when a new service of a stack may have only its first task, or `None` if it need not wait.
+/// Returns the time until which a new service of a stack should start only its first replica, or `None` if it can start
+/// all of them now.
 ///
 /// Clients create the services of a stack one by one, so another service may be about to join this one's network.
 /// Networks do not span machines, so replicas that were already spread over the nodes could not reach that service.
@@ -244,8 +253,10 @@ pub(crate) fn awaits_stack_until_ms(state: &State, service: &Service, now_ms: i6
     if could_spread { Some(until_ms) } else { None }
 }
 
-/// Returns whether a service may be waiting for the rest of its stack, because it is new and lacks a task in a slot
-/// after the first. Such a service has to be checked again whenever another service or a node changes.
+/// Returns whether a service may be holding back replicas until the rest of its stack has been created.
+///
+/// That is possible if the service is new, and some replica other than the first has no task. Such a service has to be
+/// checked again whenever another service or a node changes.
 pub(crate) fn may_await_stack(state: &State, id: &ServiceId, now_ms: i64) -> bool {
     let Some(service) = state.services().get(id) else { return false };
     let Mode::Replicated(replicas) = service.spec.mode else { return false };
@@ -269,8 +280,10 @@ fn keeps_existing_tasks(node: &Node) -> bool {
     node.runs_tasks && node.availability != Availability::Drain
 }
 
-/// Returns whether a task has to move because of an update: its node meets the service's previous constraints, but not
-/// the new ones. The task then moves when the update reaches it. Tasks of global services never move.
+/// Returns whether a service update forces `task` to move to another node.
+///
+/// That is the case if its node met the service's previous constraints, but does not meet the new ones. The task then
+/// moves when the rolling update reaches it. Tasks of global services never move.
 pub(crate) fn is_displaced(state: &State, service: &Service, task: &Task) -> bool {
     let Some(node_id) = &task.node else { return false };
     let Some(node) = state.nodes().get(node_id) else { return false };
@@ -298,11 +311,14 @@ pub(crate) struct Placement<'a> {
 /// How well a node suits a new task. The lowest rank is the best, and the fields are compared in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct NodeRank<'a> {
-    /// A service of the swarm executor tries the nodes in turn, starting with those that it has never tried.
+    /// Only for a service that syncs a Docker Swarm: when it last had a task on this node. `None` sorts first, so
+    /// untried nodes are preferred, and then the node that was tried longest ago.
     last_swarm_attempt_ms: Option<i64>,
-    /// Networks do not span machines, so prefer a node where other services already use the service's shared networks.
+    /// Whether no other service uses this service's shared networks on the node. Networks do not span machines, so a
+    /// node where the services can reach each other is preferred.
     lacks_other_services_on_network: bool,
-    /// Otherwise prefer a node where at least the service itself uses them.
+    /// Whether no task at all uses this service's shared networks on the node. A node where at least the service itself
+    /// uses them is preferred.
     lacks_tasks_on_network: bool,
     tasks_of_service: usize,
     all_tasks: usize,
@@ -400,7 +416,8 @@ impl<'a> Placement<'a> {
         format!("no suitable node ({})", reasons.join("; "))
     }
 
-    /// Groups the nodes on which the service is allowed by the first reason why they do not accept its task.
+    /// Collects the nodes that cannot take a task of `service`, grouped by the first reason that applies to each. Nodes
+    /// on which the service is not allowed at all, such as those of other teams, are left out.
     fn group_rejected_nodes(&self, service: &Service) -> RejectedNodes {
         let mut rejected = RejectedNodes::default();
         for node in self.state.nodes().values() {

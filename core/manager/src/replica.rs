@@ -25,7 +25,7 @@ const BACKLOG: usize = 1024;
 /// The first state format whose digest is cheap to compute, however large the state is.
 const FIRST_FORMAT_WITH_CHEAP_DIGEST: u8 = 5;
 
-/// The changes of one applied entry.
+/// The notification that subscribers get when a log entry has been applied to the cluster state. It lists what changed.
 #[derive(Debug)]
 pub struct Applied {
     /// Raft index of the entry.
@@ -43,8 +43,11 @@ impl Applied {
     }
 }
 
-/// Waits for an entry for which `is_relevant` returns true, or until the caller may have missed one. Then discards all
-/// queued entries, because the caller's next scan of the state covers them. Returns `false` if the replica is gone.
+/// Waits until a log entry is applied for which `is_relevant` returns true. Returns `false` if the manager has stopped,
+/// and `true` otherwise.
+///
+/// It also returns if such an entry may have been missed, or if a snapshot has replaced the state. All queued
+/// notifications are then discarded, because the caller is expected to read the current state next.
 pub(crate) async fn next_change(
     receiver: &mut broadcast::Receiver<Arc<Applied>>,
     is_relevant: impl Fn(&Applied) -> bool,
@@ -60,7 +63,8 @@ pub(crate) async fn next_change(
     true
 }
 
-/// Discards all queued notifications. Call this before a scan of the whole state, which covers them all.
+/// Discards all queued notifications. Call this just before reading the whole state, which already includes those
+/// changes.
 pub(crate) fn discard_queued(receiver: &mut broadcast::Receiver<Arc<Applied>>) {
     while let Ok(_) | Err(TryRecvError::Lagged(_)) = receiver.try_recv() {}
 }
@@ -90,7 +94,8 @@ impl Changes {
         self.touches(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Task(_) | ObjectKey::Service(_)))
     }
 
-    /// Waits until there is at least one change, and adds all that are queued. Returns `false` if the replica is gone.
+    /// Waits until at least one object has changed, and adds all queued changes to `self`. Returns `false` if the
+    /// manager has stopped.
     pub(crate) async fn wait_for_any(&mut self, receiver: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
         while !self.everything && self.keys.is_empty() {
             match receiver.recv().await {
@@ -121,7 +126,8 @@ impl Changes {
     }
 }
 
-/// The most recent changes, from which a client that reconnects can catch up without a snapshot.
+/// The most recent changes to the cluster state. A client that reconnects can catch up from these, instead of fetching
+/// the whole state again.
 #[derive(Default)]
 struct RecentChanges {
     /// `entries` contains every change after this index.
@@ -169,7 +175,8 @@ struct Inner {
     /// Index of the last applied entry, including Raft's internal entries. `None` before the first.
     index: watch::Sender<Option<u64>>,
     applied: broadcast::Sender<Arc<Applied>>,
-    /// This is changed only while `state` is locked for writing, so that readers see both at the same index.
+    /// The latest changes, for clients that reconnect. This is modified only while `state` is locked for writing, so
+    /// that a reader sees both at the same index.
     recent: Mutex<RecentChanges>,
     /// The last result of [`Replica::digest`].
     cached_digest: Mutex<Option<(u64, [u8; 32])>>,
@@ -270,7 +277,8 @@ impl Replica {
         outcome
     }
 
-    /// Advances the index past one of Raft's internal entries, which changes nothing else in the state.
+    /// Advances the applied index past an entry that Raft wrote for itself, such as a membership change. Nothing else
+    /// in the state changes.
     pub(crate) fn apply_internal_entry(&self, index: u64) {
         self.0.state.write().advance_index(index);
         self.0.index.send_replace(Some(index));
@@ -287,9 +295,10 @@ impl Replica {
     }
 }
 
-/// A scan of up to this many objects is not followed by a pause.
+/// A loop that has examined at most this many objects may continue without a pause.
 const OBJECTS_WITHOUT_PAUSE: usize = 100;
-/// The pause for each further object of a scan. It is several times as long as scanning the object takes.
+/// How long a loop pauses for each object that it has examined beyond `OBJECTS_WITHOUT_PAUSE`. This is several times as
+/// long as examining the object takes.
 const PAUSE_PER_OBJECT: Duration = Duration::from_micros(40);
 
 /// Makes a loop pause after it has scanned many objects. The next scan handles all changes that arrived during the
@@ -309,7 +318,8 @@ impl ScanThrottle {
         }
     }
 
-    /// Starts the pause after a scan of this many objects.
+    /// Records that the loop has just examined `objects` objects. That determines how long the next call of `wait`
+    /// pauses.
     pub(crate) fn record_scan(&mut self, objects: usize) {
         let further_objects = u32::try_from(objects.saturating_sub(OBJECTS_WITHOUT_PAUSE)).unwrap_or(u32::MAX);
         let pause = PAUSE_PER_OBJECT.saturating_mul(further_objects);

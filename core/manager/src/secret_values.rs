@@ -28,17 +28,19 @@ pub(crate) fn encrypt(context: &Context, secret: &SecretId, value: &SecretBytes,
     }
 }
 
-/// The maximum number of a certificate's names that the state stores.
+/// If a secret's value is a certificate, at most this many of the names in it are stored in the cluster state.
 const CERTIFICATE_NAMES_MAX: usize = 8;
-/// The maximum number of characters that are stored of each name.
+/// Each name from a certificate is truncated to this many characters before it is stored.
 const CERTIFICATE_NAME_CHARS_MAX: usize = 253;
 /// The first state format that can store the expiry date of a value.
 const FIRST_FORMAT_WITH_EXPIRY: u8 = 6;
 
 /// Returns the command that records when a new value expires, or `None` if there is no date to record.
 ///
-/// The date is `requested_ms`, or else the expiry date of the certificate in the value. If the cluster's format cannot
-/// store a date yet, that of a certificate is ignored, whereas the command for a requested date will be refused.
+/// The date is `requested_ms` if that is given, and otherwise the expiry date of the certificate in the value.
+///
+/// An older state format cannot store the date. A certificate's date is then silently left out. For a requested date
+/// the command is still returned, so that proposing it fails and the operator is told.
 pub(crate) fn set_expiry_command(
     context: &Context,
     secret: &SecretId,
@@ -72,8 +74,10 @@ fn truncated_names(certificate: &ForeignCertificate) -> Vec<String> {
     names.map(|name| name.chars().take(CERTIFICATE_NAME_CHARS_MAX).collect()).collect()
 }
 
-/// Refuses an expiry date that is later than that of the certificate in the value, because it would suppress the
-/// warning about the certificate. A date of 0 means never. Any date is allowed for a bundle of CAs.
+/// Checks the expiry date that an operator gives for `value`, where 0 means that it never expires.
+///
+/// If the value is a certificate, the date must not be later than the certificate's own, because that would suppress
+/// the warning that it expires. Any date is allowed for a bundle of CA certificates.
 pub(crate) fn check_expiry_date(value: &SecretBytes, expires_at_ms: i64) -> Result<(), Failure> {
     let Some(certificate) = ForeignCertificate::from_value(value.expose()) else { return Ok(()) };
     let outlasts_certificate = expires_at_ms == 0 || expires_at_ms > certificate.not_after_ms;
@@ -96,8 +100,8 @@ pub(crate) fn placeholder_refusal(secret: &Secret, current: &SecretBytes, new: &
     Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels)
 }
 
-/// Returns the warnings that the plan of a rotation shows about the new value. `has_expiry_date` says whether the
-/// operator has specified a date for it.
+/// Returns warnings about a secret's new value, such as an expired certificate, for the operator to review before a
+/// rotation. `has_expiry_date` says whether the operator has specified an expiry date for the new value.
 pub(crate) fn new_value_warnings(
     state: &State,
     secret: &Secret,

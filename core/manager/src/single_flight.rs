@@ -26,7 +26,8 @@ impl<T: Clone> SingleFlight<T> {
     pub(crate) async fn get(&self, request: impl Future<Output = T>) -> T {
         let started_before_call = self.started.load(Ordering::SeqCst);
         let mut last_result = self.last_result.lock().await;
-        // A request that began before this call is not good enough, because it may miss what this caller has to see.
+        // Reuse the last result only if its request began after this call did. An earlier request could have missed a
+        // change that this caller has to see.
         if let Some((number, result)) = &*last_result
             && *number > started_before_call
         {

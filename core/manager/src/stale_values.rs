@@ -9,7 +9,7 @@ use wardroom_state::model::secret::VersionState;
 use wardroom_state::model::service::{Executor, OnChange, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
-/// The version of a file that a task's program uses.
+/// Which version of a secret file a task's program is using, judging by the version that it read last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VersionInUse {
     /// The program has read no version of the file.
@@ -22,7 +22,8 @@ pub(crate) enum VersionInUse {
     Unknown,
 }
 
-/// Returns since when the task's copy of the file is present and verified by a receipt, or `None` if it is not.
+/// Returns since when the task has had `file` with the right content, as confirmed by its worker. Returns `None` if
+/// that is not confirmed.
 pub(crate) fn verified_since_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
     let (_, file_record) = state.file_records_of_task(&task.id).find(|(key, _)| key.matches_file(file))?;
     if file_record.state == FileRecordState::Present && file_record.verified {
@@ -39,19 +40,21 @@ fn version_in_use(state: &State, task: &Task, file: &SecretFile) -> VersionInUse
 
 /// Returns which version the task's program will be using right after a new version has replaced the file at `target`.
 pub(crate) fn version_in_use_after_swap(state: &State, task: &Task, target: &str) -> VersionInUse {
-    // After the swap, every version that the task has had so far is an earlier one.
+    // Pass `|_| false`, because once the file is replaced, none of the versions that the task has had so far is the
+    // current one.
     find_version_in_use(state, task, target, |_| false)
 }
 
-/// Finds the version at `target` that the task's program read last. `is_current` says whether a file record is about
-/// the version that is in the file now.
+/// Finds out which version of the file named `target` the task's program has read last. `is_current` says whether a
+/// file record is about the version that is in the file now.
 fn find_version_in_use(
     state: &State,
     task: &Task,
     target: &str,
     is_current: impl Fn(&FileRecordKey) -> bool,
 ) -> VersionInUse {
-    // A task that syncs a Docker Swarm has no program. The Swarm's containers are tracked separately, as copies.
+    // A task that syncs secrets into a Docker Swarm has no program that reads files. What the Swarm's containers have
+    // is tracked separately.
     if state.syncs_swarm(task) {
         return VersionInUse::None;
     }
@@ -61,7 +64,8 @@ fn find_version_in_use(
     for (key, _) in state.file_records_of_task(&task.id).filter(|(key, _)| key.target == target) {
         match state.reading(key) {
             Some(Reading::Read(at_ms)) => reads.push((key, at_ms)),
-            // Reads stay recorded as long as the task runs, so the program has certainly not read this version.
+            // The worker watched this version's file and saw no read. A read would stay on record for as long as the
+            // task runs, so the program has certainly not read this version.
             Some(Reading::Watched) => {}
             None => may_have_missed_read |= !is_current(key),
         }
@@ -76,8 +80,10 @@ fn find_version_in_use(
     }
 }
 
-/// Returns whether the task has to be replaced unless its program reads the new value. That is so if the program uses,
-/// or may use, an old value of the file or of a value inserted into it, and that value has `on-change=auto`.
+/// Returns whether the task's program may still use an old value of `file`, and so has to be replaced unless it reads
+/// the file again.
+///
+/// This applies only to files with `on-change=auto`. It also covers the templates that include the file's value.
 pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
     let is_replaceable = !service.spec.one_off && service.spec.run.executor != Executor::Files;
     if !is_replaceable {
@@ -91,8 +97,10 @@ fn may_be_stale(state: &State, task: &Task, file: &SecretFile) -> bool {
     matches!(version_in_use(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown)
 }
 
-/// Returns when a running task that may use an old value is due to be replaced. Its program first gets the service's
-/// monitor time to read the new value. Returns `None` for other tasks, and until the new file is verified.
+/// Returns when a running task is replaced if its program has still not read the new version of `file`. The program
+/// gets the service's monitoring period to do so.
+///
+/// Returns `None` if the task does not need to read the file, or if its worker has not confirmed the new file yet.
 pub(crate) fn replace_at_ms(state: &State, service: &Service, task: &Task, file: &SecretFile) -> Option<i64> {
     if task.status.state != TaskState::Running || !may_use_old_value(state, service, task, file) {
         return None;

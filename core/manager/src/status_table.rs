@@ -10,7 +10,8 @@ use wardroom_api::v1;
 
 use crate::entry_limits::RESERVED_FOR_SMALL_ENTRIES;
 
-/// The first format in which managers send their current time with every status, even if nothing else has changed.
+/// Managers that support this state format or a later one put their current time into every status that they send, even
+/// a repeated one. Only their clocks can be compared.
 pub(crate) const FIRST_FORMAT_WITH_CLOCK: u32 = 5;
 
 /// A manager's latest status, or the reason why there is none.
@@ -127,7 +128,8 @@ impl ManagerStatuses {
         for (node_id, status) in table.statuses() {
             let free_bytes = match table.free_disk_bytes.get(node_id) {
                 Some(free_bytes) => *free_bytes,
-                // A status does not say how much is free, so assume that only the reserve for small entries is left.
+                // The status only says that the disk is full, not how much is left. Assume that only the space reserved
+                // for small log entries is.
                 None if status.is_disk_full => RESERVED_FOR_SMALL_ENTRIES as u64,
                 None => continue,
             };
@@ -166,7 +168,8 @@ impl ManagerStatuses {
         });
     }
 
-    /// Replaces the readings of all other managers' clocks with this time.
+    /// Pretends that every other manager's clock has just shown `unix_ms`. This is for demos, whose shared clock can be
+    /// fast-forwarded.
     pub(crate) fn set_all_clocks(&self, unix_ms: i64) {
         self.modify_without_notifying(|table| {
             for reading in table.clocks.values_mut() {

@@ -1,4 +1,4 @@
-//! Checks the caller of a gRPC method against the method's row in `wardroom_api::rights`.
+//! Checks that a caller's role allows a gRPC method. The table in `wardroom_api::rights` says who may call each method.
 
 use wardroom_api::Rpc;
 use wardroom_api::rights::Callers;

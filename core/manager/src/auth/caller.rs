@@ -1,4 +1,5 @@
-//! Defines the identity of a caller. It comes from the caller's connection, or from the manager that forwards its call.
+//! Defines the identity of a caller. The identity comes from the caller's connection or, if another manager has
+//! forwarded the call, from the headers that this other manager added.
 //!
 //! The audit log and forwarded calls write an identity as a kind and a name:
 //!
@@ -29,10 +30,12 @@ use wardroom_state::model::team::GROUP_ADMIN_PREFIX;
 pub(crate) const ACTOR_HEADER: &str = "wardroom-actor";
 /// The header of a forwarded call that has the original caller's address. It is accepted only from managers.
 pub(crate) const FROM: &str = "wardroom-from";
-/// The header of a forwarded call that has the original caller's subject. It is accepted only from managers.
+/// The header of a forwarded call that has the original caller's id (`Caller::subject`). It is accepted only from
+/// managers.
 pub(crate) const SUBJECT: &str = "wardroom-subject";
-/// A manager forwards denied calls to the leader for the audit log. This header says how many calls one forwarded call
-/// represents. It is accepted only from managers.
+/// The header that says how many identical denied calls a forwarded call stands for. A follower sets it when it repeats
+/// a denied call on the leader, so that the leader can write the number to the audit log. It is accepted only from
+/// managers.
 pub(crate) const COUNT_HEADER: &str = "wardroom-count";
 
 /// Who a caller is, according to its certificate or its Unix user.
@@ -114,8 +117,10 @@ fn operator_prefix(role: OperatorRole) -> &'static str {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) identity: Identity,
-    /// The id by which the caller's removal and team are looked up: the id of a node or an operator, or
-    /// [`GROUP_ADMIN_PREFIX`] and a user name for a user in the socket's group. It is `None` for root.
+    /// The id that is used to look up the caller's team, and whether the caller has been removed from the cluster.
+    ///
+    /// This is the id of a node or an operator. For a Unix user in the group that owns the local socket, it is
+    /// [`GROUP_ADMIN_PREFIX`] followed by the user name. It is `None` for root.
     pub(crate) subject: Option<String>,
     /// The caller's network address, or `local` for the local socket.
     pub(crate) from: String,
@@ -141,13 +146,15 @@ impl Caller {
         Self { subject: Some(subject.into()), ..Self::new(identity, from) }
     }
 
-    /// The name of the Unix user, if the caller has access only as a member of the socket's group.
+    /// The name of the Unix user, if the caller has access only through the Unix group that owns the local socket.
     pub(crate) fn group_user(&self) -> Option<&str> {
         self.subject.as_deref()?.strip_prefix(GROUP_ADMIN_PREFIX)
     }
 
-    /// Gives a user in the socket's group the role that the state has for that user. Other callers are unchanged, and
-    /// so are users whom the group makes admins. Any other user without a role becomes [`Identity::Unlisted`].
+    /// Looks up the role of a Unix user who has access through the group that owns the local socket.
+    ///
+    /// A user who has no role in the cluster state becomes [`Identity::Unlisted`], unless membership of the group is
+    /// enough to make that user an admin. Such admins, and all other kinds of caller, are returned unchanged.
     pub(crate) fn with_unix_user_role(self, state: &State) -> Self {
         let Some(user) = self.group_user() else { return self };
         if state.teams().is_group_admin(user) {
@@ -169,8 +176,10 @@ impl Caller {
         Self { identity: Identity::Operator(operator.role, operator.name.clone()), ..self }
     }
 
-    /// Returns the caller that the headers name, if `self` is a manager that forwards a call. Otherwise returns `self`,
-    /// because nobody else may act for another caller.
+    /// Returns the caller on whose behalf this call is made.
+    ///
+    /// If `self` is a manager that forwards a call, that is the caller named in the forwarding headers. Otherwise it is
+    /// `self`, because only managers may act for another caller.
     pub(crate) fn original_caller(&self, headers: &HeaderMap) -> Self {
         let (Identity::Manager(_), Some(actor)) = (&self.identity, header_text(headers, ACTOR_HEADER)) else {
             return self.clone();
@@ -193,8 +202,8 @@ impl Caller {
         request
     }
 
-    /// How many denied calls this call represents in the audit log. This is 1, unless a manager forwards the call with
-    /// a count.
+    /// How many denied calls the audit log should count if this call is denied. This is 1, unless another manager
+    /// forwards the call in place of several identical ones, and gives their number in a header.
     pub(crate) fn denied_call_count(&self, headers: &HeaderMap) -> u32 {
         let is_forwarded = matches!(self.identity, Identity::Manager(_)) && headers.contains_key(ACTOR_HEADER);
         match header_text(headers, COUNT_HEADER) {

@@ -14,7 +14,8 @@ use crate::auth::denial::Denial;
 /// A denial quotes at most this many characters of a name that the caller has sent.
 const QUOTED_CHARS_MAX: usize = 128;
 
-/// An operator who is restricted by a team, together with the state in which its access is checked.
+/// An operator who belongs to a team, and so may access only that team's objects. It borrows the cluster state against
+/// which access is checked.
 #[derive(Clone, Copy)]
 pub(crate) struct Member<'a> {
     pub(crate) state: &'a State,
@@ -44,15 +45,18 @@ impl<'a> Member<'a> {
 
     /// Whether the team owns the secret or config, or an admin has granted it to one of the team's services.
     pub(crate) fn can_read(&self, secret: &Secret) -> bool {
-        // `services_with` also returns services that have the secret only in their previous spec. Those do not count.
+        // `services_with` also returns services that were granted the secret only before their last update. Such an old
+        // grant gives no access, so look at the current spec of each service.
         let specs = self.state.services_with(&secret.id).map(|service| &service.spec);
         let specs_with_grant = specs.filter(|spec| spec.grants.iter().any(|grant| grant.secret == secret.id));
         let service_names = specs_with_grant.map(|spec| spec.name.as_str());
         teams::access(self.patterns, &secret.name, service_names).is_some()
     }
 
-    /// Checks that the team owns `name`. The denial puts `action` before the name, so `action` has to end with the kind
-    /// of object, as in `change service`.
+    /// Checks that the team owns the object called `name`.
+    ///
+    /// `action` is for the error message, and has to end with the kind of object. For example, `change service` gives
+    /// "may not change service web".
     pub(crate) fn check_owns(&self, action: &str, name: &str) -> Result<(), Denial> {
         if self.owns(name) {
             return Ok(());
@@ -60,8 +64,10 @@ impl<'a> Member<'a> {
         Err(self.not_owned(action, name, |patterns| owns(patterns, name)))
     }
 
-    /// Checks that the team owns a secret, a config or a source. The prefix of `name` shows which of these it is, and
-    /// the denial puts that noun after `verb`.
+    /// Checks that the team owns the secret, config or source called `name`.
+    ///
+    /// `verb` is for the error message, which takes the kind of object from the prefix of `name`. For example, `rotate`
+    /// gives "may not rotate secret db".
     pub(crate) fn check_secret(&self, verb: &str, name: &str) -> Result<(), Denial> {
         if self.owns(name) {
             return Ok(());
@@ -88,7 +94,7 @@ impl<'a> Member<'a> {
         Err(self.not_owned("add objects to stack", stack, |patterns| owns(patterns, &stack_prefix)))
     }
 
-    /// Checks that the team owns `from`, which is a path at a source.
+    /// Checks that the team owns `from`, which is the path of a value in a source (an external secret store).
     pub(crate) fn check_path(&self, from: &str) -> Result<(), Denial> {
         if owns_path(self.patterns, from) {
             return Ok(());
@@ -96,8 +102,10 @@ impl<'a> Member<'a> {
         Err(self.not_owned("use the path", from, |patterns| owns_path(patterns, from)))
     }
 
-    /// Builds the denial for an object that the team does not own. `is_owner` tests the patterns of a team, so that the
-    /// denial can name the team that does own the object.
+    /// Builds the denial for an object that the member's team does not own.
+    ///
+    /// The denial names the team that does own the object, if there is one. To find that team, `is_owner` is called
+    /// with the name patterns of each team.
     fn not_owned(&self, action: &str, name: &str, is_owner: impl Fn(&[String]) -> bool) -> Denial {
         let owner = self.state.teams().patterns.iter().find(|(_, patterns)| is_owner(patterns));
         let reason = match owner {

@@ -21,8 +21,8 @@ use crate::auth::member::Member;
 pub(crate) enum TeamRuleError {
     #[error(transparent)]
     Denied(#[from] Denial),
-    /// A reference in the request matches no object. The request must not continue, because the reference could match
-    /// another team's object a moment later.
+    /// A name or id in the request matches no object. The request must not continue, because another team could create
+    /// a matching object a moment later, and the request would then act on that object unchecked.
     #[error(transparent)]
     Unresolved(#[from] Refusal),
 }
@@ -75,7 +75,8 @@ fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<()
         }
         RequestRef::ReadConfig(request) => check_config_read(member, &request.reference)?,
         RequestRef::TestSource(request) => {
-            // A listing shows only what is below the path, so it is enough that the team owns that.
+            // Listing `a/b` shows only the paths that start with `a/b/`. So the team needs to own `a/b/`, but not `a/b`
+            // itself.
             let lists_own_directory = request.list && member.check_path(&format!("{}/", request.from)).is_ok();
             if !lists_own_directory {
                 member.check_path(&request.from)?;
@@ -107,7 +108,8 @@ fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<()
                 check_logs(member, reference)?;
             }
         }
-        // Only networks are checked here, because the handler allows all other changes only to admins.
+        // A team member may only add and remove networks, so only those are checked here. The handler refuses any other
+        // change to the cluster unless the caller is an admin.
         RequestRef::UpdateCluster(request) => {
             for network in &request.network_add {
                 check_new_network(member, network)?;
@@ -142,10 +144,12 @@ fn check_rotation(member: Member<'_>, reference: &str) -> Result<(), TeamRuleErr
     Ok(())
 }
 
-/// Checks that the team owns the secret of a file record, whose id is `node/task/secret/version/target`.
+/// Checks that the member may confirm that a file was erased from a worker, which requires that the team owns the
+/// file's secret. `file_record_id` has the form `node/task/secret/version/target`.
 fn check_erasure_confirmation(member: Member<'_>, file_record_id: &str) -> Result<(), Denial> {
     let secret_id = file_record_id.split('/').nth(2).unwrap_or_default();
-    // The secret may have been removed, so its name is taken from one of its unconfirmed copies.
+    // The secret may have been removed from the cluster. The records of copies whose erasure is unconfirmed still have
+    // its name, so take the name from one of those records.
     let secret_name = match member.state.unconfirmed_copies().find(|(key, _)| key.secret.as_str() == secret_id) {
         Some((_, copy)) => &copy.secret_name,
         None => secret_id,
@@ -153,7 +157,8 @@ fn check_erasure_confirmation(member: Member<'_>, file_record_id: &str) -> Resul
     member.check_secret("confirm the erasure of", secret_name)
 }
 
-/// Checks that the team owns the object, or that it is a config that one of the team's services was granted.
+/// Checks that the member may read a config. Either the team must own it, or it must be granted to one of the team's
+/// services.
 fn check_config_read(member: Member<'_>, reference: &str) -> Result<(), TeamRuleError> {
     let config = member.state.for_reading().secret(reference)?;
     if config.name.starts_with(CONFIG_PREFIX) && member.can_read(config) {
@@ -179,7 +184,8 @@ fn check_new_network(member: Member<'_>, network: &v1::ClusterNetwork) -> Result
     member.check_stack(&network.name, &settings.labels)
 }
 
-/// Checks that the team owns the name of a new service. A one-off service gets a denial that suggests a runner instead.
+/// Checks that the team owns the name of a new service. If it does not, and the service is a one-off run of a program,
+/// the denial suggests running the program with a runner's token instead.
 fn check_new_service(member: Member<'_>, spec: &v1::ServiceSpec) -> Result<(), Denial> {
     if spec.one_off && !member.owns(&spec.name) {
         return Err(member.denial("run programs on a manager", "use the token of a runner of the team"));
@@ -200,8 +206,10 @@ fn check_logs(member: Member<'_>, reference: &str) -> Result<(), TeamRuleError> 
     Ok(member.check_owns("read the output of service", service_name)?)
 }
 
-/// Checks that the team owns the source path of a request, if it has one. The path that `secret` already follows is
-/// always allowed, because either an admin or the team has chosen it.
+/// Checks that the team owns `path`, the path in an external source from which a request wants to read a value.
+///
+/// A request without a path passes. So does the path from which `secret` already takes its values on a schedule,
+/// because either an admin or the team has chosen that path earlier.
 fn check_source_path(member: Member<'_>, secret: Option<&Secret>, path: Option<&str>) -> Result<(), Denial> {
     let Some(path) = path else { return Ok(()) };
     if let Some(secret) = secret
@@ -221,7 +229,7 @@ fn path_of_value(value: Option<&v1::Value>) -> Option<&str> {
     }
 }
 
-/// The source path that the schedule follows, if it follows one.
+/// The path in an external source from which the schedule takes new values, or `None` if it generates them instead.
 fn path_of_schedule(schedule: Option<&v1::Schedule>) -> Option<&str> {
     match schedule?.source.as_ref()? {
         v1::schedule::Source::Follow(follow) => Some(&follow.from),

@@ -13,10 +13,10 @@ use wardroom_keys::SecretBytes;
 
 use super::BackupError;
 
-/// scrypt's work factor for a passphrase, as a power of two. 17 takes about 0.4 s and 128 MiB on one core. Tests of
-/// this crate check formats and errors, which do not depend on it.
+/// The scrypt work factor for encrypting with a passphrase, as a power of two. 17 takes about 0.4 s and 128 MiB on one
+/// core. This crate's tests use a cheap factor, because they only check formats and error messages.
 const WORK_FACTOR: u8 = if cfg!(test) { 8 } else { 17 };
-/// Highest accepted work factor. This allows four times the work that `age` itself uses.
+/// The highest scrypt work factor that is accepted when decrypting. It is four times the work that `age` itself uses.
 const WORK_FACTOR_MAX: u8 = 20;
 const RECIPIENTS_MAX: usize = 64;
 
@@ -70,7 +70,8 @@ fn invalid_recipient_hint(text: &str) -> &'static str {
     } else if text.contains([',', ' ', '\n']) {
         "; it looks like several keys, so repeat --recipient for each key"
     } else if text.strip_prefix("age1").is_some_and(|key| key.contains('1')) {
-        // The data of a key never contains `1`, so this key has a longer prefix, such as `age1pq1`.
+        // In an age key, `1` separates the prefix from the data, and the data never contains `1`. A second `1`
+        // therefore means a longer prefix, such as `age1pq1`.
         " of the supported type (X25519); it is a post-quantum key or a plugin key"
     } else {
         ""
@@ -80,8 +81,8 @@ fn invalid_recipient_hint(text: &str) -> &'static str {
 /// The secret that decrypts a backup.
 pub enum BackupKey {
     Passphrase(SecretBytes),
-    /// `AGE-SECRET-KEY-1...`, alone or as the file that `age-keygen` writes. The file may have comments and several
-    /// identities.
+    /// An age private key (`AGE-SECRET-KEY-1...`), either alone or as the whole file that `age-keygen` writes. The file
+    /// may have comments and several keys.
     Identity(SecretBytes),
 }
 
@@ -116,8 +117,10 @@ pub(super) fn decrypt(file: &[u8], key: &BackupKey) -> Result<SecretBytes, Backu
     Err(BackupError::WrongKey)
 }
 
-/// Returns the distinct forms in which a passphrase may have been used for the backup: exactly as given, without
-/// surrounding whitespace in both Unicode normal forms, and with the byte order mark that earlier releases kept.
+/// Returns the variants of a passphrase to try for decryption, without duplicates.
+///
+/// The same passphrase may have had different bytes when the backup was made. So the variants are: exactly as given;
+/// trimmed, in the Unicode forms NFC and NFD; and with a leading byte order mark, which earlier releases did not strip.
 fn spellings(passphrase: &str) -> Vec<SecretBytes> {
     let trimmed = passphrase.trim();
     let candidates =
@@ -149,7 +152,8 @@ fn decrypt_binary(file: &[u8], key: &BackupKey) -> Result<SecretBytes, BackupErr
 
     let mut reader =
         decryptor.decrypt(identities.iter().map(|identity| &**identity)).map_err(|error| to_backup_error(&error))?;
-    // The content is smaller than the file, so the buffer never grows and leaves no copies in memory.
+    // The plaintext is smaller than the encrypted file, so this buffer is never reallocated. Reallocating would leave
+    // an unwiped copy of the plaintext in memory.
     let mut content = SecretBuffer(Vec::with_capacity(file.len()));
     reader.read_to_end(&mut content.0).map_err(|_| BackupError::Damaged)?;
     Ok(SecretBytes::new(std::mem::take(&mut content.0)))

@@ -134,7 +134,8 @@ pub fn write(
     encryption::encrypt(&encode(content), encryption, out)
 }
 
-/// Returns the format of a backup of `state`. An older state gets format 1, so that earlier releases can restore it.
+/// Returns the file format version for a backup of `state`. A state that is itself in an old format gets version 1, so
+/// that earlier releases can restore the backup.
 fn format_for(state: &State) -> u8 {
     if state.format() < 5 { 1 } else { 2 }
 }
@@ -142,7 +143,8 @@ fn format_for(state: &State) -> u8 {
 /// Encodes the plaintext of a backup, in the layout that the module's documentation describes.
 fn encode(content: &BackupContent<'_>) -> SecretBytes {
     let state_bytes = content.state.encode();
-    // Allocate the full size at once, so that no partial copy of the key stays in memory.
+    // Allocate the full size at once. If the vector grew, its old allocation would be freed with the master key still
+    // in it.
     let size_without_state = MAGIC.len() + 1 + MASTER_KEY_BYTES + 8 + 8 + 2 + content.cluster_id.len() + 8 + 32;
     let mut bytes = Vec::with_capacity(size_without_state + state_bytes.len());
 
@@ -165,6 +167,7 @@ fn encode(content: &BackupContent<'_>) -> SecretBytes {
 /// Decodes the plaintext of a backup, and checks the state against the stored digest and index.
 fn decode(bytes: &[u8]) -> Result<DecryptedBackup, BackupError> {
     let mut reader = Reader { remaining: bytes };
+    // A file without the magic bytes is not a backup at all, which is reported as format 0.
     if reader.take_array::<8>()? != *MAGIC {
         return Err(BackupError::Format(0));
     }
@@ -186,8 +189,8 @@ fn decode(bytes: &[u8]) -> Result<DecryptedBackup, BackupError> {
     let state = State::decode(reader.take(state_length)?)?;
 
     let digest_matches = reader.take_array::<32>()? == state.digest();
-    // If a backup of format 1 has a state of format 5 or later, its digest was computed in another way and cannot be
-    // compared. The encryption still proves that the backup is undamaged.
+    // A file of format 1 can contain a state of format 5 or later. The release that wrote such a file computed the
+    // digest differently, so skip the comparison. The encryption is authenticated, so damage is still detected.
     let is_digest_comparable = format >= format_for(&state);
     if (is_digest_comparable && !digest_matches) || !reader.remaining.is_empty() || state.index() != index {
         return Err(BackupError::Damaged);
@@ -242,7 +245,7 @@ fn find_problems(state: &State, cluster: &Cluster, master_key: &MasterKey) -> Ve
     }
     for secret in state.secrets().values() {
         for version in secret.versions.values() {
-            // The decrypted value is wiped at once.
+            // This only tests that decryption works. The plaintext is dropped, and so wiped, at once.
             if let Some(encrypted) = &version.encrypted
                 && decrypt_value(master_key, cluster.id.as_str(), secret, version, encrypted).is_none()
             {

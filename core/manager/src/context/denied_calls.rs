@@ -1,4 +1,4 @@
-//! Records denied calls in the audit chain.
+//! Records denied calls in the audit log.
 //!
 //! The first denied call of each kind is recorded at once. Identical calls that follow are only counted, and recorded
 //! together every few seconds, so that denied calls cannot fill the log. If there are too many different kinds, the
@@ -27,18 +27,20 @@ use crate::raft::ProposeError;
 
 /// The minimum time between two records of the same kind of denied call.
 const RECORD_INTERVAL: Duration = Duration::from_secs(5);
-/// The maximum number of different kinds of denied calls that are counted separately.
+/// The maximum number of kinds of denied call that are counted separately. Two calls are of the same kind if they have
+/// the same caller, method and reason.
 const KINDS_MAX: usize = 128;
-/// The maximum number of kinds from all anonymous callers together, who can use any number of addresses.
+/// The maximum number of counters for all anonymous callers together. Without it, one anonymous caller could use up all
+/// counters by calling from many addresses.
 const ANONYMOUS_KINDS_MAX: usize = 16;
-/// The maximum number of kinds from one caller, so that it cannot crowd out the denied calls of others.
+/// The maximum number of counters for one caller, so that one caller cannot crowd out the denied calls of others.
 const KINDS_PER_CALLER_MAX: usize = 32;
 const KINDS_PER_ANONYMOUS_CALLER_MAX: usize = 8;
-/// The method in the shared record of calls that exceed these limits. It must be a valid path, because a follower may
-/// call it on the leader.
+/// The method name in the audit record that lumps together the denied calls for which no counter was left. It must be a
+/// valid URL path, because a follower may repeat the denied call on the leader to have it recorded.
 const MANY_METHODS: &str = "/many";
 
-/// Denied calls that are not in the audit chain yet. Cheap to clone. All clones share them.
+/// Counts the denied calls that are not in the audit log yet. Cheap to clone. All clones share the counters.
 #[derive(Clone, Default)]
 pub(crate) struct DeniedCalls(Arc<Inner>);
 
@@ -88,15 +90,18 @@ impl Counter {
         Kind { caller: caller_key(&self.caller), path: self.path.clone(), reason: self.reason.clone() }
     }
 
-    /// Returns this counter if it exists already or may be added to `counters`. If a limit is reached, returns a shared
-    /// counter to use instead: one for all further calls of this caller, or one for those of all callers.
+    /// Chooses the counter for a denied call, so that the number of counters stays limited.
+    ///
+    /// Returns `self` if `counters` already has its kind, or has room for it. Otherwise returns a catch-all counter.
+    /// That is the caller's own catch-all if the caller has too many counters, and one for all callers if there are too
+    /// many in total.
     fn apply_limits(mut self, counters: &BTreeMap<Kind, Self>) -> Self {
         if !counters.contains_key(&self.kind()) && is_caller_limit_reached(&self.caller, counters) {
             let reason = "Permission denied: too many different refusals to record each";
             self = Self::new(self.caller, MANY_METHODS, reason);
         }
         if is_total_limit_reached(&self.caller, counters) && !counters.contains_key(&self.kind()) {
-            // Use an unknown caller, so that no single caller is recorded for the calls of others.
+            // This counter mixes the calls of many callers, so do not attribute it to any one of them.
             let reason = "Permission denied: too many different callers and methods to record each";
             return Self::new(Caller::new(Identity::Nobody, "many callers"), MANY_METHODS, reason);
         }
@@ -121,7 +126,7 @@ fn is_total_limit_reached(caller: &Caller, counters: &BTreeMap<Kind, Counter>) -
 }
 
 impl DeniedCalls {
-    /// Adds `count` identical denied calls. They are written to the audit chain in the background.
+    /// Counts `count` identical denied calls. They are written to the audit log in the background.
     pub(crate) fn record(&self, caller: &Caller, path: &str, reason: &str, count: u32) {
         // The caller chooses the path, so limit its length.
         let path: String = path.chars().take(128).collect();
@@ -152,7 +157,8 @@ impl DeniedCalls {
         due_counters
     }
 
-    /// Adds back the calls of a record that could not be written, so that they are retried after the next interval.
+    /// Adds the calls back to their counter after the audit record could not be written. They are then included in the
+    /// next record.
     fn put_back(&self, unwritten: &Counter) {
         if let Some(counter) = self.0.counters.lock().get_mut(&unwritten.kind()) {
             counter.count = counter.count.saturating_add(unwritten.count);
@@ -164,7 +170,7 @@ impl DeniedCalls {
     }
 }
 
-/// Writes the denied calls to the audit chain as they become due. Never returns.
+/// Writes the denied calls to the audit log as their counters become due. Never returns.
 pub(crate) async fn run(denied_calls: DeniedCalls, proposer: Proposer) {
     loop {
         for counter in denied_calls.take_due(Instant::now()) {
@@ -183,8 +189,9 @@ pub(crate) async fn run(denied_calls: DeniedCalls, proposer: Proposer) {
 
 /// Writes the audit record for one counter. Returns `false` if it has to be retried.
 ///
-/// A follower forwards the record to the leader. Before format 4 the leader may not accept forwarded records, so the
-/// follower repeats the denied call there instead.
+/// Only the leader can write the record, so a follower forwards it. While the cluster state's format is below 4, the
+/// leader may run a release that does not accept forwarded records. The follower then repeats the denied call on the
+/// leader, which denies and records it.
 async fn write_record(proposer: &Proposer, counter: &Counter) -> bool {
     let other_leader = proposer.other_leader();
     if let Some(leader) = &other_leader
@@ -196,7 +203,8 @@ async fn write_record(proposer: &Proposer, counter: &Counter) -> bool {
     let proposer = if other_leader.is_some() { &proposer.with_forwarding() } else { proposer };
     let reason = audit::DeniedCall { reason: &counter.reason, count: counter.count }.to_string();
     let command = Command::NoteRefusal { method: short_method_name(&counter.path), reason };
-    // The state refuses the record if the cluster has not been created yet. There is no audit chain then, so drop it.
+    // The state machine refuses the record if the cluster has not been created yet. There is no audit log then, so a
+    // refusal counts as done and is not retried.
     matches!(proposer.propose(counter.caller.actor(), command).await, Ok(_) | Err(ProposeError::Refused(_)))
 }
 

@@ -1,4 +1,4 @@
-//! Passes log requests to the workers, and their lines back to the readers.
+//! Relays task logs: passes the requests of clients ("readers") to the workers, and the workers' log lines back.
 //!
 //! No lines are stored or logged here.
 //!
@@ -45,7 +45,7 @@ pub(crate) enum LogRequestEnd {
 /// Why a request could not be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogRequestError {
-    /// The worker is not connected for log requests.
+    /// The worker has no open stream on which it could receive log requests.
     NotConnected,
     /// The worker or this manager has too many open requests.
     Busy,
@@ -55,7 +55,7 @@ pub(crate) enum LogRequestError {
 #[derive(Clone, Default)]
 pub(crate) struct Logs {
     table: Arc<Mutex<Table>>,
-    /// Notifies readers when a worker connects for log requests.
+    /// Notifies the readers when a worker opens its stream for receiving log requests.
     worker_connected: Arc<watch::Sender<()>>,
 }
 
@@ -91,7 +91,8 @@ impl Logs {
     ) -> impl Stream<Item = Result<v1::LogRequest, Status>> + Send + use<> {
         let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS_MAX);
         let worker = Worker { session: session.clone(), requests: sender };
-        // If this replaces an earlier stream of the worker, the requests of that stream will never be answered.
+        // If the worker already had a stream, the requests that were sent on that old stream will never be answered, so
+        // end them.
         let previous_stream = self.table.lock().workers.insert(node.clone(), worker);
         if previous_stream.is_some() {
             self.interrupt_requests_to(&node);
@@ -107,7 +108,7 @@ impl Logs {
         requests.take_until(session_ended.cancelled_owned())
     }
 
-    /// Waits until at least one of these workers is connected for log requests.
+    /// Waits until at least one of the workers in `nodes` has opened its stream for receiving log requests.
     pub(crate) async fn wait_for_any_worker(&self, nodes: &BTreeSet<NodeId>) {
         let mut worker_connected = self.worker_connected.subscribe();
         loop {
@@ -154,7 +155,8 @@ impl Logs {
         };
         if let Some(worker) = table.workers.get(&request.node) {
             let cancellation = v1::LogRequest { id: id.to_owned(), over: true, ..Default::default() };
-            // Ignore a full queue, because the worker also stops when the stream of its answer is closed.
+            // If the worker's queue is full, the cancellation is lost. That is fine, because the worker also stops when
+            // the stream on which it sends the lines is closed.
             let _ = worker.requests.try_send(cancellation);
         }
     }

@@ -49,16 +49,17 @@ pub(crate) struct Context {
     pub(crate) hooks: Arc<dyn Hooks>,
     pub(crate) replica: Replica,
     pub(crate) proposer: Proposer,
-    /// Raft: its members, its log and its proposals.
+    /// This manager's Raft node, with access to the Raft membership and log.
     pub(crate) consensus: Consensus,
-    /// Set after a forced new cluster, until the state has removed the old managers.
+    /// Marks that this manager was forced to form a new cluster on its own after the quorum was lost. It stays set
+    /// until the former managers have been removed from the cluster state.
     pub(crate) new_cluster_marker: NewClusterMarker,
     /// The current leader, and whether this manager may make decisions as the leader.
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// Channels to the other managers, e.g. to forward a write to the leader.
     pub(crate) channels: ChannelPool,
     pub(crate) managers: ManagerStatuses,
-    /// Tables that control, watch, dispatcher and reconcile share.
+    /// In-memory tables that the API handlers, the dispatcher and the background loops share.
     pub(crate) tables: SharedTables,
     /// Cancelled when the manager stops. Every loop ends then.
     pub(crate) stop: CancellationToken,
@@ -87,7 +88,7 @@ pub(crate) struct SharedTables {
     pub(crate) wakeups: Wakeups,
     /// Sessions of the workers, while this manager leads.
     pub(crate) sessions: Sessions,
-    /// Open connections by the subject of their certificate.
+    /// The open connections, grouped by the node or operator id in the client's certificate.
     pub(crate) connections: Connections,
     /// Machines that have recently tried wrong join tokens.
     pub(crate) wrong_tokens: WrongTokens,
@@ -95,13 +96,13 @@ pub(crate) struct SharedTables {
     pub(crate) backup_permit: Arc<Semaphore>,
     /// Allows one search for leaked values at a time.
     pub(crate) scan_permit: Arc<Semaphore>,
-    /// Denied calls that are not in the audit chain yet.
+    /// Denied calls that are not in the audit log yet.
     pub(crate) denied_calls: DeniedCalls,
-    /// Log readers, and the workers that send the lines.
+    /// Relays task logs from the workers to the clients that read them.
     pub(crate) logs: Logs,
     /// Limits the number of concurrent log readers.
     pub(crate) log_reader_permits: Arc<Semaphore>,
-    /// The results of this manager's recent requests to each source.
+    /// The results of this manager's recent requests to each source (an external secret store or database).
     pub(crate) source_statuses: SourceStatuses,
 }
 

@@ -31,7 +31,8 @@ pub(crate) struct Liveness {
     pub(crate) leading_since: Instant,
     /// The current heartbeat period.
     pub(crate) period: Duration,
-    /// If the period was changed in this term: the previous period, and until when workers may still use it.
+    /// Set if the heartbeat period was changed in this term. Holds the previous period, and the time until which
+    /// workers may still be using it.
     pub(crate) previous_period: Option<(Duration, Instant)>,
     /// When this leader last received a heartbeat from each worker that has a session.
     pub(crate) last_heartbeats: BTreeMap<NodeId, Instant>,
@@ -55,7 +56,7 @@ pub(crate) struct Sessions(Arc<Mutex<Table>>);
 struct Table {
     /// `None` while this manager does not lead.
     term: Option<Term>,
-    /// The times of each node's recent registrations. They are kept across terms.
+    /// When each node has recently opened a session, for rate limiting. These times survive a change of leader.
     registrations: BTreeMap<NodeId, VecDeque<Instant>>,
     /// When the nodes without a recent registration were last removed from `registrations`.
     last_cleanup: Option<Instant>,
@@ -93,8 +94,9 @@ struct Term {
 struct Session {
     id: String,
     last_heartbeat: Instant,
-    /// Whether the worker's inventory of its files has been applied. From then on, the worker can have no files other
-    /// than those in the inventory and those that it was sent afterwards.
+    /// Whether the worker's inventory has been applied to the cluster state. The inventory is the first report of a
+    /// session, and lists all secret files that the worker has. Any other file on the worker must have been sent in
+    /// this session.
     is_inventory_applied: watch::Sender<bool>,
     ended: CancellationToken,
 }
@@ -188,13 +190,15 @@ impl Sessions {
         }
     }
 
-    /// Records that the inventory which the worker sent in this session has been applied.
+    /// Records that the worker's inventory, its report of all the files it has, has been applied to the cluster state.
+    /// `id` is the session in which the worker sent it.
     pub(crate) fn mark_inventory_applied(&self, node: &NodeId, id: &str) {
         // Ignore the error: the session may have ended.
         let _ = self.with_session(node, id, |session| session.is_inventory_applied.send_replace(true));
     }
 
-    /// Returns a receiver whose value becomes true once the inventory of this session has been applied.
+    /// Returns a receiver whose value becomes true once the worker's inventory (its report of all the files it has) has
+    /// been applied in the session `id`.
     pub(crate) fn watch_inventory_applied(
         &self,
         node: &NodeId,
@@ -210,8 +214,10 @@ impl Sessions {
         }
     }
 
-    /// Returns the last heartbeat of each worker in this term, or `None` if this manager does not lead. `period` is the
-    /// current heartbeat period. If it has changed since the last call, workers may use the old one once more.
+    /// Returns the time of each worker's last heartbeat, or `None` if this manager does not lead.
+    ///
+    /// `period` is the current heartbeat period, and is remembered. If it differs from that of the previous call, the
+    /// result also has the old period, because workers learn the new one only with their next heartbeat.
     pub(crate) fn liveness(&self, period: Duration) -> Option<Liveness> {
         let mut table = self.0.lock();
         let term = table.term.as_mut()?;

@@ -1,5 +1,7 @@
-//! Remembers the results of this manager's requests to each source, so that its status can report them. They are not
-//! replicated, because a check that changes no value should not cost a log entry.
+//! Remembers the results of this manager's requests to each source (an external secret store or database).
+//!
+//! The manager's status reports them. They are not replicated, because a request that changes no value is not worth an
+//! entry in the Raft log.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +13,14 @@ const CHECKS_KEPT: usize = 48;
 /// Checks with the same result within this time count as one. Otherwise, a source with many secrets would make the
 /// manager publish a new status for each of them.
 const SAME_CHECK_MS: i64 = 60_000;
-/// Replaces the error message of every failed check except the newest check, so that a status stays small.
+/// The placeholder that replaces the error message of older failed checks. Only the newest check keeps its full
+/// message, so that the manager's status stays small.
 const FAILED: &str = "failed";
 
 /// The status of each source, by its name in lower case.
 type Table = BTreeMap<String, SourceStatus>;
 
-/// Cheap to clone. All clones share one table.
+/// The recent results of this manager's requests to each source. Cheap to clone. All clones share one table.
 #[derive(Clone, Default)]
 pub(crate) struct SourceStatuses(watch::Sender<Table>);
 
@@ -62,7 +65,7 @@ impl SourceStatuses {
         });
     }
 
-    /// Forgets all sources that are not in the list.
+    /// Forgets the status of every source whose name is not in `sources`.
     pub(crate) fn retain_sources(&self, sources: &[String]) {
         self.0.send_if_modified(|table| {
             let count_before = table.len();

@@ -19,7 +19,7 @@ pub(crate) struct Wakeups {
 #[derive(Clone, Default)]
 pub(crate) struct Streams(Arc<Mutex<BTreeMap<NodeId, broadcast::Sender<ChangedTasks>>>>);
 
-/// The tasks of a node that may have changed.
+/// Tells a worker's stream which of the worker's tasks may have changed, and so have to be looked at again.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ChangedTasks {
     All,
@@ -59,7 +59,8 @@ impl Streams {
         }
     }
 
-    /// Closes the channel of a removed node. That wakes its streams, which then find that the node is gone, and end.
+    /// Closes the notification channel of a node that was removed from the cluster. Closing it wakes the node's
+    /// streams, which then notice the removal and end.
     pub(crate) fn close(&self, node: &NodeId) {
         self.0.lock().remove(node);
     }

@@ -4,10 +4,10 @@ use wardroom_keys::KeyStatus;
 use wardroom_state::State;
 use wardroom_state::model::keys::EncryptedUnlockKey;
 
-/// Age at which a DEK is replaced, in milliseconds: 90 days.
+/// The age at which the data encryption key (DEK) is replaced, in milliseconds: 90 days.
 const DEK_AGE_MS: i64 = 90 * 86_400_000;
-/// Number of records after which a DEK is replaced. Nonces would stay unique for far longer, so this is only a
-/// precaution.
+/// How many log records may be encrypted with one data encryption key (DEK) before it is replaced. Nonces would stay
+/// unique for far longer, so this is only a precaution.
 const DEK_RECORDS: u64 = 1 << 32;
 
 /// The progress of this manager's key changes, for its status.
@@ -15,7 +15,7 @@ const DEK_RECORDS: u64 = 1 << 32;
 pub(crate) struct KeyProgress {
     /// Current step of the running DEK rotation. Empty if there is none.
     pub(crate) step: &'static str,
-    /// Why the keys do not match the state yet.
+    /// Why the last attempt to change this manager's keys failed. Empty if there is no such problem.
     pub(crate) error: String,
     /// Number of steps finished since the start. Each increase makes the status reporter read the keys again.
     pub(crate) finished_steps: u64,
@@ -26,18 +26,19 @@ pub(crate) struct KeyProgress {
 pub(super) enum KeyStep {
     /// Encrypt the keyring with another unlock key, or turn its autolock on or off.
     Rewrap(KeyringTarget),
-    /// Create a new DEK, which fulfils the cluster's rotation orders up to the number `dek_order`.
+    /// Create a new data encryption key (DEK). The cluster numbers its requests for a new DEK, and this key satisfies
+    /// all of them up to the number `dek_order`.
     BeginRotation { dek_order: u64 },
     /// Continue a DEK rotation that has begun, maybe before a restart.
     ContinueRotation,
-    /// There is nothing to do until the state changes, or until this time.
+    /// There is nothing to do until the cluster state changes, or until the time `until_ms` if one is given.
     Wait { until_ms: Option<i64> },
 }
 
 /// How the keyring must be stored on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyringTarget {
-    /// The epoch of the unlock key that must encrypt the keyring.
+    /// The epoch (sequence number) of the unlock key with which the keyring must be encrypted.
     pub(super) epoch: u32,
     /// Whether autolock is on, so that the unlock key must not be on the disk.
     pub(super) autolock: bool,

@@ -1,7 +1,7 @@
-//! Keeps this manager's keyring, log, snapshots and node key in line with the replicated state.
+//! Re-encrypts this manager's keyring, log, snapshots and node key when the cluster's key settings change.
 //!
-//! The leader records the progress of every manager. So the cluster knows which key a manager that is down needs, and
-//! which changes it has not made yet.
+//! The leader records in the cluster state which keys each manager uses. So even while a manager is down, the cluster
+//! knows which unlock key it needs, and which key changes it has missed.
 //!
 //! ```text
 //! state ─> decide ─> rewrap: the keyring under the unlock key in force, one file, one step
@@ -55,8 +55,8 @@ struct KeyUpdater {
 impl KeyUpdater {
     /// Performs one step after the other, and waits while there is nothing to do. A failed step is tried again.
     async fn run(mut self) {
-        // A crash or a failure may have come after a change of the keyring, and before the node key was saved to match
-        // it. So the node key is saved again after the start, and after every failure.
+        // The node's TLS key has to be saved again after each change of the keyring. A crash or an error may have come
+        // between those two writes, so save the node key once after startup, and again after every error.
         let mut is_node_key_saved = false;
         loop {
             discard_queued(&mut self.applied);
@@ -74,7 +74,8 @@ impl KeyUpdater {
                 KeyStep::Rewrap(target) => rotate::rewrap_keyring(&self.context, &target),
                 KeyStep::BeginRotation { dek_order } => rotate::begin_rotation(&self.context, dek_order),
                 KeyStep::ContinueRotation => {
-                    // A new unlock key must not wait for a DEK rotation. The rotation continues afterwards.
+                    // Switching to a new unlock key must not wait for a long DEK rotation. So interrupt the rotation if
+                    // a switch becomes necessary. A later round of this loop resumes it.
                     tokio::select! {
                         biased;
                         () = wait_until_rewrap_is_needed(&self.context, &mut self.applied) => continue,
@@ -127,7 +128,7 @@ fn update_progress(sender: &watch::Sender<KeyProgress>, change: impl FnOnce(&mut
     });
 }
 
-/// Finds the next step from the current state.
+/// Compares this manager's keys with the cluster state, and returns which key change to make next.
 fn next_step(context: &Context) -> KeyStep {
     let keys = context.keyring.status();
     let record_count = context.consensus.log.record_count();
@@ -135,8 +136,10 @@ fn next_step(context: &Context) -> KeyStep {
     context.replica.read(|state| decide(state, &keys, record_count, now_ms))
 }
 
-/// Waits until a leader is known and everything that is known to be committed is applied. While a starting manager
-/// replays its log, the state contains old settings that must not be followed.
+/// Waits until a leader is known, and this manager has applied all entries that it knows to be committed.
+///
+/// While a starting manager replays its log, the cluster state passes through old key settings. The manager must not
+/// change its keys to match those.
 async fn wait_until_state_is_current(context: &Context) {
     let mut leadership = context.leadership.clone();
     if leadership.wait_for(|current| current.leader.is_some()).await.is_err() {
@@ -173,7 +176,8 @@ async fn sleep_until_due(context: &Context, due_ms: Option<i64>) {
     tokio::time::sleep(Duration::from_millis(remaining_ms).min(LONGEST_WAIT)).await;
 }
 
-/// Pause before a manager's keys are proposed again after a failure, for example because the leader is changing.
+/// How long the leader waits before it tries again to record which keys a manager uses. An attempt can fail, for
+/// example, because the leader is changing.
 const RECORD_PAUSE: Duration = Duration::from_millis(500);
 
 /// On the leader: records in the state which keys each manager reports in its status. Returns when the manager stops.
@@ -202,8 +206,8 @@ pub(crate) async fn record_manager_keys(context: Context) {
     }
 }
 
-/// Returns the keys in the managers' statuses that differ from those in the state. Statuses of nodes that are not
-/// managers are ignored.
+/// Returns each manager that reports other keys in its status than the cluster state has on record, together with the
+/// reported keys. Statuses of nodes that are not managers are ignored.
 fn unrecorded_keys(state: &State, table: &StatusTable) -> Vec<(NodeId, ManagerKeys)> {
     let mut unrecorded = Vec::new();
     for (node_id, status) in table.statuses() {
@@ -225,7 +229,8 @@ fn equal_except_time(recorded: &ManagerKeys, reported: &ManagerKeys) -> bool {
     *recorded == ManagerKeys { at_ms: recorded.at_ms, ..reported.clone() }
 }
 
-/// Converts the keys in a manager's status. Returns `None` if the manager runs an incompatible version.
+/// Converts the key information that a manager reports in its status to the form in which the cluster state stores it.
+/// Returns `None` if it cannot be parsed, which means that the manager runs an incompatible version.
 fn to_manager_keys(status: &v1::KeyStatus) -> Option<ManagerKeys> {
     let dek_check = u32::from_str_radix(&status.dek_check, 16).ok()?.to_be_bytes();
     Some(ManagerKeys {

@@ -16,10 +16,11 @@ use super::{KeyProgress, update_progress};
 use crate::context::Context;
 use crate::raft::CompactionError;
 
-/// How long a snapshot or a purge may take before it is requested again, because a full disk drops the request.
+/// How long to wait for a snapshot or a log purge before requesting it again. On a full disk the request is dropped, so
+/// without a timeout the wait would never end.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Why a step has failed. The manager's status shows it until the step succeeds.
+/// Why a step in changing this manager's keys has failed. The manager's status shows the error until the step succeeds.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeyStepError {
     #[error("cannot write the keyring: {0}; free up space on this manager's disk")]
@@ -40,8 +41,10 @@ pub(super) enum KeyStepError {
     Compaction(#[from] CompactionError),
 }
 
-/// Stores the keyring with the required unlock key and autolock setting. The change is durable when this function
-/// returns. The node key is changed right after it. If a crash comes in between, the next start finishes the change.
+/// Saves the keyring with the unlock key and autolock setting of `target`, and then saves the node's TLS key to match.
+///
+/// Both are on disk when this function returns. After a crash between the two writes, the next start finishes the
+/// change.
 pub(super) fn rewrap_keyring(context: &Context, target: &KeyringTarget) -> Result<(), KeyStepError> {
     let new_unlock_key = match &target.new_unlock_key {
         Some(encrypted_key) => Some(decrypt_unlock_key(context, target.epoch, encrypted_key)?),
@@ -107,7 +110,8 @@ pub(super) async fn continue_rotation(
     Ok(())
 }
 
-/// Replaces the log entries and the snapshot that an older DEK encrypts with a snapshot under the DEK of `epoch`.
+/// Gets rid of all log entries and snapshots that are encrypted with an older data encryption key (DEK). It does so by
+/// taking a snapshot with the DEK of `epoch`, and purging the old entries.
 async fn move_data_to_new_dek(
     context: &Context,
     progress: &watch::Sender<KeyProgress>,
@@ -115,7 +119,8 @@ async fn move_data_to_new_dek(
 ) -> Result<(), KeyStepError> {
     let consensus = &context.consensus;
     show_step(progress, "roll");
-    // After a purge, another round removes the emptied segments, and checks that no old entry is left.
+    // The loop ends once no entry under an old DEK is left. So a purge is followed by one more round, which removes the
+    // emptied log segments and checks again.
     loop {
         let last_old_index = consensus.start_segment_under_new_key().await?;
         reach("dek.rolled");

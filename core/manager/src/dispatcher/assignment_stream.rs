@@ -1,4 +1,4 @@
-//! Sends a worker its assignments whenever a change that concerns it is applied.
+//! Sends a worker its assignments, that is, its tasks and their secret values, whenever they change.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use crate::dispatcher::instructions::node_removed_error;
 use crate::raft::ProposeError;
 use crate::wire::limits;
 
-/// How long each message is delayed in a demo's slow motion. Heartbeats and reports are not delayed, so that no worker
-/// appears to have failed.
+/// How long each assignment message is delayed while a demo runs in slow motion. Heartbeats and reports are not
+/// delayed, so that no worker appears to have failed.
 const SLOW_MOTION_PAUSE: Duration = Duration::from_secs(3);
 
 /// One worker's stream of assignments. No messages are queued: a slow worker's next message contains all changes since
@@ -30,19 +30,23 @@ pub(crate) struct AssignmentStream {
     context: Context,
     node: NodeId,
     session_ended: CancellationToken,
-    /// Whether the worker's inventory of this session has been applied.
+    /// Whether the worker has reported all the files it has (its inventory) in this session, and that report has been
+    /// applied.
     has_inventory: watch::Receiver<bool>,
     changes: broadcast::Receiver<ChangedTasks>,
-    /// Whether recording an erasure has failed. The next change then examines all tasks, in order to try again.
+    /// Whether the last call of `record_erasures` failed. If so, the stream examines all tasks at the next change,
+    /// which retries the call.
     must_retry_erasures: bool,
     sent: SentAssignments,
     transit: TransitEncryptor,
-    /// This manager's public key, which the worker needs to decrypt the values. The first message takes it from here.
+    /// This manager's public key for the stream, which the worker needs to decrypt the values. Only the first message
+    /// carries it, and the field is empty afterwards.
     public_key: Vec<u8>,
 }
 
 impl AssignmentStream {
-    /// Streams the messages of one session. Only the holder of the private key for `worker_key` can decrypt the values.
+    /// Opens the stream of assignment messages for one worker session. The secret values in the messages are encrypted
+    /// for `worker_key`, the public key that the worker has sent.
     pub(crate) fn open(
         context: Context,
         node: NodeId,
@@ -130,8 +134,10 @@ impl AssignmentStream {
         }
     }
 
-    /// Proposes the receipts for files that this worker never learned of. Does nothing until the worker's inventory has
-    /// been applied; the stream examines all tasks again at that point.
+    /// Records files as erased that were withdrawn before they were ever sent to this worker.
+    ///
+    /// An earlier session may have sent such a file, so this does nothing until the worker has reported which files it
+    /// has (its inventory). The stream examines all tasks again at that point.
     async fn record_erasures(&self, receipts: Vec<Receipt>) -> Result<(), ProposeError> {
         if !*self.has_inventory.borrow() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Computes what one worker should have, and how that differs from what it was sent.
+//! Computes which tasks and secret values a worker should have, and how that differs from what it has been sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,8 @@ use crate::runner;
 use crate::stale_values::may_use_old_value;
 use crate::wire::{self, SameNames};
 
-/// A version that has to be sent to a worker: its message, which has no value yet, and its value as the state has it.
+/// A version of a secret that has to be sent to a worker. The pair holds the message for the worker, still without the
+/// value, and the encrypted value from the cluster state.
 pub(crate) type UnsentVersion = (v1::SecretAssignment, EncryptedValue);
 
 /// What has been sent to the worker in this session.
@@ -25,7 +26,7 @@ pub(crate) struct SentAssignments {
     tasks: BTreeMap<TaskId, SentTask>,
     /// The versions that the worker has.
     versions: BTreeMap<VersionId, SentVersion>,
-    /// The number of messages that have been sent, which is the `results_in` of the last one.
+    /// The number of messages sent so far, which is also the sequence number (`results_in`) of the last message.
     sequence: u64,
 }
 
@@ -33,7 +34,8 @@ pub(crate) struct SentAssignments {
 struct SentVersion {
     /// How many files of the worker's tasks need this version.
     file_count: usize,
-    /// The lease that the version was last sent with, or `None` until it is sent.
+    /// The lease that was last sent with this version, that is, how long the worker may keep the value without contact
+    /// with a leader. `None` until the version is sent.
     lease_ms: Option<u64>,
 }
 
@@ -41,7 +43,7 @@ struct SentVersion {
 struct SentTask {
     /// The assignment that was last sent, or `None` if the worker no longer needs the task.
     assignment: Option<v1::TaskAssignment>,
-    /// The files that were sent with any assignment of the task, for as long as they may exist.
+    /// The secret files that any assignment of this task has listed, and that may still exist on the worker.
     files: BTreeSet<SentFile>,
 }
 
@@ -132,7 +134,8 @@ fn task_assignment(state: &State, task: &Task) -> v1::TaskAssignment {
     }
 }
 
-/// Lists the task's replaced files that the worker must erase even if a program has them open.
+/// Lists the task's old secret files that the worker must erase now, even if the program still has them open. These are
+/// files that a newer file under the same name has replaced.
 fn withdrawn_files(state: &State, task: &Task) -> Vec<v1::ReplacedFile> {
     let mut withdrawn = Vec::new();
     for (key, _) in state.file_records_of_task(&task.id).filter(|(_, record)| record.erasure_pending) {
@@ -148,13 +151,16 @@ fn withdrawn_files(state: &State, task: &Task) -> Vec<v1::ReplacedFile> {
     withdrawn
 }
 
-/// Whether the task's program may keep a `replaced` file open. It may do so until the rotation has ended, or until the
-/// task itself is replaced, but never after the value was revoked or destroyed.
+/// Whether the task's program may keep the old file `replaced` open, now that `replacement` has taken its place.
+///
+/// It may do so until the rotation has ended, or until the task itself is replaced, but never after the old value was
+/// revoked or destroyed.
 fn may_stay_open(state: &State, task: &Task, replacement: &SecretFile, replaced: &FileRecordKey) -> bool {
     if state.version_with_value(&replaced.secret, replaced.version).is_none() {
         return false;
     }
-    // The rotation's own version is excluded, because a rollback ends only after the failed version is erased.
+    // Old files may stay open during a rotation, except for files with the version that the rotation introduced. Those
+    // are replaced by a rollback, which cannot end until they are erased.
     if state.running_rotation(&replaced.secret).is_some_and(|rotation| rotation.to != replaced.version) {
         return true;
     }
@@ -170,7 +176,8 @@ fn lease_ms(state: &State, node: &NodeId, secret: &SecretId) -> u64 {
     runner::lease_ms(state, node, secret_lease_ms)
 }
 
-/// Prepares the file's version for sending. Returns `None` if it has no value, which cannot happen for a live task.
+/// Prepares the secret version that `file` contains for sending to the worker. Returns `None` if the version no longer
+/// has a value, which cannot happen for a live task.
 fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<UnsentVersion> {
     let secret = state.secrets().get(&file.secret)?;
     let encrypted = state.version_with_value(&file.secret, file.version)?.encrypted.clone()?;
@@ -188,7 +195,8 @@ fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<Uns
 /// Creates erasure receipts for files that were assigned and withdrawn before they were sent to the worker. The worker
 /// never learns of these files, so only the leader can confirm that they do not exist.
 ///
-/// The receipts are valid only after this session's inventory, because an earlier session may have sent the files.
+/// The receipts are valid only once the worker has reported which files it has (its inventory), because an earlier
+/// session may have sent the files.
 pub(crate) fn receipts_for_unsent_files(
     state: &State,
     tasks: &BTreeSet<TaskId>,
@@ -238,7 +246,8 @@ impl SentAssignments {
             ..AssignmentUpdate::default()
         };
 
-        // Release the versions of the changed tasks. `update_task` counts those again that are still needed.
+        // Secret versions are reference counted. First drop the references of all changed tasks. `update_task` then
+        // adds back those that are still needed, and versions left at zero are removed from the worker.
         let released_versions = self.release_versions(changed_tasks);
         for id in changed_tasks {
             match state.tasks().get(id) {
@@ -260,7 +269,8 @@ impl SentAssignments {
         Some(update)
     }
 
-    /// Subtracts the files that were sent for these tasks from the file counts of their versions. Returns the versions.
+    /// Drops the references that `tasks` hold on secret versions, by decrementing `file_count` once for each file in
+    /// their last assignments. Returns the ids of the affected versions.
     fn release_versions(&mut self, tasks: &BTreeSet<TaskId>) -> Vec<VersionId> {
         let assignments = tasks.iter().filter_map(|id| self.tasks.get(id)?.assignment.as_ref());
         let versions: Vec<VersionId> = assignments.flat_map(needed_versions).collect();
@@ -281,7 +291,8 @@ impl SentAssignments {
         update.tasks_forgotten.push(id.clone());
     }
 
-    /// Adds to `update` how the task and its versions differ from what the worker was sent.
+    /// Compares a task and its secret versions with what the worker was sent, and adds the differences to `update`.
+    /// They count as sent from then on.
     fn update_task(&mut self, state: &State, node: &NodeId, task: &Task, update: &mut AssignmentUpdate) {
         let sent_task = self.tasks.entry(task.id.clone()).or_default();
         if !is_still_assigned(state, task) {
@@ -296,7 +307,8 @@ impl SentAssignments {
         for (version, file) in needed_versions(&assignment).zip(&task.files) {
             let sent_version = self.versions.entry(version).or_default();
             sent_version.file_count += 1;
-            // The lease is part of the value's message, so the value is sent again when its lease changes.
+            // The lease (how long the worker may keep a value while it is cut off) travels in the same message as the
+            // value. So the value is sent again when its lease changes.
             let lease_ms = lease_ms(state, node, &file.secret);
             if sent_version.lease_ms != Some(lease_ms) {
                 sent_version.lease_ms = Some(lease_ms);

@@ -12,7 +12,8 @@ use crate::dispatcher::assignments::AssignmentUpdate;
 /// Builds the message for an update, with its values encrypted for the worker. The message lists secrets before the
 /// tasks that use them, and removals last.
 ///
-/// The caller must either send the message or end the stream, because `transit` counts the values that it encrypts.
+/// The caller must either send the message or end the stream. `transit` uses a new key for each value, so after a
+/// dropped message the worker could not decrypt any later value.
 pub(crate) fn build_message(
     master_key: &MasterKey,
     cluster: &str,
@@ -35,7 +36,8 @@ pub(crate) fn build_message(
             let stored_credentials = std::mem::take(&mut options.credentials);
             let decrypted = Decrypted {
                 value: master_key.decrypt_forwarded(cluster, &stored_credentials)?,
-                // This key is a placeholder, because workers send no digest of registry credentials.
+                // A worker uses the digest key to prove which value it has received. It does not do that for registry
+                // credentials, so this key is only a placeholder.
                 digest_key: SecretBytes::new(vec![0; 32]),
             };
             task.registry_credentials = transit.encrypt(&task.id, &decrypted);

@@ -17,7 +17,9 @@ use crate::context::sessions::heartbeat_ms;
 use crate::context::wakeups::{self, ChangedTasks};
 use crate::net::trust::roots_pem;
 
-/// One node's stream of instructions. The open stream is the session. When it ends, the node looks for the leader.
+/// The stream on which the leader tells one node its role, the trusted roots and the managers' addresses.
+///
+/// The node's session lasts as long as this stream. When the stream ends, the node looks for the leader again.
 pub(crate) struct InstructionStream {
     context: Context,
     node: NodeId,
@@ -26,7 +28,7 @@ pub(crate) struct InstructionStream {
     /// Wakes the stream when a change may affect the node's instructions.
     changes: broadcast::Receiver<ChangedTasks>,
     last_sent: Option<v1::SessionMessage>,
-    /// The state's format when the session began.
+    /// The format version that the cluster state had when the session began.
     format: u8,
 }
 
@@ -58,8 +60,9 @@ impl InstructionStream {
             if !self.wait_for_change().await {
                 return None;
             }
-            // The node may have reported data that the old format could not store. Ending the session makes it report
-            // that data again.
+            // The cluster state has been upgraded to a newer format. Parts of the node's earlier reports may have been
+            // dropped because the old format could not store them. End the session, so that the node reports everything
+            // again.
             if self.context.replica.read(State::format) > self.format {
                 self.context.tables.sessions.end_session(&self.node);
                 return None;

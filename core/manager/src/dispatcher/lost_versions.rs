@@ -1,4 +1,5 @@
-//! Recognizes files with versions that were lost in a restore, because they were created after the backup.
+//! Recognizes files on workers that hold "lost" versions of secrets. A version is lost if it was created after the
+//! backup from which the cluster was restored.
 //!
 //! The restored cluster reuses their version numbers for new values. A worker's first report can therefore seem to be
 //! about a version that the worker has never received.
@@ -10,10 +11,13 @@ use wardroom_state::model::ids::NodeId;
 
 use crate::wire::WorkerReport;
 
-/// Removes the receipts and reads of lost versions from an inventory. They would count as failed deliveries, although
-/// the worker replaces these files as soon as it has its assignments.
+/// Removes everything about lost versions from `inventory`, a worker's report of the files it has.
+///
+/// A version is lost if it was created after the backup from which the cluster was restored. A file with such a version
+/// would count as a failed delivery, although the worker replaces it as soon as it gets its assignments.
 pub(super) fn remove_from_inventory(state: &State, node: &NodeId, inventory: &mut WorkerReport) {
-    // Only the first inventory after a restore can have lost versions. Until then, the worker is listed as suspect.
+    // Lost versions can only appear in a worker's first inventory after a restore. The restore lists the worker in
+    // `suspect_machines` until that inventory arrives, so there is nothing to do for other workers.
     if !state.suspect_machines().contains_key(node) {
         return;
     }
@@ -26,8 +30,8 @@ pub(super) fn remove_from_inventory(state: &State, node: &NodeId, inventory: &mu
     });
 }
 
-/// Whether the receipt reports a file that this cluster has not delivered yet, and whose value differs from the version
-/// with the same number.
+/// Whether the receipt is for a version that was lost in a restore. The sign is that the worker has a file that this
+/// cluster has not delivered yet, with another value than this cluster's version of the same number.
 fn is_for_lost_version(state: &State, node: &NodeId, receipt: &Receipt) -> bool {
     let version = state.version(&receipt.secret, receipt.version);
     let has_other_value = version.is_some_and(|version| receipt.digest != Some(version.receipt_digest));

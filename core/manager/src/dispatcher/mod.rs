@@ -41,9 +41,10 @@ use crate::wire::{self, WorkerReport};
 const ASSIGNMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long a worker may take to send the first batch of a log stream, which identifies the request that it answers.
 const FIRST_BATCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of entries about a node's platform and engine that go into the Raft log.
+/// The maximum number of key-value pairs about a node's platform and container engine that are stored in the cluster
+/// state.
 const NODE_INFO_ENTRIES_MAX: usize = 64;
-/// The maximum size of the key and value of one such entry.
+/// The maximum size of one key-value pair about a node's platform or container engine, key and value together.
 const NODE_INFO_ENTRY_BYTES_MAX: usize = 256;
 
 pub(crate) fn service(context: &Context) -> DispatcherServer<DispatcherHandler> {
@@ -56,7 +57,7 @@ pub(crate) struct DispatcherHandler {
     context: Context,
 }
 
-/// A call of a worker whose session is valid.
+/// What is known about a gRPC call from a worker once its session id has been checked.
 struct SessionCall {
     node: NodeId,
     actor: Actor,
@@ -113,8 +114,10 @@ impl DispatcherHandler {
         Ok(())
     }
 
-    /// Builds the command for a worker's report. Parts that the state's format cannot store yet are omitted. The worker
-    /// sends them again in its next session.
+    /// Builds the Raft command that stores a worker's report.
+    ///
+    /// While the cluster state still has an older format, the parts of the report that this format cannot store are
+    /// omitted. The worker sends them again in its next session.
     fn report_command(&self, node: NodeId, reported: WorkerReport, inventory: bool) -> Command {
         let WorkerReport { tasks, receipts, reads, swarms, syncing } = reported;
         if !syncing.is_empty() && self.context.replica.read(State::format) >= 8 {
@@ -179,8 +182,8 @@ impl DispatcherHandler {
     }
 }
 
-/// Whether the request reports another hostname or version than the state has. A request without a hostname reports
-/// neither.
+/// Whether the node reports another hostname or software version than the cluster state has stored for it. Returns
+/// `false` if the request has no hostname.
 fn has_new_hostname_or_version(stored: &Node, request: &v1::SessionRequest) -> bool {
     !request.hostname.is_empty() && (stored.hostname != request.hostname || stored.version != request.version)
 }
@@ -276,7 +279,8 @@ impl Dispatcher for DispatcherHandler {
         let session_id = report.session_id.clone();
         let is_inventory = report.inventory;
         let is_empty = report.tasks.is_empty() && report.receipts.is_empty() && report.reads.is_empty();
-        // An empty inventory is recorded, because it shows that the worker has no files.
+        // An empty report can be skipped, unless it is an inventory (the full list of the worker's files). An empty
+        // inventory says that the worker has no files, which has to be recorded.
         if is_empty && !is_inventory {
             return Ok(Response::new(v1::ReportResponse { index: self.context.replica.index() }));
         }

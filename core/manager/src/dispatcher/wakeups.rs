@@ -22,7 +22,7 @@ pub(crate) async fn run(context: Context) {
     loop {
         let changes = std::mem::take(&mut pending_changes);
         if changes.everything {
-            // This task has just started or has missed changes, so any stream may be out of date.
+            // This loop has just started or has missed some changes, so any worker's stream may be out of date.
             tracker = context.replica.read(NodeTracker::new);
             assignments.wake_all();
             instructions.wake_all();
@@ -52,13 +52,15 @@ pub(crate) async fn run(context: Context) {
 /// Remembers the parts of the previous state that are needed to find out which nodes a change affects.
 #[derive(Default)]
 pub(super) struct NodeTracker {
-    /// The node of each task, which the state no longer has once the task is removed.
+    /// The node on which each task runs. It is remembered here because the cluster state cannot tell once the task has
+    /// been removed.
     task_nodes: BTreeMap<TaskId, NodeId>,
     managers: BTreeSet<NodeId>,
     settings: SettingsVersion,
 }
 
-/// Identifies the cluster's settings that go into every node's instructions. It does not change when a node joins.
+/// A version stamp for the cluster settings that are sent to every node. Comparing two stamps shows whether the
+/// settings have changed. A joining node does not change the stamp.
 #[derive(Default, PartialEq)]
 struct SettingsVersion {
     /// The Raft index of the last change to the settings.
@@ -103,7 +105,8 @@ impl NodeTracker {
                 }
                 ObjectKey::Service(id) => affected.add_tasks(state.tasks_of(id)),
                 ObjectKey::FileRecord(key) => affected.add_task(&key.node, &key.task),
-                // After a revocation or the end of a rotation, programs may no longer keep replaced files open.
+                // After a revocation or the end of a rotation, programs may no longer keep old versions of the secret
+                // open. Their assignments have to say so.
                 ObjectKey::Secret(id) => affected.add_tasks_with_secret(state, id),
                 ObjectKey::Rotation(id) => {
                     if let Some(rotation) = state.rotations().get(id)

@@ -13,7 +13,7 @@ use crate::context::Context;
 
 /// How long the managers' clocks must differ from the cluster's time before the leader corrects it.
 const CORRECTION_DELAY: Duration = Duration::from_secs(30);
-/// Time between two comparisons.
+/// How often the cluster's time is compared with the managers' clocks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Tracks for how long the cluster's time has differed from the managers' clocks.
@@ -31,8 +31,8 @@ struct Offset {
 }
 
 impl OffsetTracker {
-    /// Records that the cluster's time is `ahead_ms` ahead of the clocks. Returns whether it has differed by about that
-    /// much for so long that it should be corrected.
+    /// Records that the cluster's time is now `ahead_ms` ahead of the managers' clocks. Returns `true` if the
+    /// difference is too large and has stayed about the same for `CORRECTION_DELAY`.
     fn needs_correction(&mut self, ahead_ms: i64, now: Instant) -> bool {
         if ahead_ms.abs() <= TOLERANCE_MS {
             self.current = None;
@@ -48,15 +48,19 @@ impl OffsetTracker {
     }
 }
 
-/// Compares the clocks with the cluster's time for as long as this manager runs. `problem_sender` has a message while
-/// this manager's own clock differs from those of the others.
+/// Regularly compares the managers' clocks with the cluster's time, and corrects the cluster's time if this manager
+/// leads. Never returns.
+///
+/// While this machine's clock differs from those of the other managers, a warning is published through
+/// `problem_sender`.
 pub(crate) async fn run(context: Context, problem_sender: watch::Sender<Option<String>>) {
     let mut offset_tracker = OffsetTracker::default();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let now = Instant::now();
-        // This can be this manager's clock alone. That is safe for a correction, because a manager that hears no other
-        // cannot stay the leader for `CORRECTION_DELAY` unless it is the only voter.
+        // If no other manager has reported its clock, this is just this machine's clock. Correcting the time to it is
+        // still safe: a manager that hears from no other manager cannot stay leader for `CORRECTION_DELAY`, unless it
+        // is the only voter.
         let clocks_ms = context.replica.read(|state| context.time.clocks_ms(state, now));
 
         let own_clock_ahead_ms = context.clock.now_ms().saturating_sub(clocks_ms);
@@ -78,8 +82,10 @@ pub(crate) async fn run(context: Context, problem_sender: watch::Sender<Option<S
     }
 }
 
-/// Sets the cluster's time to `clocks_ms`, of which it is `ahead_ms` ahead. The time can be set back only if all
-/// managers support that.
+/// Sets the cluster's time to `clocks_ms`, the time on the managers' clocks.
+///
+/// `ahead_ms` is how far the cluster's time is ahead of those clocks, and is negative if it is behind. Setting the time
+/// back needs a Raft command, so it is skipped while the cluster's format is too old for that command.
 async fn correct_cluster_time(context: &Context, clocks_ms: i64, ahead_ms: i64) {
     if ahead_ms < 0 {
         tracing::warn!(by_ms = -ahead_ms, "the managers' clocks were set forward; the cluster time follows them");

@@ -1,5 +1,5 @@
-//! Frees space on a manager whose disk is almost full, by replacing the entries of its log with a snapshot. Removed
-//! data takes up space in the log until then.
+//! Frees space on a manager whose disk is almost full, by replacing the entries of its log with a snapshot. Deleted
+//! objects keep taking up space in the log until that happens.
 
 use std::time::Duration;
 
@@ -20,14 +20,16 @@ pub(crate) async fn run(context: Context) {
     let mut applied_index = context.replica.subscribe_index();
     while statuses.wait_for(|table| needs_space(table, &context.config.node_id)).await.is_ok() {
         applied_index.mark_unchanged();
-        // This check lets the log turn its reserve into a segment, before the snapshot can take a part of that space.
+        // Called for its side effect. On a full disk, the check makes the log turn its reserve (disk space that it has
+        // set aside) into a log segment. That has to happen before the snapshot can take part of the space.
         context.consensus.log.check_space(0).await;
         let is_compacted = compact_log(&context).await;
         // Check again, so that the status shows whether there is space now.
         context.consensus.log.check_space(0).await;
         sleep(PAUSE).await;
 
-        // A failed compaction is tried again. After a successful one, another helps only once the state has changed.
+        // If the compaction failed, try again. If it succeeded, a second one would free nothing more, so wait until the
+        // cluster state has changed.
         if is_compacted && applied_index.changed().await.is_err() {
             return;
         }

@@ -1,4 +1,4 @@
-//! Raises the cluster's format once every manager understands it.
+//! Raises the format version of the cluster state once every manager runs a release that understands the new format.
 //!
 //! Until then, nothing is proposed that an older version could not decode. That allows a running cluster to be upgraded
 //! node by node.
@@ -13,17 +13,18 @@ use crate::context::Context;
 use crate::raft::ProposeError;
 use crate::status_table::StatusTable;
 
-/// Pause after a proposal that was not confirmed.
+/// How long to wait before proposing the new format again after a failed attempt.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// On the leader: waits until every manager supports the newest format, raises the cluster's format, and returns. The
-/// format is never lowered.
+/// Runs on the leader. Waits until every manager supports the newest format of the cluster state, switches the cluster
+/// to that format, and returns. The format is never lowered.
 pub(crate) async fn lead(context: Context) {
     let mut statuses = context.managers.subscribe();
     while context.replica.read(|state| state.cluster().is_none() || state.format() < FORMAT) {
         let can_raise = context.replica.read(|state| can_raise_format(state, &statuses.borrow_and_update()));
         if can_raise && raise_format(&context).await.is_ok() {
-            // Workers have to register again, to send details that the old format could not store.
+            // End all worker sessions. The workers then reconnect and report again, including the details that the old
+            // format could not store.
             let node_ids: Vec<_> = context.replica.read(|state| state.nodes().keys().cloned().collect());
             for node_id in &node_ids {
                 context.tables.sessions.end_session(node_id);
@@ -40,7 +41,8 @@ pub(crate) async fn lead(context: Context) {
     }
 }
 
-/// Whether the cluster exists, and all its current and future managers support the newest format.
+/// Whether the cluster can switch to the newest state format. It can if every manager supports that format, including
+/// nodes that are still being promoted. Returns `false` if the cluster has not been created yet.
 fn can_raise_format(state: &State, table: &StatusTable) -> bool {
     let mut managers = state.nodes().values().filter(|node| node.is_in_raft() || node.desired_role == Role::Manager);
     state.cluster().is_some() && managers.all(|node| supports_newest_format(table, node.id.as_str()))

@@ -14,13 +14,14 @@ use crate::context::Context;
 use crate::context::denied_calls::DeniedCalls;
 use crate::replica::Replica;
 
-/// Decides whether a call reaches its service.
+/// Checks each incoming gRPC call against the access rules, before the call is passed to its handler.
 #[derive(Clone)]
 pub(crate) struct AccessCheck {
     denied_calls: DeniedCalls,
-    /// The nodes and operators that were removed.
+    /// The ids of the nodes and operators that were removed from the cluster. Their calls are denied.
     removed: RefusedNodes,
-    /// The state, which lists the managers that may forward calls.
+    /// This manager's copy of the cluster state. It lists the managers that may forward calls, and the roles of Unix
+    /// users.
     replica: Replica,
 }
 
@@ -34,11 +35,12 @@ impl AccessCheck {
     }
 
     /// Checks whether the call is allowed. If it is, stores the [`Caller`] in the request for the handler. If not,
-    /// records the denied call for the audit chain.
+    /// records the denied call in the audit log.
     pub(crate) fn admit<B>(&self, request: &mut Request<B>) -> Result<(), Status> {
         let path = request.uri().path();
 
-        // The peer may be a manager that forwards the call for somebody else. Check the peer before believing that.
+        // The peer, at the other end of the connection, may be a manager that forwards the call for somebody else.
+        // Check the peer itself first, before trusting its headers about the original caller.
         let peer = match request.extensions().get::<Caller>() {
             Some(peer) => peer.clone(),
             None => Caller::new(Identity::Nobody, "unknown"),
@@ -67,8 +69,10 @@ impl AccessCheck {
         Status::permission_denied(reason)
     }
 
-    /// Checks whoever is at the other end of the connection. A manager may forward calls for others only if the state
-    /// lists it. An unlisted manager may still call on its own behalf, because it may be newer than this state.
+    /// Checks whoever is at the other end of the connection.
+    ///
+    /// A manager may forward calls for others only if the cluster state lists it as a manager. An unlisted manager may
+    /// still make its own calls, because it may have joined so recently that this manager does not know of it yet.
     fn check_peer(&self, peer: &Caller, headers: &HeaderMap) -> Result<(), Denial> {
         self.check_belongs_to_cluster(peer)?;
         let is_forwarded = headers.contains_key(ACTOR_HEADER);

@@ -27,7 +27,8 @@ impl BackgroundTasks {
         Self { stop, failure, tasks: Mutex::default() }
     }
 
-    /// Spawns a task that notices by itself when the manager stops, and then ends.
+    /// Spawns a task that is not cancelled when the manager stops, and so has to watch for the stop itself. If the task
+    /// panics, the whole manager fails.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let failure = self.failure.clone();
         let handle = tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |result| {

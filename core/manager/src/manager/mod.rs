@@ -45,7 +45,7 @@ use crate::root_ca::{self, RootError};
 use crate::status_table::ManagerStatuses;
 use crate::{disk_keys, dispatcher, membership, monitoring, peer, reconcile, sources};
 
-/// How long the first members may take to elect a leader.
+/// How long the managers of a newly created cluster may take to elect their first leader.
 const FIRST_ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +67,7 @@ pub struct Manager(Arc<Inner>);
 struct Inner {
     context: Context,
     reports: status::Reports,
-    /// The problems that the surrounding process reports through [`Manager::problems`].
+    /// Problems that the process hosting this manager, such as the daemon, reports through [`Manager::problems`].
     problems: watch::Sender<Vec<String>>,
     address: String,
     tasks: BackgroundTasks,
@@ -164,9 +164,11 @@ impl Manager {
         })
     }
 
-    /// Creates a cluster of `members` with `bootstrap` as its first change. Call this on exactly one manager. A
-    /// repeated call finishes an initialization that a crash interrupted. If another member becomes the leader
-    /// meanwhile, the call fails with [`ProposeError::NotLeader`], and the caller must continue there.
+    /// Creates a new cluster with `members` as its managers, and commits `bootstrap` as its first change.
+    ///
+    /// Call this on exactly one manager. If a crash interrupted the initialization, calling it again finishes the job.
+    /// If another member becomes the leader meanwhile, the call fails with [`ProposeError::NotLeader`], and the caller
+    /// must continue on that leader.
     pub fn initialize(
         &self,
         members: BTreeMap<u64, Peer>,
@@ -179,7 +181,8 @@ impl Manager {
                 return Err(InitializeError::NotPristine);
             }
             match context.consensus.initialize(members).await {
-                // The log has the members but not the first change, because a crash interrupted the initialization.
+                // Raft already knows its members, but the cluster has not been created. A crash has interrupted an
+                // earlier attempt, so carry on from there.
                 Err(InitializeError::NotPristine) if !has_cluster(context) => {}
                 result => result?,
             }
@@ -193,7 +196,7 @@ impl Manager {
             }
 
             let committed = context.proposer.propose(actor, bootstrap).await?;
-            // The first members run this version, so the format can be raised at once.
+            // The managers of a new cluster all run this release, so it can use the newest state format from the start.
             upgrade::raise_format(context).await?;
             Ok(committed)
         })
@@ -205,14 +208,16 @@ impl Manager {
         self.0.tasks.spawn(server::serve_local(incoming, self.local_routes(), stop));
     }
 
-    /// Returns the routes of the Control service for a local server that outlives this manager. That server
-    /// must get its connections from [`crate::serve_local`], which identifies the callers.
+    /// Returns the routes of the Control service, for use in a local server that keeps running after this manager has
+    /// stopped.
+    ///
+    /// That server must get its connections from [`crate::serve_local`], which identifies the callers.
     pub fn local_routes(&self) -> Routes {
         routes::local(&self.0.context)
     }
 
-    /// Checks whether a local user may make a call that this machine's daemon answers itself. A denied call is recorded
-    /// in the audit chain.
+    /// Applies the access rules to a call on the local socket that the daemon answers itself, without passing it to
+    /// this manager. A denied call is recorded in the audit log.
     pub fn admit<B>(&self, request: &mut http::Request<B>) -> Result<(), tonic::Status> {
         access_check::AccessCheck::new(&self.0.context).admit(request)
     }
@@ -240,8 +245,10 @@ impl Manager {
         self.0.reports.status.clone()
     }
 
-    /// Returns a sender through which the surrounding process can report its own problems, as whole sentences. They are
-    /// published with this manager's status. The channel is closed once the manager has stopped.
+    /// Returns a sender through which the process that hosts this manager can report its own problems, as whole
+    /// sentences.
+    ///
+    /// They are published with this manager's status. The channel is closed once the manager has stopped.
     pub fn problems(&self) -> watch::Sender<Vec<String>> {
         self.0.problems.clone()
     }
@@ -256,28 +263,29 @@ impl Manager {
         self.0.context.consensus.failure.subscribe()
     }
 
-    /// Records a lock event in the audit chain, in the background. Retries until a leader has recorded it or this
-    /// manager stops.
+    /// Records in the audit log that this manager was locked or unlocked. Returns at once. A background task retries
+    /// until a leader has recorded the event or this manager stops.
     pub fn audit_in_background(&self, event: LockEvent) {
         let context = self.0.context.clone();
         self.0.tasks.spawn_until_stop(async move { lock_audit::ensure_recorded(&context, &event).await });
     }
 
-    /// Records a lock event in the audit chain, and waits until it is recorded. That may never happen, so use a
-    /// timeout.
+    /// Records in the audit log that this manager was locked or unlocked, and waits until the record is committed.
+    /// Without a leader this waits forever, so use a timeout.
     pub fn audit_and_wait<'a>(&'a self, event: &'a LockEvent) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             lock_audit::ensure_recorded(&self.0.context, event).await;
         })
     }
 
-    /// Decrypts the root CA of `cluster`. The cluster is a parameter so that this also works before the state contains
-    /// it.
+    /// Decrypts the root CA of `cluster`. The caller passes `cluster` in, so that this also works while a new cluster
+    /// is being set up and is not in the replicated state yet.
     pub fn root(&self, cluster: &Cluster) -> Result<Root, RootError> {
         root_ca::decrypt_root(&self.0.context.keyring.master_key(), cluster)
     }
 
-    /// Decrypts the unlock key of an epoch. `None` if the state does not have it.
+    /// Decrypts the unlock key with the sequence number `epoch`. Returns `None` if the cluster state does not have that
+    /// key, or if it cannot be decrypted.
     pub fn stored_unlock_key(&self, epoch: u32) -> Option<UnlockKey> {
         let context = &self.0.context;
         let encrypted = context.replica.read(|state| state.keys().encrypted_unlock_key(epoch).cloned())?;
@@ -290,7 +298,8 @@ impl Manager {
         self.0.context.consensus.timing.set_slow_motion(is_on);
     }
 
-    /// For demos, whose managers share one clock: adopts the time of that clock at once, after it was set ahead.
+    /// For demos, whose managers share one clock that can be fast-forwarded. Makes the cluster's time jump to that
+    /// clock at once, without the usual delay of a correction.
     pub fn follow_shared_clock(&self) {
         let context = &self.0.context;
         let now_ms = context.clock.now_ms();
@@ -340,7 +349,8 @@ impl Manager {
     /// Starts the server on the TLS port, and the loop that keeps its trusted roots and removed callers up to date.
     fn spawn_tls_server(&self, listener: Box<dyn wardroom_api::net::Listener>) {
         let Inner { context, tasks, .. } = &*self.0;
-        // This comes first, so that the current state applies before the first caller is accepted.
+        // Start this before the server. It loads the trusted roots and the removed callers right away, so that they are
+        // in force for the very first connection.
         tasks.spawn_until_stop(trust::keep_in_sync(TrustKeeper {
             replica: context.replica.clone(),
             tls: context.tls.clone(),
@@ -376,15 +386,17 @@ fn has_cluster(context: &Context) -> bool {
     context.replica.read(|state| state.cluster().is_some())
 }
 
-/// Waits until the state lists this manager as a node, and then runs `lead`.
+/// Waits until the cluster state lists this manager as a node, and then runs the leader loop `lead`.
 ///
-/// This is for loops that act on systems outside the cluster, which a cluster restored from a backup must not do
-/// unchecked. A restored manager becomes the leader shortly before it commits the change that marks the state as
-/// restored. The same change also adds the manager as a node.
+/// This is for loops that act on external systems. After a restore from a backup, such loops have to hold back, because
+/// the original cluster may still be running. But a restored manager becomes leader shortly before it commits the
+/// change that marks the state as restored. That change also adds the manager as a node, so waiting for the node
+/// ensures that the loop sees the mark.
 async fn run_once_listed<F: Future<Output = ()>>(context: Context, lead: impl FnOnce(Context) -> F) {
     let node_id = NodeId::new(&*context.config.node_id);
     let mut applied = context.replica.subscribe();
     while !context.replica.read(|state| state.nodes().contains_key(&node_id)) {
+        // Wait for any change at all, and then look again.
         if !next_change(&mut applied, |_| true).await {
             return;
         }

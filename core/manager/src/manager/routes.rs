@@ -24,7 +24,7 @@ pub(super) fn local(context: &Context) -> Routes {
     with_access_check(context, Routes::new(control::service(context)))
 }
 
-/// Wraps the routes, so that a call reaches its service only if the access rules allow it.
+/// Adds the access check to `routes`, so that a call reaches its handler only if the access rules allow it.
 fn with_access_check(context: &Context, routes: Routes) -> Routes {
     let access_check = AccessCheck::new(context);
     let layer = middleware::from_fn(move |mut request: Request, next: Next| {

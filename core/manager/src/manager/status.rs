@@ -22,29 +22,32 @@ use crate::raft::{Leadership, RaftStatus};
 
 /// The minimum time between two published statuses.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);
-/// The minimum time between two checks of Raft's entries and heartbeats, which change several times for each write.
+/// The minimum time between two looks at Raft's log positions and heartbeat times. These change several times for each
+/// write, so reacting to every change would be wasteful.
 const DATA_INTERVAL: Duration = Duration::from_millis(20);
-/// How many of the log's newest terms a status lists.
+/// The status says at which log index each Raft term began. This is how many of the newest terms it lists.
 const TERMS_REPORTED: usize = 16;
-/// How long a leader that is the only voter counts as confirmed. It needs no quorum, so this is practically forever.
+/// How long a leader counts as confirmed by a quorum if it is the only voter. It is a quorum on its own, so this is
+/// practically forever.
 const ONLY_VOTER_CONFIRMED_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// How often a full disk is checked again. Without a check, the manager might not notice that space was freed.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A follower that has accepted no entries for this long is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
-/// Builds this manager's status from its inputs, and publishes it together with the leadership and Raft's members.
+/// Builds and publishes this manager's status. It also tells the rest of the manager who the leader is, and who the
+/// Raft members are.
 pub(crate) struct Reporter {
     pub(crate) context: Context,
     pub(crate) key_progress: watch::Receiver<KeyProgress>,
-    /// Problems that the surrounding process has found.
+    /// Problems that the process hosting this manager, such as the daemon, has reported.
     pub(crate) problems: watch::Receiver<Vec<String>>,
-    /// What is wrong with this manager's clock.
+    /// A warning, while this machine's clock differs from those of the other managers.
     pub(crate) clock_problem: watch::Receiver<Option<String>>,
     pub(crate) leadership: watch::Sender<Leadership>,
 }
 
-/// The values that a [`Reporter`] publishes besides the leadership.
+/// The receivers through which the rest of the manager gets the status and the Raft members from a [`Reporter`].
 #[derive(Clone)]
 pub(crate) struct Reports {
     pub(crate) status: watch::Receiver<v1::ManagerStatus>,
@@ -62,13 +65,14 @@ struct ReporterState {
     elections: Elections,
     /// The Raft status from which the leadership and the members were last published.
     published_raft_status: Option<RaftStatus>,
-    /// Whether a quorum had confirmed this manager as the leader at that time.
+    /// Whether a quorum had recently confirmed this manager as the leader when the leadership was last published.
     published_as_confirmed: bool,
-    /// On a leader: when its quorum's last answer becomes too old to rely on.
+    /// Only on a leader: the time at which the last acknowledgement from a quorum becomes too old to prove that this
+    /// manager still leads.
     confirmed_until: Option<Instant>,
-    /// When a full disk is checked again.
+    /// When to check again whether the disk is still full. `None` if no check is scheduled.
     next_disk_check: Option<Instant>,
-    /// On a leader: since when it has had each of its followers, by node id.
+    /// Only on a leader: when it first saw each of its followers, by node id.
     follower_since: BTreeMap<String, Instant>,
     /// On a leader: the node ids of the followers that accept no entries.
     stalled_followers: BTreeSet<String>,
@@ -107,8 +111,8 @@ impl Reporter {
         let mut next_data_check = next_publish;
         let mut is_status_outdated = true;
         loop {
-            // A new leader may act only once it has applied the entries of earlier terms. Until then, watch Raft's
-            // entries without any pause.
+            // Changes of Raft's log position are normally checked only now and then. But a new leader may not act until
+            // it has applied the entries of earlier terms, so until then check every change at once.
             let is_becoming_leader = self.context.consensus.is_leader() && !self.leadership.borrow().leads_here;
             let watches_data = is_becoming_leader || Instant::now() >= next_data_check;
             tokio::select! {
@@ -161,8 +165,8 @@ impl Reporter {
         }
     }
 
-    /// Processes Raft's new status. Returns whether it calls for a new status of this manager, which a mere heartbeat
-    /// does not.
+    /// Reacts to a change in Raft, and publishes the new leadership and members. Returns `true` if this manager's
+    /// status has to be published again, which is not the case after a mere heartbeat.
     fn handle_raft_change(&self, senders: &Senders, state: &mut ReporterState) -> bool {
         let raft_status = self.context.consensus.status();
         state.confirmed_until = self.confirmed_until(&raft_status);
@@ -174,8 +178,8 @@ impl Reporter {
             || self.context.consensus.timing.has_answer_time_changed(published_answer_us)
     }
 
-    /// Finds the followers that accept no entries, although they may answer other calls. Returns whether that set has
-    /// changed.
+    /// Updates `state.stalled_followers`, the followers that have stopped accepting log entries although they may still
+    /// answer other calls. Returns whether that set has changed.
     fn update_stalled_followers(&self, raft_status: &RaftStatus, state: &mut ReporterState) -> bool {
         let mut follower_since = BTreeMap::new();
         for follower in raft_status.followers() {
@@ -196,8 +200,8 @@ impl Reporter {
         has_changed
     }
 
-    /// Publishes the leadership and Raft's members, unless only timestamps have changed since the last time. Returns
-    /// whether anything else has changed.
+    /// Publishes who leads and who the Raft members are, and records any election. Returns `false`, and does nothing,
+    /// if only timestamps in Raft's status have changed since the last time.
     fn publish_leadership(&self, senders: &Senders, state: &mut ReporterState, raft_status: RaftStatus) -> bool {
         let is_confirmed = state.confirmed_until.is_some();
         if let Some(published) = &state.published_raft_status
@@ -218,8 +222,11 @@ impl Reporter {
         true
     }
 
-    /// Returns until when this leader may rely on its quorum's last answer, or `None` if there was no recent answer.
-    /// Because this is a deadline, the confirmation also expires if Raft hangs and reports nothing.
+    /// Returns the time until which this leader counts as confirmed by a quorum, or `None` if no quorum has answered
+    /// recently.
+    ///
+    /// The result is a deadline and not a flag, so that the confirmation also expires if Raft hangs and reports
+    /// nothing.
     fn confirmed_until(&self, raft_status: &RaftStatus) -> Option<Instant> {
         let now = Instant::now();
         if raft_status.is_only_voter() {
@@ -305,7 +312,8 @@ impl Reporter {
         problems
     }
 
-    /// Returns a problem for each other manager that has lost log entries which it had confirmed to this one.
+    /// Returns a warning for each manager that has lost log entries after acknowledging them to this manager, for
+    /// example because its disk was restored from a backup.
     fn lost_entries_problems(&self, raft_status: &RaftStatus) -> Vec<String> {
         let mut problems = Vec::new();
         for raft_id in self.context.consensus.acknowledgements.managers_with_lost_entries() {
@@ -349,8 +357,8 @@ impl Reporter {
     }
 }
 
-/// Describes what a lack of disk space prevents, and how to fix it. A slow disk is not reported here, because clients
-/// detect it from the statistics of the log.
+/// Returns warnings if the manager's disk is almost full, or has no room for a snapshot. A slow disk is not reported
+/// here, because clients detect that from the log statistics in the status.
 fn disk_problems(hostname: &str, is_full: bool, log: &v1::LogStatus) -> Vec<String> {
     let mut problems = Vec::new();
     if is_full {
@@ -413,8 +421,8 @@ impl Elections {
 
     /// Records an election if the leader or its term has changed.
     ///
-    /// If this manager has tried to replace a leader, `last_heard` is the term of that leader, and how long ago it was
-    /// last heard.
+    /// `last_heard` is set if this manager has tried to replace a silent leader. It holds the term of that leader, and
+    /// the time since this manager last heard from it.
     fn observe(&mut self, term: u64, leader: Option<String>, now_ms: i64, last_heard: Option<(u64, Duration)>) {
         let new_leader = leader.map(|node_id| (term, node_id));
         if new_leader == self.current_leader {
@@ -440,7 +448,8 @@ impl Elections {
             Some(since_ms) => u64::try_from(now_ms.saturating_sub(since_ms)).unwrap_or(0),
             None => 0,
         };
-        // The gap really began when the previous leader was last heard, which is before its loss was noticed.
+        // The cluster has really been without a leader since the old leader was last heard from. That is earlier than
+        // the moment at which this manager noticed the loss.
         if let Some((heard_term, time_since_heard)) = last_heard
             && self.history.back().is_some_and(|previous| previous.term == heard_term)
         {

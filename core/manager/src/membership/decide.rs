@@ -15,21 +15,24 @@ use crate::net::Peer;
 use crate::raft::Members;
 use crate::status_table::StatusTable;
 
-/// Maximum number of entries that a learner may be behind when it becomes a voter. It receives them with that change.
+/// How many log entries a learner (a member without a vote) may be behind the leader and still be promoted to voter. It
+/// receives the missing entries together with the promotion.
 const PROMOTION_LAG_MAX: u64 = 64;
-/// How long a demotion waits for the statuses of the other managers.
+/// How long a demotion waits for the other managers to report their status, before it concludes that too few of them
+/// are reachable.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One step that brings Raft's membership and the state closer together.
+/// One step towards making Raft's actual members match the managers that the cluster state asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Finish an interrupted change of the voters, which has left both the old and the new voters in force.
+    /// Finish an interrupted change of the voters. Until then Raft is in joint consensus, where both the old and the
+    /// new set of voters have to agree.
     Settle,
     /// Record in the state that a node has its new role.
     SetRole { node: NodeId, role: Role },
     /// Mark a manager that runs no tasks as ready. Other nodes become ready when their worker connects.
     Welcome { node: NodeId },
-    /// Give a member the address that the state has for it.
+    /// Update the address of a Raft member to the one in the cluster state.
     Readdress { raft_id: u64, peer: Peer },
     /// Remove a learner that should not be a manager.
     DropLearner { raft_id: u64 },
@@ -39,14 +42,14 @@ pub(crate) enum Change {
     Promote { raft_id: u64 },
     /// Add a new manager, at first without a vote.
     AddLearner { raft_id: u64, peer: Peer },
-    /// Transfer the leadership, because this manager has to leave, or its disk is almost full. The next leader removes
-    /// a manager that leaves.
+    /// Transfer the leadership to another manager, because this manager is being demoted or its disk is almost full. If
+    /// it is being demoted, the next leader then removes it from Raft.
     HandOver,
 }
 
 impl Change {
-    /// Returns the key under which the failures of this change are counted. It identifies the affected member, or the
-    /// kind of change if no single member is affected.
+    /// Returns the key under which retries of this change are tracked, so that a failing change delays only changes
+    /// with the same key. The key names the affected member, or the kind of change if no single member is affected.
     pub(crate) fn subject(&self) -> String {
         match self {
             Self::Settle => "settle".to_owned(),
@@ -62,15 +65,17 @@ impl Change {
     }
 }
 
-/// What a leader knows of Raft's membership. It omits values that change with every entry, so two views differ only if
-/// a decision might.
+/// What the leader knows about the Raft members: who they are, and whether they are reachable and up to date.
+///
+/// It leaves out values that change with every log entry. So the membership loop can compare two views to see whether
+/// it has to decide again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MembershipView {
     /// The Raft id of this manager, which leads.
     pub(crate) own_raft_id: u64,
     pub(crate) voters: BTreeMap<u64, Peer>,
     pub(crate) learners: BTreeMap<u64, Peer>,
-    /// Whether a change of the voters is unfinished.
+    /// Whether Raft is in joint consensus, that is, in the middle of changing its voters.
     pub(crate) is_joint: bool,
     /// The Raft ids of the learners that have almost all entries.
     pub(crate) caught_up_learners: BTreeSet<u64>,
@@ -96,7 +101,8 @@ impl MembershipView {
         }
     }
 
-    /// Compares only Raft's membership in two views, and ignores the condition of the members.
+    /// Whether both views have the same voters and learners, and agree on whether a change of voters is in progress. It
+    /// does not matter whether the members are reachable, caught up or short of disk space.
     pub(crate) fn has_same_members(&self, other: &Self) -> bool {
         self.voters == other.voters && self.learners == other.learners && self.is_joint == other.is_joint
     }
@@ -138,8 +144,9 @@ impl MembershipView {
     }
 }
 
-/// Returns the next change, or `None` if there is nothing to do now. It skips changes whose [`Change::subject`] is in
-/// `delayed_subjects`, because they have failed recently.
+/// Returns the next membership change to make, or `None` if there is nothing to do now.
+///
+/// `delayed_subjects` has the [`Change::subject`] of each change that has failed recently. Those changes are skipped.
 pub(crate) fn decide(state: &State, view: &MembershipView, delayed_subjects: &BTreeSet<String>) -> Option<Change> {
     let comparison = Comparison::new(state, view)?;
     if view.is_joint {
@@ -206,7 +213,7 @@ impl<'a> Comparison<'a> {
         Some(Self { state, view, desired_managers })
     }
 
-    /// Whether the state says that this member should be a manager with this Raft id.
+    /// Whether the cluster state wants `peer` to be a manager, and has given it the id `raft_id`.
     fn is_desired(&self, raft_id: u64, peer: &Peer) -> bool {
         self.desired_managers.get(&raft_id).is_some_and(|node| node.id.as_str() == peer.node_id)
     }
@@ -217,7 +224,8 @@ impl<'a> Comparison<'a> {
         for node in self.state.managers() {
             let must_record = match node.desired_role {
                 Role::Manager => node.role != Role::Manager && self.view.voters.contains_key(&node.raft_id),
-                // This includes a worker whose promotion was cancelled, because it may have been added to Raft anyway.
+                // A demotion is complete once the node is not a Raft member. The same goes for a worker whose promotion
+                // was cancelled, because it may already have been added to Raft.
                 Role::Worker => self.view.member(node.raft_id).is_none(),
             };
             if must_record {
@@ -227,7 +235,8 @@ impl<'a> Comparison<'a> {
         changes
     }
 
-    /// Finds the voters whose state is still unknown, because they have no worker that could report it.
+    /// Finds the managers that vote and run no tasks, and are not marked as ready yet. A node normally becomes ready
+    /// when its worker connects, but these nodes have no worker.
     fn managers_to_mark_ready(&self) -> Vec<Change> {
         let mut changes = Vec::new();
         for (raft_id, node) in &self.desired_managers {
@@ -238,7 +247,7 @@ impl<'a> Comparison<'a> {
         changes
     }
 
-    /// Finds the members for which the state has another address than Raft.
+    /// Finds the Raft members whose address in the cluster state differs from the one that Raft uses.
     fn addresses_to_update(&self) -> Vec<Change> {
         let mut changes = Vec::new();
         for (&raft_id, node) in &self.desired_managers {
@@ -276,7 +285,8 @@ impl<'a> Comparison<'a> {
         changes
     }
 
-    /// Finds the learners that are ready to vote, and with which the voters would still have a reachable quorum.
+    /// Finds the learners that can become voters. A learner must be reachable and caught up, and a majority of the
+    /// enlarged set of voters must be reachable.
     fn learners_to_promote(&self) -> Vec<Change> {
         let view = self.view;
         let mut changes = Vec::new();
@@ -313,7 +323,8 @@ impl<'a> Comparison<'a> {
 
         view.voters.iter().any(|(&raft_id, peer)| {
             let can_lead = raft_id != view.own_raft_id && self.is_desired(raft_id, peer) && view.is_reachable(peer);
-            // A successor with a full disk is of use only if this leader has to leave.
+            // If this leader is handing over only because its disk is full, a successor with a full disk would be no
+            // better.
             can_lead && (is_leaving || !view.has_full_disk(peer))
         })
     }
@@ -344,8 +355,10 @@ pub(crate) fn membership_view(context: &Context) -> MembershipView {
     MembershipView::new(context.config.raft_id, context.consensus.members(), reachable, full_disks)
 }
 
-/// Checks that the cluster would keep a reachable quorum without `node`. Before it reports a risk, it waits a moment
-/// for more statuses, because a manager that has just started has not heard from the others yet.
+/// Checks that a majority of the remaining voters would be reachable if `node` were removed.
+///
+/// If not, this waits a moment for more managers to report their status before it fails, because a manager that has
+/// just started has not heard from the others yet.
 pub(crate) async fn check_quorum_without(context: &Context, node: &NodeId) -> Result<(), QuorumRisk> {
     let mut statuses = context.managers.subscribe();
     let deadline = Instant::now() + STATUS_TIMEOUT;

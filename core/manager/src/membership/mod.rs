@@ -35,9 +35,9 @@ use crate::status_table::StatusTable;
 pub(crate) use decide::{QuorumRisk, check_quorum_without};
 pub(crate) use step_down::{StepDownError, step_down};
 
-/// Longest duration of one change. After that the loop decides again.
+/// How long one change of the Raft membership may take. After that it counts as failed, and the loop decides again.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a new manager may take to answer before it is added.
+/// How long a new manager may take to answer the probe that checks it before it is added to Raft.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a change was not made. The loop tries it again after a pause.
@@ -113,8 +113,10 @@ fn schedule_retry(retries: &mut Retries, change: &Change, reason: &ChangeError) 
     retries.note_failure(change.subject(), Instant::now());
 }
 
-/// Whether changes must wait because a new cluster was forced, and the state still lists the old managers. They would
-/// be added again otherwise. Once the state no longer lists them, this removes the marker of the new cluster.
+/// Whether membership changes must wait because this manager was forced to form a new cluster on its own.
+///
+/// For a moment after that, the cluster state still lists the former managers, and the loop would add them back to
+/// Raft. As a side effect, this deletes the marker file of the forced cluster once they are gone from the state.
 fn is_blocked_by_new_cluster(context: &Context) -> bool {
     if !context.new_cluster_marker.is_set() {
         return false;
@@ -127,7 +129,7 @@ fn is_blocked_by_new_cluster(context: &Context) -> bool {
     has_old_managers
 }
 
-/// The events after which the loop decides again.
+/// The sources of events that wake the membership loop, so that it looks for the next change to make.
 struct WakeEvents {
     applied: Receiver<Arc<Applied>>,
     statuses: watch::Receiver<StatusTable>,
@@ -146,7 +148,8 @@ impl WakeEvents {
     /// Waits until a node changes in the state, the membership differs from `last_view`, or it is time for a retry.
     /// Returns `false` if the manager stops.
     async fn wait(&mut self, context: &Context, last_view: &MembershipView, retry_at: Option<Instant>) -> bool {
-        // The progress of the log matters only while a learner is catching up.
+        // Raft's log positions change with every write. They matter only while a learner is catching up, so ignore them
+        // otherwise.
         let has_learners = !last_view.learners.is_empty();
         loop {
             let is_running = tokio::select! {
@@ -172,7 +175,8 @@ fn changes_a_node(applied: &Applied) -> bool {
     applied.touches(|key| matches!(key, ObjectKey::Node(_)))
 }
 
-/// Before a manager is added as a learner, checks that it is reachable and free to join. Other changes need no check.
+/// If `change` adds a manager to Raft, checks that the manager is reachable and does not belong to another cluster.
+/// Other changes need no check.
 async fn check_possible(context: &Context, change: &Change) -> Result<(), ChangeError> {
     let Change::AddLearner { raft_id, peer } = change else {
         return Ok(());
@@ -183,7 +187,7 @@ async fn check_possible(context: &Context, change: &Change) -> Result<(), Change
     }
 }
 
-/// Makes one change, which was decided on the basis of `view`.
+/// Carries out one membership change. `view` is the membership as it was when the change was chosen.
 async fn carry_out(context: &Context, change: &Change, view: &MembershipView) -> Result<(), ChangeError> {
     match change {
         Change::HandOver => {
@@ -208,9 +212,9 @@ async fn carry_out(context: &Context, change: &Change, view: &MembershipView) ->
 
 /// Returns the command that records a node's new role.
 ///
-/// A demotion clears the node's address, which its next promotion needs. A node that was demoted before it had a
-/// manager's certificate would not report its address again until it renews its certificate. So the command sets the
-/// address again.
+/// Recording a demotion clears the node's address, but a later promotion needs that address. A node that is demoted
+/// before it ever got a manager's certificate would not report its address again until it next renews its certificate.
+/// So for a demotion, the command also restores the address.
 fn set_role_command(state: &State, node_id: &NodeId, role: Role) -> Command {
     let set_role = Command::SetRole { node: node_id.clone(), role, certificate: None };
     let address = state.nodes().get(node_id).map(|node| node.address.clone()).unwrap_or_default();
@@ -225,8 +229,8 @@ async fn propose(context: &Context, command: Command) -> Result<(), ChangeError>
     Ok(())
 }
 
-/// Checks that a new manager is reachable, has the identity and Raft id that the state gives it, and follows no other
-/// leader. Otherwise adding it could take a member away from another quorum.
+/// Asks a manager that is about to be added for its status, and checks that it has the expected identity and Raft id.
+/// It also must not follow the leader of another cluster, because adding it could cost that cluster its quorum.
 async fn probe_new_manager(context: &Context, raft_id: u64, peer: &Peer) -> Result<(), ChangeError> {
     let (connection, attempt) = context.channels.start_attempt(peer, Lane::Urgent);
     let mut client = channel::peer(connection);
@@ -274,7 +278,7 @@ async fn change_raft_members(context: &Context, change: &Change, old_view: &Memb
     let change_and_wait = async {
         let _guard = consensus.membership_lock().await;
         let member_change = match change.clone() {
-            // Setting the newest voters again ends the old configuration.
+            // Raft is stuck between two sets of voters. Setting the newer set again makes Raft drop the older one.
             Change::Settle => MemberChange::ReplaceAllVoters(consensus.members().voters.into_keys().collect()),
             Change::Readdress { raft_id, peer } => MemberChange::SetNodes([(raft_id, peer)].into()),
             Change::DropLearner { raft_id } => MemberChange::RemoveNodes([raft_id].into()),
@@ -308,13 +312,16 @@ struct Retry {
 }
 
 impl Retries {
-    /// Returns the subjects that must not be tried again yet.
+    /// Returns the keys (see `Change::subject`) of the changes that have failed recently, and must not be tried again
+    /// yet.
     pub(crate) fn delayed_subjects(&self, now: Instant) -> BTreeSet<String> {
         self.0.iter().filter(|(_, retry)| retry.not_before > now).map(|(subject, _)| subject.clone()).collect()
     }
 
-    /// Returns when the next delayed subject may be tried again. Pass the same `now` as to [`Self::delayed_subjects`],
-    /// or a pause that ends between the two calls would be missed.
+    /// Returns the earliest time at which a failed change may be tried again, or `None` if none is waiting.
+    ///
+    /// Pass the same `now` as to [`Self::delayed_subjects`]. Otherwise a pause that ends between the two calls would be
+    /// missed.
     pub(crate) fn next_retry(&self, now: Instant) -> Option<Instant> {
         self.0.values().map(|retry| retry.not_before).filter(|not_before| *not_before > now).min()
     }

@@ -20,7 +20,7 @@ use crate::net::Peer;
 use crate::net::channel_pool::Lane;
 use crate::raft::Members;
 
-/// Longest duration of a handover. After that this manager continues to lead.
+/// How long a transfer of leadership may take. If it takes longer, it is abandoned and this manager continues to lead.
 const DEADLINE: Duration = Duration::from_secs(4);
 /// How long the successor may take to confirm that it starts an election.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Handover {
     pub(crate) leader: Peer,
-    /// How long new changes were held back.
+    /// How long writes to the cluster were paused during the transfer of leadership.
     pub(crate) gap: Duration,
 }
 
@@ -62,7 +62,7 @@ pub(crate) enum StepDownError {
 pub(crate) async fn step_down(context: &Context, to: Option<NodeId>) -> Result<Handover, StepDownError> {
     let deadline = Instant::now() + DEADLINE;
     let membership_lock = timeout_at(deadline, context.consensus.membership_lock()).await;
-    // Find the successor even without the lock, because the error for a timeout has to name it.
+    // Look up the successor even if waiting for the lock has timed out, because the timeout error names the successor.
     let (raft_id, successor) = find_successor(context, to.as_ref())?;
     let Ok(_guard) = membership_lock else {
         return Err(timeout_error(context, &successor));
@@ -156,7 +156,7 @@ fn other_voters(view: &MembershipView) -> impl Iterator<Item = (u64, &Peer)> {
     view.voters.iter().map(|(raft_id, peer)| (*raft_id, peer)).filter(|(raft_id, _)| *raft_id != view.own_raft_id)
 }
 
-/// Whether a voter stays a manager, which is the case unless the state says that it is being demoted.
+/// Whether `peer` is going to remain a manager, that is, the cluster state does not ask for its demotion.
 fn stays_manager(state: &State, peer: &Peer) -> bool {
     let node = state.nodes().get(&NodeId::new(peer.node_id.as_str()));
     node.is_none_or(|node| node.desired_role == Role::Manager)
@@ -173,18 +173,22 @@ async fn wait_until_caught_up(context: &Context, raft_id: u64) -> Result<(), Ste
     Ok(())
 }
 
-/// Returns how long this leader must send no heartbeats before enough voters are willing to vote for its successor. A
-/// voter refuses for one election timeout after the last heartbeat, which is called its lease.
+/// Returns how long this leader has to stay silent before enough voters will vote for its successor.
+///
+/// After each heartbeat, a voter refuses to vote for anyone else for one election timeout. That period is called the
+/// lease.
 async fn time_until_votes_are_granted(context: &Context) -> Duration {
     let timing = context.config.timing;
     let lease = Duration::from_millis(timing.election_max_ms);
     let own_lease = context.consensus.remaining_lease(lease).await;
     let members = context.consensus.members();
     if members.voters.len() <= 3 && !members.is_joint {
-        // The votes of this manager and its successor are a majority.
+        // With at most three voters, this manager and its successor form a majority, so only this manager's own lease
+        // matters.
         return own_lease;
     }
-    // The other voters are needed too, and the last heartbeat may reach them up to one interval late.
+    // Other voters are needed for a majority, so wait for their leases too. Add one heartbeat interval, because the
+    // last heartbeat may have reached them that much later.
     own_lease.max(lease + Duration::from_millis(timing.heartbeat_ms))
 }
 

@@ -14,14 +14,17 @@ use wardroom_view::{format, time};
 
 use crate::wire::hours::Hours;
 
-/// Only recent records are examined: those from this many alert delays. A forwarder may lag by the same time.
+/// How far back the audit log is examined, as a multiple of the cluster's alert delay. An audit forwarder may also fall
+/// behind by this much before it is reported.
 const WINDOW_IN_DELAYS: u64 = 10;
-/// This many refused calls by one caller within the window are a finding. Fewer are usually honest mistakes.
+/// A caller is reported once this many of its calls were denied in the examined period. A smaller number is usually an
+/// honest mistake.
 const REFUSALS_MIN: u64 = 10;
 /// The kinds of actors that are people. Others, such as CI jobs, are expected at any time and from any network.
 const HUMAN_ACTOR_KINDS: [&str; 5] = ["admin", "remote-admin", "operator", "viewer", "user"];
 
-/// Creates a finding that has not been opened or alerted yet.
+/// Creates a finding (a problem to report) that is not recorded yet, and for which no alert has been sent. `command` is
+/// the command line that is suggested to the operator.
 pub(super) fn new_finding(
     severity: Severity,
     name: FindingName,
@@ -38,7 +41,8 @@ struct Refusals {
     newest_record: AuditRecord,
 }
 
-/// Returns all findings about the recent audit records.
+/// Searches the recent audit records for problems, and returns a finding for each. It looks for repeatedly denied
+/// callers, access at unexpected hours or from unexpected networks, and stalled audit forwarders.
 pub(super) fn findings(state: &State, now_ms: i64) -> Vec<Finding> {
     let monitoring = state.monitoring();
     let window_start_ms = now_ms.saturating_sub_unsigned(monitoring.delay_ms().saturating_mul(WINDOW_IN_DELAYS));
@@ -49,7 +53,8 @@ pub(super) fn findings(state: &State, now_ms: i64) -> Vec<Finding> {
     for record in state.audit().rev().take_while(|record| record.at_ms >= window_start_ms) {
         let (actor_kind, actor_name) = record.actor.split_once(':').unwrap_or_default();
         if HUMAN_ACTOR_KINDS.contains(&actor_kind) {
-            // Records are visited newest first, so the oldest one wins. The text then does not change with each call.
+            // Records are visited newest first, and each overwrites the finding of the one before. So the finding
+            // describes the oldest record, and its text does not change with each new call.
             for finding in expected.check(&record, actor_name) {
                 unexpected_access.insert(finding.name.clone(), finding);
             }
@@ -77,9 +82,9 @@ pub(super) fn findings(state: &State, now_ms: i64) -> Vec<Finding> {
 
 /// When and from where people are expected to use the cluster.
 struct ExpectedAccess {
-    /// `None` allows any time.
+    /// The hours in which people are expected to use the cluster. `None` allows any time.
     hours: Option<Hours>,
-    /// An empty list allows any network.
+    /// The networks from which people are expected to connect. An empty list allows any network.
     networks: Vec<IpNet>,
 }
 
@@ -91,7 +96,8 @@ impl ExpectedAccess {
         Self { hours, networks: networks.iter().filter_map(|network| network.parse().ok()).collect() }
     }
 
-    /// Returns a finding if the person has acted outside the expected hours, and one if outside the expected networks.
+    /// Checks the audit record of an action by `person`. Returns one finding if the action was outside the expected
+    /// hours, and another if it came from outside the expected networks.
     fn check(&self, record: &AuditRecord, person: &str) -> Vec<Finding> {
         let mut findings = Vec::new();
         if self.hours.as_ref().is_some_and(|hours| !hours.contain(record.at_ms)) {
@@ -115,7 +121,7 @@ impl ExpectedAccess {
 fn access_finding(check: Check, record: &AuditRecord, person: &str, circumstance: &str) -> Finding {
     let what = format!("{person} has acted {circumstance}");
     let why = format!("{} {} at {} UTC", record.action, record.object, time::clock(record.at_ms));
-    // A name such as `root (ada)` is filtered by its first word.
+    // For a name such as `root (ada)`, the suggested filter uses only the first word, `root`.
     let command = format!("wardroom audit ls --filter who={}", person.split(' ').next().unwrap_or(person));
     new_finding(Severity::Warning, check.finding_name(person), what, why, command)
 }
@@ -136,7 +142,8 @@ fn host(address: &str) -> &str {
     }
 }
 
-/// Returns a finding if the forwarder has not yet sent a record that is older than `window_start_ms`.
+/// Checks an audit forwarder, which copies the audit log to an external system. Returns a finding if its next record is
+/// older than `window_start_ms`, or is no longer in the cluster.
 fn check_forwarder(state: &State, name: &str, forwarder: &Forwarder, window_start_ms: i64) -> Option<Finding> {
     let is_up_to_date = forwarder.sequence >= state.audit_length();
     if is_up_to_date {

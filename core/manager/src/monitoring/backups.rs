@@ -23,7 +23,7 @@ use crate::context::Context;
 use crate::hooks::Hooks;
 use crate::wire;
 
-/// After a failure, the next attempt follows after at most this long.
+/// The longest wait before a failed backup is tried again.
 const RETRY_MS: u64 = 300_000;
 /// The loop wakes at least this often, so that it notices a corrected clock or a deleted backup.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -67,8 +67,10 @@ fn next_backup(monitoring: &Monitoring) -> Option<(BackupSchedule, i64)> {
     Some((schedule, due_ms))
 }
 
-/// Writes and records a backup and then removes old ones, or records why the backup failed. Returns `false` if one of
-/// these results could not be recorded.
+/// Writes a scheduled backup, records it in the cluster state, and removes old backups. If the backup fails, records
+/// the reason instead.
+///
+/// Returns `false` if the cluster state could not be updated. A failed backup whose reason was recorded gives `true`.
 async fn back_up_and_record(context: &Context, schedule: &BackupSchedule) -> bool {
     match write_backup(context, schedule).await {
         Ok(backup) => {
@@ -85,7 +87,8 @@ async fn back_up_and_record(context: &Context, schedule: &BackupSchedule) -> boo
     }
 }
 
-/// Encrypts the current state to the schedule's recipients, and writes it to a new file. Returns the record of it.
+/// Encrypts the cluster state for the schedule's recipients, and writes it to a new file. Returns the description of
+/// the backup that is to be stored in the cluster state.
 async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Result<Backup> {
     let permit = Arc::clone(&context.tables.backup_permit).acquire_owned().await.map_err(io::Error::other)?;
     let encryption = BackupEncryption::to_recipients(&schedule.recipients).map_err(io::Error::other)?;
@@ -95,7 +98,8 @@ async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Resul
     let cluster_id = context.config.cluster_id.clone();
 
     let time = Timestamp::from_millisecond(created_at_ms).unwrap_or_default().strftime("%Y%m%dT%H%M%SZ");
-    // A restored cluster marks its files, because the original cluster may still write to the same directory.
+    // A cluster that was restored from a backup adds a suffix to its file names, because the original cluster may still
+    // be writing to the same directory.
     let suffix = if state.outside_held_since_ms().is_some() { "-restored" } else { "" };
     let path = Path::new(&schedule.directory).join(format!("wardroom-{time}-{cluster_id:.6}-{index}{suffix}.age"));
     let file = BackupFile { hostname: context.config.hostname.clone(), path: path.display().to_string() };
@@ -107,7 +111,8 @@ async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Resul
         let plaintext =
             BackupContent { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
         backup::write(&plaintext, encryption, &mut encrypted)?;
-        // If the write hangs, it must neither keep the master key in memory nor block an admin's backup.
+        // Release these before writing. If the write hangs, for example on a network mount, the master key should not
+        // stay in this thread, and the permit should not block an admin's manual backup.
         drop((permit, master_key, state));
         hooks.write_backup(&path, &encrypted)?;
         Ok(encrypted.len() as u64)
@@ -130,7 +135,8 @@ pub(crate) async fn test_backup_directory(context: &Context, directory: &str) ->
     }
 }
 
-/// Removes the records of this machine's scheduled backups whose files were deleted. That may make a new backup due.
+/// Looks for scheduled backups on this machine whose files somebody has deleted, and removes them from the cluster
+/// state. If the newest backup is among them, a new one may become due.
 async fn forget_deleted_backups(context: &Context) {
     let local_files: Vec<BackupFile> = context.replica.read(|state| {
         let scheduled = state.monitoring().backups.iter().filter(|backup| backup.is_scheduled);
@@ -147,8 +153,9 @@ async fn forget_deleted_backups(context: &Context) {
     }
 }
 
-/// Removes the scheduled backups that exceed the number to keep, if their files are on this machine or in a shared
-/// directory. Returns `false` if the removal could not be recorded.
+/// Deletes the old scheduled backups beyond the number that the schedule keeps, and removes them from the cluster
+/// state. Files that this machine cannot reach are left alone. Returns `false` if the cluster state could not be
+/// updated.
 async fn remove_old_backups(context: &Context, schedule: &BackupSchedule) -> bool {
     let old_files: Vec<BackupFile> = context.replica.read(|state| {
         let backups = wire::monitoring_to_proto(state).unwrap_or_default().backups;
@@ -173,7 +180,8 @@ async fn remove_old_backups(context: &Context, schedule: &BackupSchedule) -> boo
 fn remove_file(hooks: &dyn Hooks, file: &BackupFile, own_hostname: &str) -> bool {
     match hooks.remove_backup(Path::new(&file.path)) {
         Ok(()) => true,
-        // A file that another machine has written may still exist on that machine.
+        // A missing file is known to be gone only if this machine wrote it. Otherwise it may still exist on the other
+        // manager's disk.
         Err(error) if error.kind() == ErrorKind::NotFound => file.hostname == own_hostname,
         Err(error) => {
             tracing::warn!(file = file.path, %error, "cannot remove an old backup");

@@ -13,10 +13,11 @@ const FINDING_LIFETIME_MS: i64 = 60 * MINUTE_MS;
 const EVENT_LIFETIME_MS: i64 = 10 * MINUTE_MS;
 /// Alertmanager resolves the heartbeat alert after this many heartbeat intervals without a new one.
 const HEARTBEAT_LIFETIME_INTERVALS: i64 = 3;
-/// Resolutions are backdated by this much, because Alertmanager ignores one that is in the future by its own clock.
+/// The end time of a resolved alert is set this far into the past. Alertmanager's clock may be behind ours, and it does
+/// not treat an alert as resolved while the end time is in the future.
 const CLOCK_MARGIN_MS: i64 = MINUTE_MS;
-/// The maximum number of characters from messages in one chat request. Discord's Slack-compatible endpoint accepts
-/// 2,000 characters, and the difference leaves space for the cluster's name.
+/// How many characters of alert text go into one chat request. Discord's Slack-compatible endpoint accepts 2,000
+/// characters, and the rest is left for the cluster's name.
 const CHAT_CHARACTERS: usize = 1_400;
 /// Each line of a chat request is truncated to this many characters.
 const CHAT_LINE_CHARACTERS: usize = 900;
@@ -32,7 +33,8 @@ pub(super) enum Content<'a> {
     Messages(&'a [Message]),
     Heartbeat {
         every_ms: u64,
-        /// The open alerts. Alertmanager resolves an alert that is not repeated, and loses all alerts when it restarts.
+        /// The alerts that are still firing. Each heartbeat repeats them, because Alertmanager resolves an alert that
+        /// is not repeated, and loses all alerts when it restarts.
         open: &'a [Message],
         /// The recently resolved alerts, in case Alertmanager has missed a resolution.
         resolved: &'a [Message],
@@ -44,12 +46,14 @@ pub(super) enum Content<'a> {
 pub(super) struct BodyBuilder<'a> {
     pub(super) cluster: &'a str,
     pub(super) cluster_id: &'a str,
-    /// When this cluster was restored, as long as the original cluster may still be running.
+    /// When this cluster was restored from a backup. It is set only as long as the original cluster may still be
+    /// running.
     pub(super) restored_ms: Option<i64>,
     pub(super) now_ms: i64,
 }
 
-/// Returns as many of the first messages as fit into one request, but at least one.
+/// Returns the leading part of `messages` that fits into one request to this kind of receiver. That is at least one
+/// message, unless `messages` is empty.
 pub(super) fn first_batch(kind: ReceiverKind, messages: &[Message]) -> &[Message] {
     let count = match kind {
         ReceiverKind::Webhook | ReceiverKind::Hook => 1,
@@ -78,13 +82,14 @@ fn format_time(at_ms: i64) -> String {
     format!("{:.3}", Timestamp::from_millisecond(at_ms).unwrap_or_default())
 }
 
-/// The `CHECK` in the message's name `CHECK/OBJECT`.
+/// Returns the name of the check that caused the message. For example, for the message `node-down/worker-1` it is
+/// `node-down`.
 fn check_name(message: &Message) -> &str {
     message.name.split('/').next().unwrap_or_default()
 }
 
-/// Replaces a character with which a name could end a code block, form Slack markup, start a line, or change the
-/// direction of the text.
+/// Makes a character safe for a chat message. Characters that could end the code block, form Slack markup, start a new
+/// line or reverse the text direction are replaced with harmless ones.
 fn sanitize_for_chat(character: char) -> char {
     match character {
         '`' => '\'',
@@ -103,8 +108,8 @@ impl BodyBuilder<'_> {
             Content::Messages([.., last]) if last.kind == MessageKind::Event => {
                 format!("{}-{}-{}", self.cluster_id, last.at_ms, last.number)
             }
-            // A message about a finding has no number until it is recorded, so its name identifies it. The name is
-            // hashed, because an id must not contain a dot.
+            // A message about a finding gets its number only when it is recorded, and may be sent before that. So
+            // identify it by its name instead. The name is hashed, because an id must not contain a dot.
             Content::Messages([.., last]) => {
                 format!("{}-{}-{}", self.cluster_id, last.at_ms, wardroom_keys::hex(&Sha256::digest(&last.name)[..6]))
             }
@@ -122,7 +127,8 @@ impl BodyBuilder<'_> {
         body.to_string()
     }
 
-    /// Builds wardroom's own format, which has one message in each request.
+    /// Builds the JSON body for a webhook or a hook program. This is wardroom's own format, with one message in each
+    /// request.
     fn webhook_body(&self, content: &Content<'_>) -> Value {
         let mut body = match content {
             Content::Messages([message, ..]) => json!({
@@ -173,6 +179,8 @@ impl BodyBuilder<'_> {
         })
     }
 
+    /// Formats one alert as two lines of chat text. The second line has the suggested command or, for a resolved alert,
+    /// what the problem was.
     fn chat_lines(&self, message: &Message) -> [String; 2] {
         let cluster = self.cluster;
         match message.kind {
@@ -209,8 +217,10 @@ impl BodyBuilder<'_> {
         })
     }
 
-    /// The labels by which Alertmanager tells alerts apart. Two clusters can have the same name, so the labels include
-    /// the cluster's id. A restored cluster has the id of the original too, so it adds the time of the restore.
+    /// Builds the labels by which Alertmanager tells alerts apart.
+    ///
+    /// Two clusters can have the same name, so the labels include the cluster's id. A cluster restored from a backup
+    /// even has the same id as the original, so its labels also include the time of the restore.
     fn labels(&self, alert_name: &str, severity: &str) -> Value {
         let mut labels = json!({
             "alertname": alert_name,
@@ -247,9 +257,11 @@ impl BodyBuilder<'_> {
         self.alert(message, severity, message.at_ms.min(self.now_ms).saturating_sub(CLOCK_MARGIN_MS))
     }
 
+    /// Builds one alert in Alertmanager's JSON format. The alert fires until `ends_at_ms`, so a time in the past marks
+    /// it as resolved.
     fn alert(&self, message: &Message, severity: Severity, ends_at_ms: i64) -> Value {
         let name = match message.kind {
-            // The number makes each event a separate alert.
+            // Alertmanager merges alerts with the same labels. Adding the message number keeps repeated events apart.
             MessageKind::Event => format!("{}/{}", message.name, message.number),
             _ => message.name.clone(),
         };

@@ -27,13 +27,16 @@ use crate::hooks::{AlertError, AlertRequest};
 use crate::wire;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
-/// How long a receiver may take to accept a test message. An operator's call waits for it.
+/// How long an alert receiver may take to accept a test message. It is short, because the operator who asked for the
+/// test is waiting.
 const TEST_TIMEOUT: Duration = Duration::from_secs(6);
-/// How long a removed receiver may take to accept its last message. An operator's call waits for it.
+/// How long an alert receiver that is being removed may take to accept its last message. It is short, because the
+/// operator who removes it is waiting.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest sleep of a receiver's loop that has nothing to send.
 const IDLE_SLEEP: Duration = Duration::from_secs(86_400);
-/// How often a loop checks whether a restored cluster may send alerts again, or whether a result can be recorded again.
+/// How often a receiver's loop tries again while it is blocked: either because alerts are suspended after a restore, or
+/// because the result of a delivery could not be recorded.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs one [`ReceiverLoop`] for each receiver, and starts another whenever a receiver is added.
@@ -68,7 +71,7 @@ pub(super) async fn run(context: &Context, mut changes: watch::Receiver<()>, unr
     }
 }
 
-/// Sends messages and heartbeats to one receiver, and records the results.
+/// Sends alerts and heartbeats to one receiver, such as a webhook, and records in the cluster state what was delivered.
 struct ReceiverLoop<'a> {
     context: &'a Context,
     name: String,
@@ -83,7 +86,8 @@ impl ReceiverLoop<'_> {
     /// Runs until the receiver is removed, and then returns its name.
     async fn run(mut self) -> String {
         while let Some(receiver) = self.current_receiver() {
-            // A restored cluster does not send to the receivers of the original cluster, which may still be running.
+            // After a restore from a backup, the original cluster may still be running and alerting the same receivers.
+            // So send nothing while the receiver is suspended.
             if self.context.replica.read(|state| state.is_receiver_suspended(&receiver)) {
                 self.wait_for_change(RECHECK_INTERVAL).await;
             } else {
@@ -98,8 +102,8 @@ impl ReceiverLoop<'_> {
         self.context.replica.read(|state| state.monitoring().receivers.get(&self.name).cloned())
     }
 
-    /// Does the first of these that is possible: records an earlier result, sends messages, sends a heartbeat, or
-    /// waits for more work.
+    /// Does one piece of work for the receiver. In order of priority, it records the result of an earlier delivery,
+    /// sends waiting alerts, sends a heartbeat, or waits for more work.
     async fn step(&mut self, receiver: &Receiver) {
         let destination = &receiver.destination;
         let unrecorded = self.unrecorded.borrow_and_update().clone();
@@ -113,11 +117,12 @@ impl ReceiverLoop<'_> {
             has_unrecorded_result = true;
         }
 
-        // Heartbeats stop while findings cannot be recorded, so that the receiver notices that monitoring is broken.
+        // If findings cannot be recorded, the cluster cannot alert. Stop the heartbeats in that case, so that the
+        // receiver notices that monitoring is broken.
         let sends_heartbeats = !unrecorded.is_failing;
         let now_ms = self.context.now_ms();
         let next_heartbeat_ms = self.next_heartbeat_ms(destination, now_ms);
-        // A failing receiver gets an extra heartbeat, which shows whether it works again.
+        // If the receiver is marked as failing, send it an extra heartbeat to find out whether it works again.
         let needs_probe = receiver.failure.is_some() && !has_unrecorded_result;
         let is_heartbeat_due = needs_probe || next_heartbeat_ms.is_some_and(|at_ms| at_ms <= now_ms);
 
@@ -139,8 +144,10 @@ impl ReceiverLoop<'_> {
         }
     }
 
-    /// When the next heartbeat is due, or `None` if the receiver gets no heartbeats. They are due at multiples of their
-    /// interval, so that a change of leader neither adds nor delays one.
+    /// Returns when the next heartbeat is due, or `None` if heartbeats are off for this receiver (an interval of 0).
+    ///
+    /// Heartbeats are due at multiples of the interval since the Unix epoch, so that a change of leader neither adds
+    /// nor delays one.
     fn next_heartbeat_ms(&self, destination: &Destination, now_ms: i64) -> Option<i64> {
         let interval_ms = i64::try_from(destination.heartbeat_ms).ok()?;
         if interval_ms == 0 {
@@ -162,7 +169,8 @@ impl ReceiverLoop<'_> {
 
         match result {
             Ok(()) => self.outbox.note_accepted(messages, self.context.now_ms()),
-            // Formats before 7 cannot record a dropped message, so it is retried there.
+            // A cluster state older than format 7 cannot record that a message was dropped. In that case the error is
+            // returned, and the message is retried.
             Err(error) if is_permanent_refusal(&error) && self.context.replica.read(State::format) >= 7 => {
                 self.outbox.note_refused(&messages[0], error.to_string());
             }
@@ -171,6 +179,8 @@ impl ReceiverLoop<'_> {
         Ok(())
     }
 
+    /// Sends a heartbeat, which tells the receiver that the cluster is alive. If the receiver was marked as failing, a
+    /// success also notes that it has recovered.
     async fn send_heartbeat(&mut self, receiver: &Receiver, unrecorded: &Unrecorded) -> Result<(), AlertError> {
         self.last_heartbeat_ms = self.context.now_ms();
         let open = open_alerts(self.context, unrecorded);
@@ -183,10 +193,11 @@ impl ReceiverLoop<'_> {
         Ok(())
     }
 
-    /// Records the error unless the state already has it, and pauses before the next attempt.
+    /// Records in the cluster state that sending to the receiver has failed, unless the same error is already there.
+    /// Then waits before the next attempt, with backoff.
     async fn record_failure_and_pause(&mut self, error: &AlertError, receiver: &Receiver) {
         let text = error.to_string();
-        // The state truncates a long error, and marks that with `…`.
+        // A long error is stored truncated and ends with `…`, so compare only the part that was stored.
         let mut is_recorded =
             receiver.failure.as_ref().is_some_and(|(_, stored)| text.starts_with(stored.trim_end_matches('…')));
         if !is_recorded {
@@ -197,8 +208,11 @@ impl ReceiverLoop<'_> {
         let _ = timeout(pause, self.wait_for_repair(&receiver.destination, is_recorded)).await;
     }
 
-    /// Waits until the receiver is removed or gets a new destination. If its failure is recorded, also returns when a
-    /// successful test clears that failure.
+    /// Waits until it is worth trying a failing receiver again, which is when an operator has changed its destination
+    /// or removed it.
+    ///
+    /// If `is_failure_recorded`, this also returns when the failure disappears from the cluster state, as it does after
+    /// a successful test message.
     async fn wait_for_repair(&mut self, failed_destination: &Destination, is_failure_recorded: bool) {
         while let Some(receiver) = self.current_receiver() {
             let is_failure_cleared = is_failure_recorded && receiver.failure.is_none();
@@ -211,7 +225,8 @@ impl ReceiverLoop<'_> {
         }
     }
 
-    /// Proposes the result of a delivery, and returns whether it was committed.
+    /// Records in the cluster state what became of a request to this receiver. Returns whether the record was
+    /// committed.
     async fn record_delivery(&mut self, delivery: Delivery) -> bool {
         let change = MonitoringChange::NoteDelivery { receiver: self.name.clone(), delivery };
         let is_recorded = propose(self.context, change).await;
@@ -221,7 +236,8 @@ impl ReceiverLoop<'_> {
         is_recorded
     }
 
-    /// Waits until the recorded or unrecorded monitoring state changes, but for at most `limit`.
+    /// Waits until the monitoring data changes, either in the cluster state or among the changes that the leader holds
+    /// only in memory. Gives up after `limit`.
     async fn wait_for_change(&mut self, limit: Duration) {
         tokio::select! {
             biased;
@@ -237,7 +253,8 @@ fn is_permanent_refusal(error: &AlertError) -> bool {
     error.cause.kind() == ErrorKind::InvalidData
 }
 
-/// Returns a message for each open finding that the receivers were alerted to, and that has not been muted since.
+/// Returns a message for each alert that is still firing. These are the open findings for which an alert was sent,
+/// except for those that are muted now.
 fn open_alerts(context: &Context, unrecorded: &Unrecorded) -> Vec<Message> {
     let now_ms = context.now_ms();
     context.replica.read(|state| {
@@ -258,8 +275,8 @@ pub(crate) async fn send_test(context: &Context, destination: &Destination) -> i
     send_with_timeout(TEST_TIMEOUT, context, destination, &Content::Test).await
 }
 
-/// Tells a destination that it will get no more alerts. The state no longer has the destination, so this is not
-/// retried.
+/// Sends a last message to a receiver that is being removed, to tell it that no more alerts will come. A failure is not
+/// retried, because the receiver is already gone from the cluster state.
 pub(crate) async fn send_farewell(context: &Context, destination: &Destination, text: String) -> io::Result<()> {
     let now_ms = context.now_ms();
     let message = Message {
@@ -309,7 +326,7 @@ async fn send(context: &Context, destination: &Destination, payload: &Content<'_
     context.hooks.post_alert(request).await
 }
 
-/// Decrypts the address or the key of a destination.
+/// Decrypts the URL or the signing key of an alert receiver. The cluster state stores both encrypted.
 fn decrypt_setting(context: &Context, encrypted: &[u8]) -> io::Result<SecretBytes> {
     context.keyring.master_key().decrypt_forwarded(&context.config.cluster_id, encrypted).map_err(io::Error::other)
 }

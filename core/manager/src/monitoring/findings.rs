@@ -21,16 +21,20 @@ use crate::raft::ProposeError;
 use crate::status_table::{StatusEntry, StatusTable};
 use crate::wire;
 
-/// How many rounds run within one alert delay, at most.
+/// The cluster is normally examined at most this many times per alert delay, which is how long a problem must last
+/// before it is reported.
 const ROUNDS_PER_DELAY: u32 = 6;
-/// The pause after a round, for each object that it has examined. This is about a hundred times the time that examining
-/// the object takes, so that monitoring uses little of the leader's CPU time.
+/// How long to pause after examining the cluster, for each object that was examined. This is about a hundred times as
+/// long as examining the object takes, so that monitoring uses little of the leader's CPU time.
 const PAUSE_PER_OBJECT: Duration = Duration::from_millis(1);
-/// The longest pause while nothing changes. Rounds must continue, because expiry dates arrive without any change.
+/// The longest pause between two examinations of the cluster while nothing changes. They cannot stop entirely, because
+/// things like certificates expire without any change.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 
-/// Collects the current findings in rounds, and records those that are opened, updated or resolved. `value_findings`
-/// has the latest result of [`values::run`], which is `None` until its first check has finished.
+/// Examines the cluster for problems (findings) again and again, and records those that appear, change or go away.
+///
+/// `value_findings` has the latest result of the separate search for exposed secret values, [`values::run`]. It is
+/// `None` until the first search has finished.
 pub(super) async fn run(
     context: &Context,
     mut changes: watch::Receiver<()>,
@@ -57,7 +61,8 @@ pub(super) async fn run(
         add_manager_statuses(&mut view, &statuses.borrow_and_update());
         objects_examined = count_objects(&view);
 
-        // Findings about recent audit records end when those records get old, so they need further rounds.
+        // A finding about the audit log goes away when its records get old, without any change that would wake this
+        // loop. So do not go idle while there is one.
         let has_audit_findings = !audit_findings.is_empty();
         let mut findings = audit_findings;
         findings.extend(latest_value_findings(&mut value_findings, &recorded));
@@ -86,8 +91,10 @@ fn count_objects(view: &ClusterView) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// Returns the findings of the latest check of the values. Until this leader's first check has finished, returns the
-/// `recorded` findings of those checks, so that they are not resolved by mistake.
+/// Returns the findings of the latest search for exposed secret values.
+///
+/// A new leader has no result until its first search has finished. Until then this returns the `recorded` findings of
+/// that kind, so that they are not mistaken for resolved.
 fn latest_value_findings(
     value_findings: &mut watch::Receiver<Option<Vec<Finding>>>,
     recorded: &BTreeMap<String, Finding>,
@@ -102,14 +109,17 @@ fn is_from_value_check(finding: &Finding) -> bool {
     Check::from_finding_name(&finding.name).is_some_and(|check| values::CHECKS.contains(&check))
 }
 
-/// The findings that every client derives from the view. The leader's own findings are excluded, because the view only
-/// repeats what the leader has recorded.
+/// Returns the problems that any client would also find in `view`.
+///
+/// Checks that run only on the leader are left out. For those, the view just repeats what the leader has recorded, so
+/// they would never be resolved.
 fn status_findings(view: &ClusterView, now_ms: i64) -> Vec<Finding> {
     let entries = attention::all_findings(view, &SecretIndex::build(view, now_ms), now_ms);
     entries.into_iter().filter(|entry| !entry.check.runs_only_on_leader()).map(to_finding).collect()
 }
 
-/// Passes the current findings to the tracker, with the cluster's alert delay and mutes.
+/// Decides which of the current `findings` to open or update, which recorded ones to resolve, and which alerts to send.
+/// This applies the cluster's alert delay and mutes, and updates `tracker`.
 fn decide_changes(
     tracker: &mut Tracker,
     monitoring: &v1::Monitoring,
@@ -141,8 +151,10 @@ fn duplicates_of_manager_down<'a>(findings: impl Iterator<Item = &'a Finding>) -
     hostnames.map(|hostname| Check::NodeDown.finding_name(hostname).text).collect()
 }
 
-/// Proposes the new changes together with those that are still unrecorded. If the disks are full, keeps them all in
-/// `unrecorded`. Returns whether all changes so far are recorded.
+/// Writes changes to the findings into the cluster state, together with earlier changes that could not be written yet.
+///
+/// If the disks are full, all the changes are kept in `unrecorded`, so that their alerts can still be sent. Returns
+/// whether all changes so far are recorded.
 async fn record_changes(
     context: &Context,
     new_changes: FindingChanges,
@@ -156,7 +168,8 @@ async fn record_changes(
         match context.proposer.propose_as_system(command).await {
             Ok(_committed) => {}
             Err(ProposeError::DiskFull { .. }) => after.changes = changes,
-            // The new changes may have been recorded after all, so they are dropped. The next round decides again.
+            // The proposal may have been committed despite the error, so do not keep the new changes for a retry. The
+            // next round works them out again if they are still needed.
             Err(error) => {
                 tracing::debug!(%error, "the findings were not recorded");
                 after = Unrecorded { is_failing: true, ..before.clone() };
@@ -181,6 +194,7 @@ fn status_view(state: &State, now_ms: i64) -> ClusterView {
 
 /// Adds the status of each manager to the view, or the reason why the manager is unreachable.
 fn add_manager_statuses(view: &mut ClusterView, table: &StatusTable) {
+    // Revision 0 selects all entries of the table.
     for (node, entry) in table.since(0) {
         match entry {
             StatusEntry::Status(status) => {

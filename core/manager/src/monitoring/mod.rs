@@ -41,7 +41,8 @@ pub(crate) async fn lead(context: Context) {
     let (change_sender, changes) = watch::channel(());
     let (value_findings_sender, value_findings) = watch::channel(None);
     let unrecorded = watch::Sender::default();
-    // Changes are filtered once here, so that the other loops do not wake for every log entry.
+    // Filter the applied changes once here, so that the monitoring loops wake only for changes to monitoring data, and
+    // not for every log entry.
     let forward_changes = async {
         while next_change(&mut applied, affects_monitoring).await {
             change_sender.send_replace(());

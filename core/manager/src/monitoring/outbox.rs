@@ -5,16 +5,19 @@ use std::collections::VecDeque;
 
 use wardroom_state::model::monitoring::{Delivery, Message, MessageKind};
 
-/// How long heartbeats repeat to Alertmanager that an alert is resolved. Prometheus uses the same time.
+/// For how long after an alert is resolved each heartbeat to Alertmanager repeats that fact. Prometheus uses the same
+/// time.
 const RESOLUTION_REPEAT_MS: i64 = 15 * 60_000;
 
 #[derive(Default)]
 pub(super) struct Outbox {
-    /// The messages that must not be sent again.
+    /// The messages that the receiver has already accepted or permanently refused, and that therefore must not be sent
+    /// again.
     sent: Vec<(Message, Outcome)>,
     /// Whether the receiver has accepted a heartbeat, although the state lists it as failing.
     has_recovered: bool,
-    /// The alerts that were resolved recently. The `at_ms` of each is the time at which the receiver accepted that.
+    /// The alerts that were resolved recently. In each, `at_ms` is the time at which the receiver accepted the
+    /// resolution.
     resolved: Vec<Message>,
 }
 
@@ -35,8 +38,11 @@ fn is_same_message(one: &Message, other: &Message) -> bool {
 }
 
 impl Outbox {
-    /// Returns the messages that still have to be sent, oldest first. `waiting` are the messages in the state, and
-    /// `unrecorded` those in the leader's memory. Also forgets sent messages that are in neither.
+    /// Returns the alert messages that still have to be sent, oldest first.
+    ///
+    /// `waiting` is the receiver's queue in the cluster state. `unrecorded` has the messages that exist only in the
+    /// leader's memory, because the disks are full. As a side effect, sent messages that are in neither list are
+    /// forgotten.
     pub(super) fn unsent_messages(&mut self, waiting: &VecDeque<Message>, unrecorded: &[Message]) -> Vec<Message> {
         let only_in_memory =
             unrecorded.iter().filter(|message| !waiting.iter().any(|other| is_same_message(message, other)));
@@ -45,7 +51,8 @@ impl Outbox {
         pending.into_iter().filter(|message| self.outcome(message).is_none()).cloned().collect()
     }
 
-    /// Returns the next delivery result that the state has to record, given the messages that are `waiting` there.
+    /// Returns the next delivery result to write to the cluster state, or `None` if there is nothing new. `waiting` is
+    /// the receiver's queue of messages in the cluster state.
     pub(super) fn delivery_to_record(&self, waiting: &VecDeque<Message>) -> Option<Delivery> {
         if let Some(first) = waiting.front()
             && let Some(Outcome::Refused { error }) = self.outcome(first)
@@ -61,8 +68,8 @@ impl Outbox {
         }
     }
 
-    /// Notes that the state has recorded a delivery result. Any result replaces the receiver's earlier failure, so its
-    /// recovery no longer has to be recorded.
+    /// Notes that a delivery result was written to the cluster state. Any such result replaces the receiver's earlier
+    /// failure there, so a recovery no longer has to be recorded separately.
     pub(super) fn note_recorded(&mut self) {
         self.has_recovered = false;
     }
@@ -76,7 +83,7 @@ impl Outbox {
     pub(super) fn note_accepted(&mut self, messages: &[Message], now_ms: i64) {
         self.forget_old_resolutions(now_ms);
         for message in messages {
-            // This message is newer than any earlier resolution of the same alert.
+            // This message supersedes any earlier resolution of the same alert, so stop repeating that resolution.
             self.resolved.retain(|resolved| resolved.name != message.name || resolved.severity != message.severity);
             let resolved_severity = match message.kind {
                 MessageKind::Ended => Some(message.severity),
@@ -95,7 +102,8 @@ impl Outbox {
         self.sent.push((message.clone(), Outcome::Refused { error }));
     }
 
-    /// The resolutions that a heartbeat still has to repeat.
+    /// Returns the alerts that were resolved so recently that heartbeats still have to repeat it. Older ones are
+    /// forgotten.
     pub(super) fn recently_resolved(&mut self, now_ms: i64) -> &[Message] {
         self.forget_old_resolutions(now_ms);
         &self.resolved

@@ -11,10 +11,10 @@ use wardroom_state::command::FindingChanges;
 use wardroom_state::model::monitoring::{Finding, MessageKind, Severity};
 use wardroom_view::attention::Check;
 
-/// The number of findings that are recorded without restriction, starting with the most severe.
+/// Up to this many findings are recorded without further limits. If there are more, the most severe ones come first.
 const RECORDED_MAX: usize = 200;
-/// Beyond [`RECORDED_MAX`], each check may still have this many findings of each severity. One extra finding for each
-/// check counts the rest.
+/// Once there are [`RECORDED_MAX`] findings, a check can still add findings until it has this many of a severity. Its
+/// remaining findings are summed up in one extra finding, such as "12 more of this kind".
 const PER_CHECK_AND_SEVERITY_MAX: usize = 10;
 /// The maximum number of findings that change in one round, so that the change fits into one log entry.
 const CHANGES_MAX: usize = 200;
@@ -24,7 +24,8 @@ const TEXT_CHARS_MAX: usize = 300;
 /// absent before it is resolved.
 const FLAP_WINDOW: Duration = Duration::from_secs(3_600);
 
-/// The inputs of one round, apart from the current findings.
+/// The inputs for one round of monitoring, that is, for one examination of the cluster. The findings of the round are
+/// passed separately.
 pub(super) struct Round<'a> {
     /// The open findings, by name.
     pub(super) recorded: &'a BTreeMap<String, Finding>,
@@ -36,24 +37,27 @@ pub(super) struct Round<'a> {
     pub(super) now_ms: i64,
 }
 
-/// What this leader has seen in earlier rounds. All maps are keyed by the name of the finding.
+/// Remembers when findings (problems in the cluster) appeared and disappeared, in order to decide when to open and
+/// resolve them. All maps are keyed by the name of the finding.
 #[derive(Default)]
 pub(super) struct Tracker {
     /// When each finding that is not open yet was first seen.
     first_seen: BTreeMap<String, Instant>,
-    /// Since when each finding that is not resolved yet has been absent.
+    /// For each finding that has disappeared but is not resolved yet, the time at which it disappeared.
     absent_since: BTreeMap<String, Instant>,
     resolutions: BTreeMap<String, Resolutions>,
 }
 
-/// How often the alert for a flapping finding has been resolved. It is forgotten once the finding stays away.
+/// How often the alert for a finding has been resolved recently, which shows that the finding is flapping. The count is
+/// dropped once the finding has stayed away for `FLAP_WINDOW`.
 struct Resolutions {
     count: u32,
     last_at: Instant,
 }
 
 impl Tracker {
-    /// Whether a finding may be opened or resolved merely because time passes.
+    /// Whether some finding is waiting for a delay to pass before it is opened or resolved. If so, another round is
+    /// needed even if nothing in the cluster changes.
     pub(super) fn is_waiting(&self) -> bool {
         !self.first_seen.is_empty() || !self.absent_since.is_empty()
     }
@@ -87,13 +91,16 @@ impl Tracker {
         changes
     }
 
-    /// Opens a finding once it has lasted for the delay, or updates it if it is already open.
+    /// Handles a finding that is present in this round. A new finding is opened once it has lasted for the alert delay,
+    /// and an open one is updated. The result and any alert are added to `changes`.
     fn open_or_update(&mut self, round: &Round<'_>, mut finding: Finding, changes: &mut FindingChanges) {
-        // The leader's own checks report things that have already happened, so they need no delay.
+        // Checks that run only on the leader report things that have already happened, such as a leaked value. There is
+        // no point in waiting to see whether they last, so open them without the delay.
         let is_leader_check = Check::from_finding_name(&finding.name).is_some_and(Check::runs_only_on_leader);
         let recorded = round.recorded.get(&finding.name);
         if let Some(recorded) = recorded {
-            // An open finding keeps its worst severity, which sorts first.
+            // An open finding keeps the worst severity that it has had. Worse severities compare as smaller, hence
+            // `min`.
             finding.severity = finding.severity.min(recorded.severity);
             finding.since_ms = recorded.since_ms;
             finding.notified_severity = recorded.notified_severity;
@@ -110,9 +117,11 @@ impl Tracker {
 
         let needs_recording = match recorded {
             None => true,
-            // Clients show the recorded text of the leader's own checks, so it must be up to date.
+            // Clients cannot run the leader-only checks themselves, and show the recorded text. So record every change
+            // to it.
             Some(recorded) if is_leader_check => *recorded != finding,
-            // Other texts contain ages, which must not cost a log entry every minute.
+            // The texts of other findings contain ages that keep changing. Recording those would cost a log entry every
+            // minute, so record only changes of severity.
             Some(recorded) => {
                 recorded.severity != finding.severity || recorded.notified_severity != finding.notified_severity
             }
@@ -153,6 +162,7 @@ impl Tracker {
     }
 }
 
+/// Whether `changes` has reached the size limit for one round, so that further changes have to wait for the next.
 fn is_full(changes: &FindingChanges) -> bool {
     changes.open.len() + changes.ended.len() >= CHANGES_MAX
 }
@@ -171,7 +181,7 @@ fn alert_if_new_or_worse(round: &Round<'_>, finding: &mut Finding, changes: &mut
     changes.messages.push(finding.message(kind, round.now_ms));
 }
 
-/// The findings of one check that exceed the limits.
+/// The findings of one check that are not recorded individually, because there are too many.
 struct Overflow {
     worst: Finding,
     count: usize,
@@ -184,7 +194,8 @@ fn limit_findings(round: &Round<'_>, findings: Vec<Finding>) -> Vec<Finding> {
         findings.into_iter().partition(|finding| round.recorded.contains_key(&finding.name));
     new_findings.sort_by_key(|finding| finding.severity);
 
-    // Muted findings do not use up the allowance of their check.
+    // Count the findings for each check and severity, for `PER_CHECK_AND_SEVERITY_MAX`. Muted findings do not count
+    // towards that limit.
     let mut unmuted_counts: BTreeMap<(Option<Check>, Severity), usize> = BTreeMap::new();
     for finding in selected.iter().filter(|finding| !(round.is_muted)(&finding.name)) {
         *unmuted_counts.entry((Check::from_finding_name(&finding.name), finding.severity)).or_default() += 1;

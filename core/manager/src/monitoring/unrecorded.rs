@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use wardroom_state::command::FindingChanges;
 use wardroom_state::model::monitoring::Finding;
 
-/// The oldest messages beyond this number are dropped, so that the changes fit into one log entry.
+/// The maximum number of alert messages to keep in memory. Older ones are dropped, so that everything still fits into
+/// one log entry.
 const MESSAGES_MAX: usize = 200;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Unrecorded {
     pub(super) changes: FindingChanges,
-    /// Whether the last proposal failed for another reason than full disks. The cluster then cannot report problems, so
-    /// it stops sending heartbeats.
+    /// Whether the last attempt to record findings failed for a reason other than full disks. The cluster cannot report
+    /// problems then, so it stops sending heartbeats to the alert receivers.
     pub(super) is_failing: bool,
 }
 

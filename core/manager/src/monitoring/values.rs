@@ -4,8 +4,8 @@
 //! Values are decrypted one at a time, and wiped immediately. Only short keyed hashes and keyed fingerprints of them
 //! are kept, and only during a check.
 //!
-//! Everyone can see the findings, so only objects of the same team are compared. Otherwise a member could test guesses
-//! at the values, variables and configs of other teams.
+//! Everyone can see the findings, so only objects of the same team are compared. Otherwise a team member could guess
+//! another team's value, put the guess into a config, and learn from the findings whether it was right.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,17 +34,19 @@ use crate::{secret_values, wire};
 
 /// The checks whose findings come from this file.
 pub(super) const CHECKS: [Check; 3] = [Check::ExposedValue, Check::SameValue, Check::FormerOperator];
-/// The pause after a check, for each secret and for each KiB of configs. This is several hundred times the time that
-/// checking them takes, so that the check uses little of the leader's CPU time.
+/// How long to pause after a search, for each secret and each KiB of configs that it covered. This is several hundred
+/// times as long as searching them takes, so that the search uses little of the leader's CPU time.
 const PAUSE_PER_UNIT: Duration = Duration::from_millis(6);
-/// A check yields to other tasks after this many secrets.
+/// The search yields to other async tasks after this many secrets.
 const SECRETS_PER_TURN: usize = 32;
-/// A check yields to other tasks after this many bytes of a text.
+/// The search yields to other async tasks after this many bytes of a config or an environment variable.
 const BYTES_PER_TURN: usize = 8 * 1024;
-/// The maximum number of secrets that are considered for one position in a text, and that a finding lists.
+/// The maximum number of secrets that a finding lists. It also limits how many secrets can match at one position of a
+/// searched text.
 const SECRETS_MAX: usize = 20;
 
-/// Checks all values and publishes the findings. Repeats that whenever secrets, services, operators or teams change.
+/// Searches for exposed secret values, and publishes the result to `findings`. The search is repeated whenever secrets,
+/// services, operators or teams change.
 pub(super) async fn run(context: &Context, findings: watch::Sender<Option<Vec<Finding>>>) {
     let mut applied = context.replica.subscribe();
     loop {
@@ -69,30 +71,36 @@ fn affects_findings(key: &ObjectKey) -> bool {
     matches!(key, ObjectKey::Secret(_) | ObjectKey::Service(_) | ObjectKey::Operator(_) | ObjectKey::Teams)
 }
 
-/// A copy of the parts of one state that the checks need, so that the state is not locked during a check. The copy is
-/// cheap, because it shares the secrets and services with the state.
+/// A copy of the parts of the cluster state that the search for exposed values needs, so that the state is not locked
+/// during the search. The copy is cheap, because it shares the secrets and services with the state.
 struct Inventory {
     secrets: Objects<SecretId, Secret>,
     services: Objects<ServiceId, Service>,
     configs: Vec<Secret>,
     teams: Teams,
-    /// The names of the former operators, except those who have become operators again.
+    /// The names of the operators who were removed from the cluster, and have not been added again since.
     removed_names: BTreeSet<String>,
     former_operators: Vec<v1::FormerOperator>,
     access_history: Option<v1::AccessHistory>,
 }
 
-/// A short keyed hash of [`WINDOW`] bytes, with the team that owns them. Marks of different teams never match.
+/// The team that owns a secret, and a short keyed hash of [`WINDOW`] bytes from its value.
+///
+/// A text is searched by hashing each run of that many bytes and looking the result up. Because the team is part of the
+/// mark, a text only matches secrets of its own team.
 type Mark<'a> = (Option<&'a str>, u32);
 
-/// What a check keeps about the values after it has wiped them.
+/// Hashes and counts derived from the secret values. The search works with these, so that it does not have to keep the
+/// plaintext in memory.
 #[derive(Default)]
 struct Digests<'a> {
-    /// The key with which the marks are computed. Each check has a new random key.
+    /// The key for the hashes in `marks`. Each search uses a new random key.
     mark_key: u64,
-    /// One mark for each password or key in each value, sorted by mark.
+    /// A short hash of each password or key found in the secret values, with the secret that contains it. Sorted by
+    /// hash, for binary search.
     marks: Vec<(Mark<'a>, &'a SecretId)>,
-    /// The secrets that are variables of environments, grouped by their team and the fingerprint of their value.
+    /// The secrets that belong to an environment, such as staging, grouped by team and by a fingerprint of the value.
+    /// The secrets in one group have the same value.
     variables: BTreeMap<(Option<&'a str>, [u8; 32]), Vec<&'a Secret>>,
     /// For each of [`Inventory::removed_names`], the number of current values that this operator could read.
     readable_counts: Vec<usize>,
@@ -213,7 +221,8 @@ impl Inventory {
             candidates.extend(matches.take(SECRETS_MAX).map(|(_, id)| *id));
         }
 
-        // Marks can match by chance, so each candidate is decrypted again and compared with the text.
+        // The hashes are short and can match by chance. So decrypt each candidate again, and check that it really
+        // occurs in the text.
         let mut secrets = Vec::new();
         for secret in candidates.into_iter().filter_map(|id| self.secrets.get(id)) {
             yield_now().await;
@@ -232,7 +241,8 @@ impl Inventory {
 }
 
 impl<'a> Digests<'a> {
-    /// Counts the secret for each former operator who could read its current value.
+    /// Adds one to `readable_counts` for each former operator who was able to read the secret's current value.
+    /// `past_accesses` describes those operators, in the same order.
     fn count_if_readable(&mut self, secret: &Secret, past_accesses: &[PastAccess<'_>]) {
         if past_accesses.is_empty() {
             return;
@@ -245,8 +255,8 @@ impl<'a> Digests<'a> {
         }
     }
 
-    /// Decrypts the secret's current value, and adds its marks. For a variable of an environment, also adds its
-    /// fingerprint. `team` is the team that owns the secret.
+    /// Decrypts the secret's current value, and adds a hash of each password or key in it to `marks`. If the secret
+    /// belongs to an environment, it is also added to `variables`. `team` is the team that owns the secret.
     fn add_value(&mut self, context: &Context, secret: &'a Secret, team: Option<&'a str>) {
         let Some(value) = current_value(context, secret) else { return };
         let pieces = sensitive_pieces(secret, &value);
@@ -255,7 +265,8 @@ impl<'a> Digests<'a> {
             self.marks.push((piece_mark, &secret.id));
         }
 
-        // A value without a password in it, such as a port, may be the same in all environments.
+        // It is fine for a value without a password in it, such as a port number, to be the same in all environments.
+        // So leave such values out of the comparison.
         if is_environment_variable(secret) && !pieces.is_empty() {
             let master_key = context.keyring.master_key();
             let fingerprint = master_key.fingerprint(&context.config.cluster_id, "environments", &value);
@@ -278,8 +289,11 @@ fn current_value(context: &Context, secret: &Secret) -> Option<SecretBytes> {
     secret_values::decrypt(context, &secret.id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
-/// Extracts the passwords and keys from a value. The placeholders of a template are skipped, because they are not
-/// secret, and other templates contain them too.
+/// Extracts the parts of a value that look like passwords or keys. Returns nothing if the secret is labeled as not
+/// sensitive.
+///
+/// In a template, parts with `{{` or `}}` are skipped. Placeholders are not secret, and other templates contain the
+/// same ones.
 fn sensitive_pieces(secret: &Secret, value: &SecretBytes) -> Vec<Piece> {
     if !is_sensitive(&secret.labels) {
         return Vec::new();

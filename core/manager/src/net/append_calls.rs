@@ -10,7 +10,8 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use wardroom_api::{channel, v1};
 
-/// The long-lived append calls on one connection. Each call carries one message at a time.
+/// A pool of open streaming gRPC calls that carry Raft's append messages over one connection. Each call carries one
+/// message at a time.
 #[derive(Default)]
 pub(crate) struct AppendCalls(Mutex<IdleCalls>);
 
@@ -27,7 +28,8 @@ struct AppendCall {
 }
 
 impl AppendCalls {
-    /// Sends a message in an idle call, or in a new one, and returns the response. Dropping the future ends that call.
+    /// Sends an append message and returns the response. It reuses an idle gRPC call from the pool, or opens a new one.
+    /// Dropping the future closes the call that it uses.
     pub(crate) async fn send(
         &self,
         connection: Channel,
@@ -45,7 +47,8 @@ impl AppendCalls {
             let sender = if keep_new_call_open {
                 Some(sender)
             } else {
-                // End the stream of messages, because earlier releases respond only after its end.
+                // The other manager may run an earlier release, which responds only after the request stream has ended.
+                // So end the stream by dropping the sender.
                 drop(sender);
                 None
             };
@@ -64,14 +67,16 @@ impl AppendCalls {
         Ok(response)
     }
 
-    /// Takes an idle call, if there is one. Otherwise the second result says whether a new call may be kept open.
+    /// Takes an idle call out of the pool. If there is none, the caller has to open a new call, and the `bool` says
+    /// whether that call may stay open for further messages.
     fn take_idle_call(&self) -> (Option<AppendCall>, bool) {
         let mut idle = self.0.lock();
         idle.calls.retain(|call| !call.sender.is_closed());
         if let Some(call) = idle.calls.pop() {
             return (Some(call), false);
         }
-        // Reset the flag until the next response confirms it, because the manager may have been downgraded.
+        // Clear the flag, because the other manager may have been downgraded to a release that does not keep calls
+        // open. Its next response sets the flag again.
         (None, mem::take(&mut idle.may_keep_open))
     }
 }

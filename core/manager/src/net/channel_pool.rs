@@ -21,13 +21,14 @@ use crate::net::Peer;
 use crate::net::append_calls::AppendCalls;
 use crate::opaque::Opaque;
 
-/// Number of missed deadlines in a row after which a lane is replaced.
+/// After this many calls in a row have timed out, the connection is considered broken and is replaced.
 const MISSED_DEADLINES_MAX: u32 = 3;
-/// A lane is replaced at once if a single call has gone unanswered for this long. The lane may carry nothing but
-/// snapshots, and it would take minutes for three of those to miss their deadlines.
+/// A connection is replaced at once if a single call on it was given up after at least this long. The connection may be
+/// carrying only snapshots, and waiting for three of those to time out would take minutes.
 const UNANSWERED_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Which of the connections to a manager carries a call.
+/// Selects one of the two connections to another manager. There are two, so that a heartbeat does not have to wait
+/// behind a large snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// Heartbeats, votes and forwarded calls.
@@ -58,7 +59,7 @@ impl LinkKey {
     }
 }
 
-/// The connection that currently serves one lane to one manager.
+/// One pooled connection to another manager. There is one for each manager and `Lane`.
 #[derive(Clone)]
 struct Link {
     channel: Channel,
@@ -72,7 +73,10 @@ impl ChannelPool {
         Self(Opaque::new(Inner { net, tls, links: Mutex::default() }))
     }
 
-    /// Returns a channel on which only `peer` can answer, and a guard that counts missed deadlines on it.
+    /// Returns a gRPC channel to `peer`, and a guard for one call on it.
+    ///
+    /// Call `mark_answered` on the guard when the response arrives. Otherwise the call counts as timed out, and the
+    /// pool replaces a connection with too many timeouts.
     pub(crate) fn start_attempt(&self, peer: &Peer, lane: Lane) -> (Channel, CallAttempt) {
         let link = self.link(peer, lane);
         let channel = link.channel.clone();
@@ -86,7 +90,7 @@ impl ChannelPool {
         (channel, attempt)
     }
 
-    /// Makes one call. A missed deadline counts against the lane.
+    /// Makes one gRPC call to `peer`. Timeouts are counted, and a connection with too many of them is replaced.
     pub(crate) async fn call<M: Method>(
         &self,
         peer: &Peer,
@@ -128,7 +132,8 @@ impl ChannelPool {
         links.entry(LinkKey::new(peer, lane)).or_insert_with(|| self.new_link(peer)).clone()
     }
 
-    /// Creates a link that connects to `peer` with its first call, and again whenever the connection was closed.
+    /// Creates a lazy connection to `peer`. It connects when the first call is made, and reconnects whenever it was
+    /// closed.
     fn new_link(&self, peer: &Peer) -> Link {
         let net = Arc::clone(&self.0.net);
         let tls = self.0.tls.clone();
@@ -176,15 +181,16 @@ impl CallAttempt {
         result
     }
 
-    /// Records that an answer arrived. An error counts too, because it shows that the connection either works or is
-    /// known to be closed.
+    /// Records that the call has ended without a timeout, and resets the connection's count of timeouts. Call this for
+    /// an error response too, because an error shows that the connection is not silently hanging.
     pub(crate) fn mark_answered(mut self) {
         self.link.missed_deadlines.store(0, Ordering::Relaxed);
         self.is_answered = true;
     }
 }
 
-/// Counts an unanswered call against its link, and removes the link from the pool if it seems to be broken.
+/// Counts an unanswered call as a timeout of its connection, and removes the connection from the pool if it seems to be
+/// broken.
 impl Drop for CallAttempt {
     fn drop(&mut self) {
         if self.is_answered {
@@ -196,7 +202,8 @@ impl Drop for CallAttempt {
         }
 
         let mut links = self.channels.0.links.lock();
-        // The pool may already have replaced this link. Keep the new one, which has its own counter.
+        // Another failed call may already have caused this connection to be replaced. Do not remove the replacement,
+        // which can be recognized by its separate counter.
         if let Some(pooled_link) = links.get(&self.key)
             && Arc::ptr_eq(&pooled_link.missed_deadlines, &self.link.missed_deadlines)
         {

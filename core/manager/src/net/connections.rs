@@ -11,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Maximum number of open connections without a valid certificate.
 const UNAUTHENTICATED_MAX: usize = 64;
-/// Maximum duration of a connection without a valid certificate. A node needs only one call to join.
+/// How long a connection without a valid certificate may stay open. Such connections are for joining the cluster, which
+/// takes only one call.
 pub(crate) const UNAUTHENTICATED_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The open connections on the TLS port. Cheap to clone; all clones share one table.
@@ -35,7 +36,8 @@ enum Client {
     /// A caller with a valid certificate.
     Authenticated {
         subject: String,
-        /// Whether the caller counted as a manager when it connected. `None` unless it has a manager's certificate.
+        /// Only for a client with a manager's certificate: whether it was treated as a manager when it connected. It is
+        /// `Some(false)` for a demoted manager that still uses its old certificate.
         accepted_as_manager: Option<bool>,
     },
     Unauthenticated {
@@ -44,13 +46,16 @@ enum Client {
 }
 
 impl Connections {
-    /// Registers a connection with a valid certificate. `accepted_as_manager` is set only for a manager's certificate,
-    /// and says whether its holder still counts as a manager.
+    /// Registers a connection from the node or operator `subject`, which has a valid certificate.
+    ///
+    /// `accepted_as_manager` is `None` unless that is a manager's certificate. It is `Some(false)` if the manager has
+    /// been demoted since.
     pub(crate) fn register(&self, subject: &str, accepted_as_manager: Option<bool>) -> Registration {
         self.insert(Client::Authenticated { subject: subject.to_owned(), accepted_as_manager }, None)
     }
 
-    /// Registers a connection without a valid certificate. If there are too many of those, another one is closed.
+    /// Registers a connection without a valid certificate. If there are already too many such connections, an older one
+    /// is closed to make room.
     pub(crate) fn register_unauthenticated(&self, host: &str) -> Registration {
         self.0.lock().evict_if_full();
         self.insert(Client::Unauthenticated { host: host.to_owned() }, Some(UNAUTHENTICATED_LIFETIME))
@@ -91,7 +96,8 @@ impl Connections {
 }
 
 impl Table {
-    /// If the limit of unauthenticated connections is reached, closes the oldest one of the host that has the most.
+    /// Makes room for another unauthenticated connection if the limit is reached. It finds the host with the most such
+    /// connections, and closes that host's oldest one.
     fn evict_if_full(&mut self) {
         let mut ids_by_host: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         for (id, connection) in &self.open {
@@ -114,7 +120,7 @@ impl Table {
     }
 }
 
-/// Keeps one connection in [`Connections`] until it is dropped.
+/// A guard for one connection's entry in [`Connections`]. Dropping the guard removes the entry.
 pub(crate) struct Registration {
     connections: Connections,
     id: u64,
@@ -132,8 +138,8 @@ impl Registration {
         self
     }
 
-    /// Waits until the connection must close, and returns the reason. The registration lasts until then, or until the
-    /// future is dropped.
+    /// Waits until this manager wants the connection closed, and returns the reason. The connection stays registered
+    /// until then, or until the future is dropped.
     pub(crate) async fn wait_for_close(self) -> &'static str {
         let (eviction_reason, timeout_reason) = if self.is_authenticated {
             ("the client's role or membership has changed", "the client's certificate has expired")

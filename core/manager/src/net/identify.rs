@@ -11,22 +11,25 @@ use wardroom_state::model::operator::OperatorRole;
 use crate::auth::caller::{Caller, Identity};
 use crate::replica::Replica;
 
-/// How long a connection waits until the state lists its operator, who may have just been added on another manager.
+/// How long a new connection waits for an unknown operator to appear in the cluster state. The operator may have just
+/// been added through another manager, and this manager may not have applied that change yet.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whether a manager's certificate still identifies a manager. After a demotion its holder counts as a worker, even
-/// while the certificate is valid. A node that the state does not list is trusted, because a new manager's state is
-/// still empty.
+/// Whether the node `id`, which presents a manager's certificate, should be treated as a manager.
+///
+/// A demoted or removed node should not, even though its certificate is still valid. A node that the cluster state does
+/// not list should, because a new manager starts with an empty state and has to accept the leader.
 pub(crate) fn counts_as_manager(state: &State, id: &str) -> bool {
     let node = state.nodes().get(&NodeId::new(id));
     !state.is_subject_removed(id) && node.is_none_or(Node::is_in_raft)
 }
 
-/// Whether a manager's certificate is newer than `state`, which may therefore not include the node's promotion yet.
+/// Whether a manager's certificate was issued at a later Raft index than `state` has reached. If so, the node may have
+/// been promoted without this manager knowing yet.
 ///
-/// Such a node must be accepted: it may be the leader by now, and refusing it would keep this manager from ever getting
-/// the newer entries. This never admits a node whose demotion the state has, because all manager certificates of that
-/// node were issued before the demotion.
+/// Such a node must be accepted as a manager. It may be the leader by now, and refusing it would keep this manager from
+/// ever catching up. This cannot let in a node that `state` shows as demoted, because its manager certificates were all
+/// issued before the demotion.
 fn is_certificate_newer_than_state(state: &State, id: &str, issued_at_index: u64) -> bool {
     !state.is_subject_removed(id) && state.index() < issued_at_index
 }
@@ -34,7 +37,8 @@ fn is_certificate_newer_than_state(state: &State, id: &str, issued_at_index: u64
 /// Returns the caller that a certificate identifies. `issued_at_index` is the Raft index at which the certificate was
 /// issued, and `from` is the caller's address.
 ///
-/// The second result is set only for a manager's certificate, and says whether its holder counts as a manager.
+/// The `Option<bool>` is `None` unless the certificate is a manager's. It is `Some(false)` if that manager has been
+/// demoted or removed, and is therefore treated as a worker.
 pub(crate) async fn identify_caller(
     replica: &Replica,
     certified: CertifiedIdentity,

@@ -49,7 +49,8 @@ impl LocalUser {
     }
 
     pub(crate) fn into_caller(self) -> Caller {
-        // A member of the socket's group gets a subject, under which the cluster may give it another role.
+        // For a user who has access only through the socket's group, set the id under which the cluster state may
+        // assign that user a role other than admin.
         let subject = if self.is_admitted_by_group { Some(format!("{GROUP_ADMIN_PREFIX}{}", self.name)) } else { None };
         let name = match self.login {
             Some(login) => format!("{} ({login})", self.name),
@@ -66,7 +67,7 @@ pub struct LocalConnection {
 }
 
 impl LocalConnection {
-    /// Wraps a stream that this process has created itself. Its user is an admin, without any check.
+    /// Wraps an in-process stream as a connection from the admin `user`. No access check is made.
     pub fn trusted(stream: BoxStream, user: impl Into<String>) -> Self {
         Self { stream, user: LocalUser { name: user.into(), login: None, is_admitted_by_group: false } }
     }
@@ -101,8 +102,8 @@ fn user_name(uid: u32) -> String {
     }
 }
 
-/// Returns the groups of the user at the other end of a socket, and the group of its process. If the name service does
-/// not know the user, the groups are read from the process's status in `/proc`.
+/// Returns the group ids of the user at the other end of a Unix socket, plus the group id of the connecting process. If
+/// the system's user database does not know the user, the groups are read from `/proc/PID/status`.
 fn group_ids(peer: UCred) -> Vec<u32> {
     let mut groups = if let Some(user) = uzers::get_user_by_uid(peer.uid()) {
         user.groups().unwrap_or_default().iter().map(uzers::Group::gid).collect()

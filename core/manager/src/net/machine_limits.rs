@@ -16,16 +16,19 @@ const HANDSHAKES_MAX: usize = 64;
 const HANDSHAKES_PER_MACHINE: usize = 16;
 /// Maximum number of connections from one machine that have not finished their handshake. Further ones are closed.
 const WAITING_PER_MACHINE: usize = 256;
-/// How long a connection may wait for its handshake. Its client gives up after the same time. When thousands of workers
-/// restart, handshakes with clients that have given up would delay the others until they give up as well.
+/// How long a connection may wait for its turn to do a TLS handshake.
+///
+/// The client gives up after the same time, so a later handshake would be wasted. When thousands of workers restart,
+/// such wasted handshakes would delay the other clients until they give up as well.
 const HANDSHAKE_TIMEOUT: Duration = CONNECT_DEADLINE;
 /// How long the answer to a wrong join token is delayed.
 const WRONG_TOKEN_DELAY: Duration = Duration::from_millis(250);
-/// Maximum number of wrong tokens from one machine whose answers are being delayed.
+/// How many wrong join tokens from one machine may be waiting for their delayed answer. Further attempts from that
+/// machine are refused meanwhile.
 const WRONG_TOKENS_PER_MACHINE: usize = 5;
 
-/// Shares one value among all connections from the same machine. A value lives only as long as somebody holds it, so
-/// its reference count tells how many connections use it.
+/// A map from a host to a value that all connections from that host share. A value lives only as long as some
+/// connection holds it, so its reference count is the number of those connections.
 struct PerMachine<T>(Mutex<Machines<T>>);
 
 struct Machines<T> {
@@ -81,7 +84,8 @@ impl HandshakeLimit {
     /// Registers a new connection, or returns `None` if too many connections from that machine are already waiting.
     pub(crate) fn enqueue(&self, host: &str) -> Option<WaitingHandshake> {
         let machine_slots = self.machine_slots.get_or_create(host, || Semaphore::new(HANDSHAKES_PER_MACHINE));
-        // Each waiting connection holds one reference, including this one.
+        // Each connection from this host that has not finished its handshake holds one reference to the semaphore, so
+        // the reference count is their number. It includes the new connection.
         if Arc::strong_count(&machine_slots) > WAITING_PER_MACHINE {
             return None;
         }
@@ -90,7 +94,9 @@ impl HandshakeLimit {
 }
 
 impl WaitingHandshake {
-    /// Waits for one of this machine's slots, and then for one of the total. Hold both permits during the handshake.
+    /// Waits until the handshake may start without exceeding the limit for its machine or the overall limit. Returns
+    /// one permit for each limit, which must be held during the handshake.
+    ///
     /// Returns `None` if the wait takes so long that the client has given up.
     pub(crate) async fn acquire_permits(&self) -> Option<[SemaphorePermit<'_>; 2]> {
         let acquire_both = async {
@@ -110,7 +116,8 @@ pub(crate) struct WrongTokens(Arc<PerMachine<()>>);
 impl WrongTokens {
     /// Whether a machine may try a token now.
     pub(crate) fn allows_attempt(&self, host: &str) -> bool {
-        // Each delayed answer holds one reference, and this check holds one for the new attempt.
+        // The `Arc` serves as a counter. Each running `delay` for this host holds one reference, and the one taken here
+        // stands for the new attempt.
         let counter = self.0.get_or_create(host, || ());
         Arc::strong_count(&counter) <= WRONG_TOKENS_PER_MACHINE
     }

@@ -33,25 +33,26 @@ use crate::net::local_socket::LocalConnection;
 use crate::net::machine_limits::HandshakeLimit;
 use crate::replica::Replica;
 
-/// Number of accepted connections that may wait for the server.
+/// How many connections can be queued between finishing their TLS handshake and being picked up by the gRPC server.
 const ACCEPT_QUEUE: usize = 16;
 /// Pause after a failed accept, so that a lack of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Interval after which an idle connection is probed, and then closed if the probe gets no answer in the same time.
+/// An idle connection is pinged after this long. It is closed if the ping goes unanswered for the same time again.
 const KEEPALIVE: Duration = Duration::from_secs(20);
 
-/// For how long after the start of its validity a certificate counts as new. If the state does not list a worker with a
-/// new certificate, this manager assumes that it has not applied the worker's admission yet.
+/// A certificate counts as new for this long after its "not before" time. A worker with a new certificate is accepted
+/// even if the cluster state does not list it, because this manager may not have applied its join yet.
 ///
-/// Certificates are valid from one hour before they are issued, so this is one hour after the issue. A removed worker
-/// cannot take advantage of that, because its id is refused for at least an hour.
+/// Certificates are backdated by one hour, so this period ends one hour after a certificate is issued. A removed worker
+/// cannot take advantage of it, because its id is refused for at least an hour.
 const NEW_CERTIFICATE_MS: i64 = 2 * 3_600_000;
 
 /// A connection with an identified caller.
 pub(crate) struct Connection {
     stream: BoxStream,
     caller: Caller,
-    /// Completes with the reason when this manager closes the connection. Until then it holds the registration.
+    /// A future that completes, with the reason, when this manager wants the connection closed. For a TLS connection,
+    /// it also owns the entry in the table of open connections.
     close_reason: MaybeDone<BoxFuture<'static, &'static str>>,
 }
 
@@ -60,7 +61,8 @@ impl Connection {
         Self { stream, caller, close_reason: future::maybe_done(close_reason) }
     }
 
-    /// Fails if this manager has closed the connection. Otherwise the task of `cx` is woken when that happens.
+    /// Returns an error if this manager has decided to close the connection. Otherwise it registers the waker of `cx`,
+    /// so that a pending read or write is woken by such a decision.
     fn check_open(&mut self, cx: &mut TaskContext<'_>) -> io::Result<()> {
         let mut close_reason = Pin::new(&mut self.close_reason);
         let _ = close_reason.as_mut().poll(cx);
@@ -107,8 +109,11 @@ pub fn request_actor<T>(request: &Request<T>) -> Option<Actor> {
     request.extensions().get::<Caller>().map(Caller::actor)
 }
 
-/// Returns the actor for a request that is answered without looking up the caller's role. A member of the socket's
-/// group is recorded as `user:NAME`, because it is not known to be an admin.
+/// Returns the caller's name and address for the audit log, for a request that is answered without looking up the
+/// caller's role.
+///
+/// A user who has access through the socket's group is recorded as `user:NAME` and not as `admin:NAME`, because that
+/// user may not be an admin.
 pub fn actor_without_role<T>(request: &Request<T>) -> Option<Actor> {
     let caller = request.extensions().get::<Caller>()?;
     match caller.group_user() {
@@ -266,7 +271,7 @@ impl ConnectionAcceptor {
     /// Performs the TLS handshake, identifies the caller and registers the connection. Returns `None` if the handshake
     /// fails.
     async fn handshake(&self, stream: BoxStream, from: String) -> Option<Connection> {
-        // `accept` has its own deadline.
+        // No timeout is needed here, because `tls.accept` has its own.
         let (stream, client_certificate) = match self.tls.accept(stream).await {
             Ok(accepted) => accepted,
             Err(error) => {

@@ -16,7 +16,8 @@ use crate::net::connections::Connections;
 use crate::net::identify::counts_as_manager;
 use crate::replica::{Applied, Replica, next_change};
 
-/// Delay between a removal and the closing of the connections, so that the dispatcher's last messages arrive.
+/// How long the connections of a removed node or operator stay open, so that a removed node can still be told about its
+/// removal.
 const CLOSE_DELAY: Duration = Duration::from_millis(500);
 
 /// The parts of the state that decide which callers are accepted.
@@ -65,8 +66,10 @@ pub(crate) struct TrustKeeper {
     pub(crate) connections: Connections,
 }
 
-/// Applies the current state at once, so that it is in force before the first caller is accepted. The returned future
-/// applies later changes until the manager stops.
+/// Keeps the trusted root certificates and the list of refused callers in line with the cluster state.
+///
+/// The current state is applied before this function returns, so that it is in force before the first connection is
+/// accepted. The returned future applies later changes until the manager stops.
 pub(crate) fn keep_in_sync(keeper: TrustKeeper) -> impl Future<Output = ()> + Send {
     let (initial, changes) = keeper.replica.read_and_subscribe(TrustState::from_state);
     apply_change(&keeper, &TrustState::default(), &initial);
@@ -107,8 +110,10 @@ fn apply_change(keeper: &TrustKeeper, previous: &TrustState, current: &TrustStat
     }
 }
 
-/// Returns the root certificates to trust, which are those in the state. If the state does not list this manager's own
-/// root yet, the roots in use stay trusted too. That happens after a restart during a root rotation.
+/// Returns the root certificates to trust, as PEM. These are normally the roots in the cluster state.
+///
+/// After a restart during a root rotation, the state may not yet list the root that signed this manager's own
+/// certificate. In that case the roots that are trusted now stay trusted too.
 fn roots_to_trust(trust_state: &TrustState, tls: &NodeTls) -> String {
     if trust_state.root_key_ids.contains(&tls.root_key_id()) {
         return trust_state.roots_pem.clone();

@@ -21,14 +21,14 @@ use crate::config::Dependencies;
 use crate::context::Context;
 use crate::wire::error::{Failure, LEADER};
 
-/// How long a new manager keeps asking all known managers.
+/// How long a new manager keeps asking the other managers for the cluster's keys before it gives up.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long each manager may take to answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before asking all managers again.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// The gRPC path of the call, under which refusals are recorded.
+/// The gRPC method that requests the keys. Denied requests appear under this name in the audit log.
 const KEYS_METHOD: &str = "/wardroom.v1.Peer/Keys";
 
 /// Why a new manager did not get the keys.
@@ -80,7 +80,8 @@ pub(crate) async fn send_keys(
         return Err(Status::permission_denied("Permission denied: keys are sent only over a direct connection"));
     };
 
-    // A quorum has to confirm the leader, so that the state includes the latest promotion and removal.
+    // Confirm with a quorum that this manager still leads. A deposed leader might not know that the caller has been
+    // demoted or removed.
     context.proposer.confirm_leadership().await.map_err(|error| Status::from(Failure::from(error)))?;
     let permission = context
         .replica
@@ -107,10 +108,11 @@ fn to_confidential(secret: &SecretBytes) -> v1::Confidential {
     v1::Confidential::new(secret.expose().to_vec())
 }
 
-/// Checks that the caller has been promoted to manager, and is not a voter yet.
+/// Checks that the caller may receive the cluster's keys. It must have been promoted to manager, but must not be a Raft
+/// voter yet.
 ///
-/// A voter already has the keys, so one that asks again has lost its data. It must not return with an empty log under
-/// the Raft id with which it acknowledged writes.
+/// A voter has received the keys before, so if it asks again, it has lost its data directory. Letting it return with an
+/// empty log under its old Raft id could lose writes that it has acknowledged.
 fn check_may_have_keys(state: &State, caller: &Identity, is_voter: impl Fn(u64) -> bool) -> Result<(), KeysDenial> {
     let Identity::Manager(id) = caller else {
         return Err(KeysDenial::NoManagerCertificate);
@@ -144,7 +146,8 @@ pub fn fetch_keys<'a>(
         let mut addresses = managers.to_vec();
         let mut last_error = FetchError::NobodyToAsk;
         loop {
-            // The list can grow during this loop, so it cannot be borrowed by an iterator.
+            // A follower may answer with the leader's address, which is then appended to `addresses`. That is why this
+            // loop uses an index and not an iterator.
             let mut index = 0;
             while let Some(address) = addresses.get(index).cloned() {
                 index += 1;

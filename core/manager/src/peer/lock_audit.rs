@@ -19,7 +19,7 @@ use crate::wire::error::Failure;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before the event is sent again.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The actions that managers may record with this call.
+/// The only audit actions that a manager may ask the leader to record through `record_on_leader`.
 const ACTIONS: [&str; 2] = [LockEvent::UNLOCKED, LockEvent::LOCKED];
 
 /// The event that a manager was locked or unlocked.

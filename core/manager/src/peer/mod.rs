@@ -27,7 +27,7 @@ use crate::status_table::{FIRST_FORMAT_WITH_CLOCK, ManagerStatuses, StatusEntry}
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a manager may send no status before it counts as unreachable.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(6);
-/// Pause before a lost stream is opened again.
+/// How long to wait before reconnecting to another manager after its stream of statuses has ended.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Why this manager starts no election although it was asked to.
@@ -59,14 +59,15 @@ struct PeerHandler {
     context: Context,
 }
 
-/// Creates the service that streams `status`. Its streams end when the manager stops.
+/// Creates the gRPC service that other managers call. Among other things, it streams `status` to them until this
+/// manager stops.
 pub(crate) fn service(status: watch::Receiver<v1::ManagerStatus>, context: &Context) -> PeerServer<impl PeerService> {
     PeerServer::new(PeerHandler { status, context: context.clone() })
 }
 
 impl PeerHandler {
-    /// Checks that a request for an election comes from the current leader, and is for the current term. Following any
-    /// other request would depose a working leader.
+    /// Checks that a request to start an election comes from the current leader, and is for the current term. A leader
+    /// sends such a request when it steps down. Obeying any other request would depose a working leader.
     fn check_election_request(&self, request: &Request<v1::ElectRequest>) -> Result<(), ElectionRefusal> {
         let leadership = self.context.leadership.borrow().clone();
         let (Some(caller), Some(leader)) = (request.extensions().get::<Caller>(), &leadership.leader) else {
@@ -92,7 +93,8 @@ impl PeerService for PeerHandler {
         let stop = self.context.stop.clone();
         let clock = Arc::clone(&self.context.clock);
         let statuses = status_stream(self.status.clone()).take_until(stop.cancelled_owned());
-        // Set the current time even in a repeated status, because the managers compare their clocks with it.
+        // Stamp even a repeated status with the current time, because the other managers use `at_ms` to compare their
+        // clocks with this one.
         let statuses = statuses.map(move |status| Ok(v1::ManagerStatus { at_ms: clock.now_ms(), ..status }));
         Ok(Response::new(statuses.boxed()))
     }
@@ -131,7 +133,8 @@ fn status_stream(status: watch::Receiver<v1::ManagerStatus>) -> impl Stream<Item
     })
 }
 
-/// Identifies the task that follows a manager. It includes the address, so that a manager that moves gets a new task.
+/// The key for the background task that receives another manager's statuses. It includes the address, so that a new
+/// task is started when that manager's address changes.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct PeerKey {
     node_id: String,
@@ -144,8 +147,8 @@ impl From<&Peer> for PeerKey {
     }
 }
 
-/// Keeps `managers` up to date with this manager's own status and with those of all other members. It runs one task for
-/// each other member.
+/// Keeps the table `managers` up to date with the latest status of every Raft member, including this manager. It spawns
+/// one task for each other member, which receives that member's statuses.
 pub(crate) async fn follow_all(
     managers: ManagerStatuses,
     own_status: watch::Receiver<v1::ManagerStatus>,
@@ -165,8 +168,8 @@ pub(crate) async fn follow_all(
             });
         }
 
-        // Forget the statuses of former members. An empty list only means that Raft has not read its log yet, or has
-        // not been contacted by a leader.
+        // Forget the statuses of managers that have left. Skip that if the member list is empty, which only means that
+        // Raft has not read its log yet, or has not been contacted by a leader.
         if !peers.is_empty() {
             let node_ids = peers.iter().map(|peer| peer.node_id.as_str()).chain([own_node_id.as_str()]).collect();
             managers.retain_members(&node_ids);
@@ -196,7 +199,8 @@ async fn follow_manager(managers: ManagerStatuses, peer: Peer, channels: Channel
 
 /// Records the statuses of another manager until its stream ends, and returns the reason.
 async fn follow_until_error(managers: &ManagerStatuses, peer: &Peer, channels: &ChannelPool) -> FollowError {
-    // Connect the urgent lane too, so that a later election does not have to wait for a handshake.
+    // The statuses arrive on the bulk connection. Open the urgent connection too, with a throwaway stream, so that a
+    // later election does not have to wait for a TLS handshake.
     match open_status_stream(peer, channels, Lane::Urgent).await {
         Ok(unused_stream) => drop(unused_stream),
         Err(reason) => return reason,

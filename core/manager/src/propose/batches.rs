@@ -15,7 +15,8 @@ use crate::entry_limits::is_small;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane};
 
-/// Maximum number of concurrent calls. With only one, each proposal would wait for the commit of those before it.
+/// The maximum number of concurrent gRPC calls that carry proposals to the leader. With only one, each proposal would
+/// have to wait until the earlier ones are committed.
 const CALLS_MAX: usize = 2;
 /// Maximum number of proposals in one call. Only small proposals are added to a call, so that it stays far below the
 /// size limit of a message.
@@ -58,8 +59,9 @@ impl ProposalBatches {
             queue.waiting.push_back((request, Caller { deadline, result_sender }));
             if queue.running_senders < CALLS_MAX {
                 queue.running_senders += 1;
-                // The call needs its own task. The caller stops waiting once it sees its change in the log, and a call
-                // that was dropped then would count as a missed deadline on the connection.
+                // Make the gRPC call in a separate task. Our caller drops this future as soon as it sees its change in
+                // the log. If that also dropped the gRPC call, the channel pool would count it as a timeout of the
+                // connection.
                 tokio::spawn(self.clone().send_batches());
             }
         }
@@ -78,13 +80,15 @@ impl ProposalBatches {
 
             let results = split_result(batch_result, callers.len());
             for (caller, result) in callers.into_iter().zip(results) {
-                // The caller has stopped waiting if it has already seen its change in the log.
+                // Sending fails if the proposer has stopped waiting, for example because it has already seen its change
+                // in the log. That is fine.
                 let _ = caller.result_sender.send(result);
             }
         }
     }
 
-    /// Takes the next batch from the queue. If there is none, the calling task is no longer counted, and must end.
+    /// Takes the next batch from the queue. If the queue is empty, this decrements `running_senders` and returns
+    /// `None`, and the sending task must then end.
     fn next_batch(&self) -> Option<(v1::ProposeRequest, Vec<Caller>)> {
         let mut queue = self.queue.lock();
         let batch = queue.take_batch();
@@ -96,8 +100,8 @@ impl ProposalBatches {
 }
 
 impl Queue {
-    /// Combines the oldest proposal and the small ones directly behind it into one request. Also returns their callers,
-    /// in the same order.
+    /// Takes the oldest proposal and the small proposals directly behind it out of the queue, and combines them into
+    /// one request. Also returns who waits for each of them, in the same order.
     fn take_batch(&mut self) -> Option<(v1::ProposeRequest, Vec<Caller>)> {
         // Drop the proposals whose callers have given up, or have moved on to the next leader.
         self.waiting.retain(|(_, caller)| !caller.result_sender.is_closed());
@@ -122,8 +126,8 @@ fn split_result(batch_result: ProposeResult, proposal_count: usize) -> Vec<Propo
     };
     let other_responses = std::mem::take(&mut first_response.more);
     let mut results: Vec<ProposeResult> = iter::once(first_response).chain(other_responses).map(Ok).collect();
-    // A leader that was downgraded to an earlier release answers only the first proposal. The default response tells
-    // the other callers that theirs were not accepted.
+    // A leader that was downgraded to an earlier release handles only the first proposal of a batch. Fill in the
+    // default response for the others, which means "not accepted".
     results.resize_with(proposal_count, || Ok(v1::ProposeResponse::default()));
     results
 }

@@ -32,25 +32,29 @@ use crate::raft::{CommitResult, DEADLINE, Leadership, ProposeError};
 use crate::single_flight::SingleFlight;
 use crate::wire::error::Failure;
 
-/// Pause before a change or a call that a leader did not accept is sent again.
+/// How long to wait before retrying a proposal or a forwarded call that the leader did not accept.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// For how long after catching up with the leader this manager may propose without catching up again.
+/// Before it proposes a change, a follower normally catches up with the leader's log. Some proposals may skip that if
+/// the last catch-up is at most this old.
 const CATCH_UP_LIFETIME: Duration = Duration::from_secs(1);
 
-/// Proposes changes, on this manager or through the leader. Cheap to clone.
+/// Proposes changes to the cluster state, either directly on the leader or by forwarding them to it. Cheap to clone.
 #[derive(Clone)]
 pub struct Proposer {
     pub(crate) local: LocalProposer,
     pub(crate) channels: ChannelPool,
     leadership: watch::Receiver<Leadership>,
-    /// Lets all calls that are catching up share one request for the leader's read index.
+    /// Lets concurrent calls of `catch_up` share one request for the leader's read index, that is, the index of its
+    /// last committed entry.
     read_index_requests: Arc<SingleFlight<Option<v1::ProposeResponse>>>,
-    /// `None` if this manager has last caught up with itself, or with a leader that runs an earlier release.
+    /// When this manager last caught up with the leader. It is `None` if this manager was the leader itself at the
+    /// time, or if the leader runs an earlier release that accepts no batches.
     last_catch_up: Arc<Mutex<Option<CatchUp>>>,
     route: Route,
 }
 
-/// Records that this manager has caught up with the leader of `term`, which accepts batches of proposals.
+/// Records when this manager last caught up with the log of the leader of `term`, and holds the queue of proposals for
+/// that leader.
 struct CatchUp {
     term: u64,
     finished_at: Instant,
@@ -64,8 +68,10 @@ enum Route {
     Local,
     /// To the leader, and again to its successor if they are lost.
     AnyLeader,
-    /// Only to the leader of `term`, without catching up first. The leader checks that the caller with the id
-    /// `caller_id` has not been removed. The id is empty for a caller that has none.
+    /// Only to the leader of `term`, from a manager that has not caught up with that leader's log.
+    ///
+    /// Such a manager may not know that the API caller has been removed from the cluster, so the leader checks
+    /// `caller_id` instead. The id is empty for a caller that has none.
     WithoutCatchUp { term: u64, caller_id: String },
 }
 
@@ -86,16 +92,18 @@ impl Proposer {
         Self { route: Route::AnyLeader, ..self.clone() }
     }
 
-    /// Returns a proposer that sends its changes to the leader of `term`, for a manager whose state may be outdated. A
-    /// change fails with [`ProposeError::NotLeader`] if that leader does not accept it, for example because it knows
-    /// that the caller was removed.
+    /// Returns a proposer for use without first catching up with the leader's log. It sends its changes only to the
+    /// leader of `term`.
+    ///
+    /// This manager's state may be outdated, so the leader checks that `caller` has not been removed. If the leader
+    /// does not accept a change, it fails with [`ProposeError::NotLeader`].
     pub(crate) fn without_catch_up(&self, term: u64, caller: &Caller) -> Self {
         let caller_id = caller.subject.as_deref().unwrap_or_default().to_owned();
         Self { route: Route::WithoutCatchUp { term, caller_id }, ..self.clone() }
     }
 
-    /// Whether this manager has caught up with the leader of `term` so recently that it may propose without doing so
-    /// again.
+    /// Whether this manager has caught up with the log of the leader of `term` within the last `CATCH_UP_LIFETIME`. If
+    /// so, it may propose without catching up again.
     pub(crate) fn has_recently_caught_up(&self, term: u64) -> bool {
         match &*self.last_catch_up.lock() {
             Some(catch_up) => catch_up.term == term && catch_up.finished_at.elapsed() < CATCH_UP_LIFETIME,
@@ -129,8 +137,9 @@ impl Proposer {
             if needs_newer_format && !matches!(command, Command::RaiseFormat { .. }) {
                 return Err(ProposeError::NotUnderstood);
             }
-            // After all managers were down, the cluster's time is still that of the last change. Wait until the
-            // managers have compared their clocks, so that this change does not get that old time.
+            // After all managers were down, the cluster's time restarts from the timestamp of the last change, which
+            // may be long ago. Wait until the managers have exchanged their clocks, so that this change does not get
+            // that old timestamp.
             if self.local.replica.read(|state| self.local.time.is_provisional(state)) {
                 self.local.time.wait_for_clocks().await;
             }
@@ -144,13 +153,15 @@ impl Proposer {
         })
     }
 
-    /// Proposes a change that the managers make by themselves.
+    /// Proposes a change that no operator has asked for, such as a step of a background loop. Its actor is `system`.
     pub(crate) async fn propose_as_system(&self, command: Command) -> Result<Committed, ProposeError> {
         self.propose(system_actor(), command).await
     }
 
-    /// Returns once a quorum has confirmed that this manager leads, and everything committed before is applied here.
-    /// The replica is then at least as new as this call.
+    /// Confirms with a quorum that this manager still leads, and waits until it has applied everything committed so
+    /// far. Returns the index of the last such entry.
+    ///
+    /// Afterwards, a read of this manager's state sees every change that was committed before this call.
     pub fn confirm_leadership(&self) -> BoxFuture<'_, Result<u64, ProposeError>> {
         Box::pin(self.local.confirm_leadership())
     }
@@ -185,7 +196,8 @@ impl Proposer {
             }
 
             let mut result_from_log = self.local.consensus.pending.register(&bytes, leader_id);
-            // Boxed, because this future would otherwise make the future of every call larger.
+            // This future is large. Boxing it keeps it from enlarging the future of every API handler that proposes
+            // something.
             let mut reply_from_leader = Box::pin(async {
                 if self.is_this_manager(&leader) {
                     return self.local.propose_in_term(term, &proposal, bytes.to_vec()).await;
@@ -204,7 +216,8 @@ impl Proposer {
                     LeaderReply::NotAccepted
                         if self.route == Route::AnyLeader && Instant::now() + RETRY_PAUSE < deadline =>
                     {
-                        // Stop waiting now, because the next entry with these bytes belongs to another call.
+                        // Stop watching the log for this proposal before sleeping. It was not accepted, so an entry
+                        // with the same bytes would belong to another request.
                         drop(result_from_log);
                         sleep(RETRY_PAUSE).await;
                         continue;
@@ -234,8 +247,8 @@ impl Proposer {
                         return Ok(committed);
                     }
                 }
-                // The change was made, but this manager has fallen behind. On this route that is no problem, because
-                // the caller reads nothing from the state.
+                // The leader has applied the change, but this manager did not catch up in time to see it. On this route
+                // the caller does not read the state afterwards, so it can be told of the success anyway.
                 (None, Some(LeaderReply::Applied(index))) if self.route != Route::AnyLeader => {
                     return Ok(Committed::without_events(index));
                 }
@@ -244,8 +257,10 @@ impl Proposer {
         }
     }
 
-    /// Derives the result of a proposal from the leader's reply, when a snapshot has replaced the entries that would
-    /// tell it. Returns `None` if the proposal has changed nothing, and should be sent again.
+    /// Works out the result of a proposal from the leader's `reply` alone.
+    ///
+    /// This is needed if this manager has received a snapshot instead of the log entries, and so could not see whether
+    /// the proposal was among them. Returns `None` if the proposal has changed nothing, and should be sent again.
     async fn result_after_snapshot(
         &self,
         reply: Option<LeaderReply>,
@@ -257,8 +272,9 @@ impl Proposer {
                 wait_until_applied.await.map_err(|_elapsed| ProposeError::Unseen)?;
                 Ok(Some(Committed::without_events(index)))
             }
-            // The reply has no reason for the refusal, so the proposal is repeated to learn it. Catch up first: the
-            // refused entry may follow the snapshot, and would be mistaken for the new one, which has the same bytes.
+            // The leader's reply does not say why the proposal was refused, so it is sent again to get the reason.
+            // Catch up first. Otherwise the refused entry might still arrive here, and be mistaken for the new attempt,
+            // which has the same bytes.
             Some(LeaderReply::Refused) => {
                 Box::pin(self.catch_up(deadline.saturating_duration_since(Instant::now()))).await?;
                 Ok(None)
@@ -275,8 +291,8 @@ impl Proposer {
             Route::WithoutCatchUp { caller_id, .. } => Some(caller_id.clone()),
             Route::Local | Route::AnyLeader => None,
         };
-        // Only new secrets, which are proposed without catching up, share calls. Every other change gets its own call,
-        // so that a revocation never waits behind many new secrets.
+        // Only the creation of secrets, which is what skips catching up, goes through the shared queue. Every other
+        // change gets its own gRPC call, so that a revocation never waits behind many new secrets.
         let batches = match &*self.last_catch_up.lock() {
             Some(catch_up) if catch_up.term == term && unchecked_caller.is_some() => catch_up.batches.clone(),
             _ => ProposalBatches::new(self.channels.clone(), leader),
@@ -290,9 +306,11 @@ impl Proposer {
         }
     }
 
-    /// Waits until this manager has applied everything that was committed before the call, so that callers here see
-    /// changes made through other managers. A quorum confirms the leader, which could have been replaced otherwise.
-    /// Also adopts the leader's time.
+    /// Catches up with the leader: waits until this manager has applied everything that the cluster had committed when
+    /// this function was called. It also adopts the leader's time.
+    ///
+    /// Afterwards, reads on this manager see the changes that were made through other managers. The leader confirms
+    /// with a quorum that it still leads, because a deposed leader could report an outdated index.
     pub(crate) async fn catch_up(&self, time_limit: Duration) -> Result<(), ProposeError> {
         let deadline = Instant::now() + time_limit;
         let mut leadership = self.leadership.clone();
@@ -345,7 +363,8 @@ impl Proposer {
         if has_caught_up { Ok(()) } else { Err(ProposeError::NoQuorum) }
     }
 
-    /// Records that this manager has just caught up with `leader`. The queue of proposals for that leader is kept.
+    /// Records that this manager has just caught up with `leader`. If that is the same leader and term as last time,
+    /// the existing queue of proposals stays in use.
     fn note_catch_up(&self, term: u64, leader: Peer) {
         let mut last_catch_up = self.last_catch_up.lock();
         let batches = match last_catch_up.take() {
@@ -355,8 +374,8 @@ impl Proposer {
         *last_catch_up = Some(CatchUp { term, finished_at: Instant::now(), batches });
     }
 
-    /// Returns the read index and the time of `leader`, which may be this manager. Returns `None` if the leader does
-    /// not answer before the deadline.
+    /// Asks `leader`, which may be this manager, for the cluster's time and for its read index (the index of its last
+    /// committed entry). Returns `None` if the leader does not answer before the deadline.
     async fn read_index_of(&self, leader: &Peer, deadline: Instant) -> Option<v1::ProposeResponse> {
         if self.is_this_manager(leader) {
             return timeout_at(deadline, self.own_read_index()).await.ok();
@@ -365,13 +384,14 @@ impl Proposer {
         timeout_at(deadline, shared_request).await.ok()?
     }
 
-    /// Asks another manager that leads for its read index, by sending it a request without a proposal.
+    /// Asks the leader, which is another manager, for the index of its last committed entry. A `ProposeRequest` without
+    /// a proposal is the way to ask for that.
     async fn request_read_index(&self, leader: &Peer, deadline: Instant) -> Option<v1::ProposeResponse> {
         let time_limit = deadline.saturating_duration_since(Instant::now());
         match self.channels.call(leader, Lane::Urgent, v1::ProposeRequest::default(), time_limit).await {
             Ok(response) => Some(response),
-            // A leader of the first release refuses this request, so continue without catching up. A cluster with
-            // format 4 or later has no such managers.
+            // A leader that runs wardroom's first release does not know this request and refuses it. Pretend that there
+            // is nothing to catch up on. Once the state has format 4, no manager can be that old.
             Err(status) if was_refused(&status) && !self.local.replica.read(State::has_format_4) => {
                 Some(v1::ProposeResponse { taken: true, ..v1::ProposeResponse::default() })
             }
@@ -398,7 +418,8 @@ impl Proposer {
         &self,
         request: Request<v1::ProposeRequest>,
     ) -> Result<v1::ProposeResponse, Status> {
-        // Only current managers may forward proposals, because a proposal can name any actor.
+        // A proposal names its own actor, so whoever may forward one can act as anybody. Allow that only to current
+        // managers.
         if !self.is_from_manager(&request) {
             return Err(Failure::Denied("only a manager of this cluster may propose".to_owned()).into());
         }
@@ -407,10 +428,12 @@ impl Proposer {
             return Ok(self.own_read_index().await);
         }
 
-        // Decode all proposals before accepting any, because the sender takes an error to mean that none was accepted.
+        // Decode all proposals before writing any. The forwarding manager takes an error to mean that none of them was
+        // accepted.
         let proposals = decode_batch(batch).map_err(|error| Status::invalid_argument(error.to_string()))?;
 
-        // If the sender has not caught up, its callers are checked here, against all changes committed so far.
+        // A forwarding manager that has not caught up cannot tell whether its API callers were removed, so this leader
+        // checks that. First apply everything committed so far, so that the check sees the latest removals.
         let has_unchecked_caller = proposals.iter().any(|(_, request)| request.unchecked_caller.is_some());
         if has_unchecked_caller {
             let wait_result = timeout(DEADLINE, self.local.consensus.wait_for_committed_entries()).await;
@@ -443,8 +466,8 @@ impl Proposer {
         encode_reply(reply)
     }
 
-    /// Whether a manager that did not catch up has missed something that matters for its proposal: the removal of the
-    /// caller, or the cluster's current time.
+    /// Whether a forwarded proposal must be rejected because the manager that sent it was out of date. That is the case
+    /// if the API caller has been removed from the cluster, or if the proposal's timestamp is too far in the past.
     fn is_based_on_outdated_state(&self, proposal: &Proposal, caller_id: &str) -> bool {
         self.local.replica.read(|state| state.is_subject_removed(caller_id))
             || proposal.at_ms < self.local.now_ms().saturating_sub(TOLERANCE_MS)
@@ -481,6 +504,8 @@ fn encode_reply(reply: LeaderReply) -> v1::ProposeResponse {
     }
 }
 
+/// Converts the leader's response to a `LeaderReply`. The response has no field for the kind of reply, so the kind
+/// follows from which fields are set.
 fn decode_reply(response: v1::ProposeResponse) -> LeaderReply {
     if !response.full_disk.is_empty() {
         LeaderReply::DiskFull { manager: response.full_disk }

@@ -24,14 +24,18 @@ use crate::raft::{Consensus, DEADLINE, DiskSpace, Members, Outcome, ProposeError
 use crate::replica::Replica;
 use crate::status_table::ManagerStatuses;
 
-/// Number of bytes of the remaining space on a full disk that only removals may use.
+/// On a nearly full disk, this many of the remaining bytes are kept for commands that remove data, so that space can
+/// still be freed.
 const RESERVED_FOR_REMOVALS: usize = 64 << 10;
 
-/// Maximum total size of the proposals that have passed the check for disk space, and are not written yet. They always
-/// fit into one segment of the log, so all of them have space once the log has prepared its next segment.
+/// The maximum total size of the proposals that are in flight, that is, checked for disk space but not written yet.
+///
+/// This much fits into one segment file of the log. So once the log has preallocated its next segment, there is room
+/// for all of them.
 const IN_FLIGHT_MAX: usize = 2 * (PROPOSAL_BYTES_MAX + ENTRY_OVERHEAD);
 
-/// How long a leader with a full disk may take to hand over. Until then its callers wait for the next leader.
+/// How long a leader with a full disk is given to hand over to another manager. During that time proposals get an error
+/// that makes them retry. Afterwards they fail with "disk full".
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A follower that is behind and has accepted no entry for this long counts as stuck, and not just as slow.
@@ -58,7 +62,8 @@ impl Committed {
         Ok(Self { index, events })
     }
 
-    /// Describes a change whose events are unknown, because this manager has not applied its entry itself.
+    /// Creates the result for a committed change whose events are unknown, because this manager did not apply the log
+    /// entry itself.
     pub(crate) fn without_events(index: u64) -> Self {
         Self { index, events: Vec::new() }
     }
@@ -72,7 +77,8 @@ pub(crate) fn check_size(bytes: Vec<u8>) -> Result<Vec<u8>, ProposeError> {
     Ok(bytes)
 }
 
-/// Whether a command of this size is allowed although disks are full, and fits into the leader's remaining `space`.
+/// Whether a command of `bytes` bytes may be written although disks are full. Only commands that free space or that
+/// must be recorded qualify, and only if they fit into the leader's remaining `space`.
 fn may_use_last_space(space: DiskSpace, command: &Command, bytes: usize) -> bool {
     if frees_space(command) {
         space.fits(bytes + RESERVED_FOR_SMALL_ENTRIES)
@@ -83,8 +89,10 @@ fn may_use_last_space(space: DiskSpace, command: &Command, bytes: usize) -> bool
     }
 }
 
-/// Whether a command is a report or an access record, which are written even if disks are full. Without its reports the
-/// state would be wrong, because the tasks keep running. Without an access record, no backup could be made.
+/// Whether a command has to be written even if disks are full.
+///
+/// That applies to reports from nodes, because tasks keep running and the cluster state would otherwise become wrong.
+/// It also applies to audit records of access, because a backup cannot be made without one.
 fn must_be_recorded(command: &Command) -> bool {
     matches!(
         command,
@@ -125,7 +133,8 @@ pub(crate) struct LocalProposer {
     pub(crate) config: Arc<ManagerConfig>,
     /// When this leader began to refuse changes because of full disks.
     full_since: Arc<Mutex<Option<Instant>>>,
-    /// Has one permit for each byte of [`IN_FLIGHT_MAX`] that no proposal is using.
+    /// Limits the total size of the proposals that are being written to [`IN_FLIGHT_MAX`]. Each permit stands for one
+    /// byte.
     pub(crate) in_flight: Arc<Semaphore>,
     /// Proposals hold this lock for reading. A leader that steps down holds it for writing, so that no new proposal
     /// starts.
@@ -159,11 +168,12 @@ impl LocalProposer {
         let Ok(_guard) = tokio::time::timeout_at(deadline, self.proposal_lock.read()).await else {
             return Err(ProposeError::NotLeader { leader: None });
         };
-        // The cluster's time may have been set back while this proposal waited.
+        // Take the timestamp again, because the cluster's time may have been set back while this proposal waited for
+        // the lock.
         proposal.at_ms = self.now_ms();
         let bytes = check_size(encode_proposal(&proposal))?;
 
-        // This times out if no quorum confirms the proposals that are in flight.
+        // Earlier proposals hold their permits until they are committed. So this times out if there is no quorum.
         let Ok(permit) = tokio::time::timeout_at(deadline, self.reserve_in_flight(bytes.len())).await else {
             return Err(ProposeError::NotLeader { leader: None });
         };
@@ -176,7 +186,8 @@ impl LocalProposer {
         Committed::from_outcome(index, outcome)
     }
 
-    /// Waits until a proposal of this size fits into [`IN_FLIGHT_MAX`]. Hold the permit until the proposal is written.
+    /// Waits until a proposal of this size can be written without the unfinished writes exceeding [`IN_FLIGHT_MAX`]
+    /// bytes in total. Hold the permit until the proposal is written.
     async fn reserve_in_flight(&self, bytes: usize) -> OwnedSemaphorePermit {
         let entry_bytes = u32::try_from(bytes + ENTRY_OVERHEAD).unwrap_or(u32::MAX);
         let permit = Arc::clone(&self.in_flight).acquire_many_owned(entry_bytes).await;
@@ -199,8 +210,8 @@ impl LocalProposer {
             drop(permit);
             result
         });
-        // Poll once before spawning, so that Raft gets the proposal now. By the time a new task runs, this manager
-        // could lead in another term.
+        // Poll the write once before spawning it, so that Raft gets the proposal right now. The caller may have just
+        // checked the term, and by the time a spawned task runs, this manager could be leading in another term.
         if let Some(result) = (&mut write).now_or_never() {
             return result;
         }
@@ -211,8 +222,8 @@ impl LocalProposer {
         }
     }
 
-    /// Sets the cluster's time back. Other proposals wait until that is applied, because their times would move it
-    /// ahead again.
+    /// Sets the cluster's time back to `at_ms`. Other proposals are blocked until that is applied, because their later
+    /// timestamps would move the time forward again.
     pub(crate) async fn set_time_back(&self, at_ms: i64) -> Result<(), ProposeError> {
         let deadline = Instant::now() + DEADLINE;
         let Ok(_guard) = tokio::time::timeout_at(deadline, self.block_proposals()).await else {
@@ -227,7 +238,8 @@ impl LocalProposer {
     /// Refuses a change for which this leader or a quorum has no disk space. An entry that the other managers cannot
     /// write would block every entry behind it.
     fn check_disk_space(&self, own_space: DiskSpace, command: &Command, bytes: usize) -> Result<(), ProposeError> {
-        // The other proposals in flight have passed this check, and will soon take up their space.
+        // Other proposals have passed this check but are not written yet. Subtract the space that they are about to
+        // use.
         let all_in_flight = IN_FLIGHT_MAX - self.in_flight.available_permits();
         let others_in_flight = all_in_flight.saturating_sub(bytes + ENTRY_OVERHEAD) as u64;
         let own_space = match own_space {
@@ -264,7 +276,8 @@ impl LocalProposer {
         Err(ProposeError::DiskFull { manager: hostnames.join(", ") })
     }
 
-    /// Returns the managers with a full disk. For this manager it uses `own_space`, because its status may be outdated.
+    /// Returns the managers whose disk is full. For the other managers this comes from their last status. For this
+    /// manager it comes from `own_space`, which is more recent.
     fn full_disks(&self, own_space: DiskSpace) -> FullDisks {
         let mut full_disks = self.managers.with_full_disk();
         full_disks.remove(&self.config.node_id);
@@ -274,10 +287,11 @@ impl LocalProposer {
         full_disks
     }
 
-    /// Whether enough voters can write a proposal of this size, although too many of them have a full disk.
+    /// Whether a proposal of `bytes` bytes still fits on enough voters, at a time when a quorum cannot be formed
+    /// without managers whose disks are nearly full.
     ///
-    /// A small proposal has to fit on a quorum. A large one has to fit on as many voters as still accept entries,
-    /// because a manager that cannot write an entry gets no later one either, not even a removal.
+    /// A small proposal only has to fit on a quorum. A large one has to fit on as many voters as are still accepting
+    /// entries. A voter that cannot write it would get no later entry either, not even a removal that would free space.
     fn fits_on_enough_voters(
         &self,
         members: &Members,
@@ -313,7 +327,8 @@ impl LocalProposer {
         fitting_voters >= members.voters.len() - stuck_voters
     }
 
-    /// Whether a manager is a follower that has a full disk, is `lag` entries behind, and no longer accepts entries.
+    /// Whether a follower has stopped replicating because of its full disk. That is assumed if it is more than one
+    /// entry behind (`lag`), and has accepted nothing for `STUCK_AFTER`.
     fn is_stuck(&self, node_id: &str, lag: Option<u64>, full_disks: &FullDisks) -> bool {
         let is_full_follower = node_id != self.config.node_id && full_disks.contains_key(node_id);
         let is_up_to_date = lag.is_some_and(|lag| lag <= 1);
@@ -325,8 +340,11 @@ impl LocalProposer {
         self.replica.read(|state| self.time.change_timestamp_ms(state))
     }
 
-    /// Writes a proposal, whose encoding is `bytes`, if this manager leads in `term`. The proposing manager usually
-    /// learns the result from its own log. It needs the result in the reply only if it received a snapshot instead.
+    /// Writes a proposal to the log, provided that this manager leads in `term`. `bytes` is the encoded form of
+    /// `proposal`.
+    ///
+    /// The proposing manager usually learns the result by applying the entry itself. It relies on the result in the
+    /// reply only if it does not get to see the entry, for example because it receives a snapshot instead.
     pub(crate) async fn propose_in_term(&self, term: u64, proposal: &Proposal, bytes: Vec<u8>) -> LeaderReply {
         let deadline = Instant::now() + DEADLINE;
         let Ok(_guard) = tokio::time::timeout_at(deadline, self.proposal_lock.read()).await else {
@@ -337,7 +355,7 @@ impl LocalProposer {
         };
         let own_space = self.consensus.log.check_space(IN_FLIGHT_MAX).await;
 
-        // There must be no `await` between this check and the write.
+        // There must be no `await` between this check and the write, or this manager could be in another term by then.
         if !self.consensus.is_leader_in_term(term) {
             return LeaderReply::NotAccepted;
         }
@@ -367,14 +385,16 @@ impl LocalProposer {
         confirmation.await.unwrap_or(Err(ProposeError::NotLeader { leader: None }))
     }
 
-    /// Waits for all running proposals, and blocks new ones until the guard is dropped. Blocked proposals wait and are
-    /// not refused. Call this with a deadline, because without a quorum the running proposals take long.
+    /// Waits for all running proposals to finish, and makes new ones wait until the guard is dropped.
+    ///
+    /// Call this with a timeout, because without a quorum the running proposals take a long time to give up.
     pub(crate) async fn block_proposals(&self) -> OwnedRwLockWriteGuard<()> {
         Arc::clone(&self.proposal_lock).write_owned().await
     }
 }
 
-/// Returns the actor of the changes that the managers make by themselves.
+/// Returns the actor `system`, which is recorded for changes that the managers make on their own and not for an
+/// operator.
 pub(crate) fn system_actor() -> Actor {
     Actor { name: "system".to_owned(), from: "local".to_owned() }
 }
@@ -388,9 +408,9 @@ pub(crate) enum LeaderReply {
     DiskFull { manager: String },
     /// Nothing was written, because the proposal's time is too far ahead of the leader's.
     TooFarAhead { leader_time_ms: i64 },
-    /// The proposal may be in the log.
+    /// The leader does not know the result. The proposal may or may not be in the log.
     Unknown,
-    /// The proposal was committed and refused, so it changed nothing.
+    /// The proposal was committed to the log, but the state machine refused it, so it changed nothing.
     Refused,
     /// The proposal was applied at this index.
     Applied(u64),

@@ -16,14 +16,16 @@ use crate::raft::types::{MemberChange, Membership};
 /// Raft's membership at one moment, as known to this manager.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Members {
-    /// The voters of the newest configuration, by Raft id.
+    /// The voting members, by Raft id. While the voters are being changed, these are the new ones.
     pub(crate) voters: BTreeMap<u64, Peer>,
     /// Members without a vote.
     pub(crate) learners: BTreeMap<u64, Peer>,
-    /// Whether a change of the voters is unfinished, so that both the old and the new configuration are in force.
+    /// Whether Raft is in joint consensus: a change of the voters is unfinished, and decisions need a majority of both
+    /// the old and the new voters.
     pub(crate) is_joint: bool,
-    /// On the leader: the last index that each other member has acknowledged. A member that has acknowledged nothing is
-    /// left out, because index 0 would look almost up to date in a new cluster.
+    /// Only on the leader: the last log index that each member has acknowledged, by Raft id. A member that has
+    /// acknowledged nothing is left out. Listing it with index 0 would make it look almost up to date in a new cluster,
+    /// whose log is short.
     pub(crate) matched: BTreeMap<u64, u64>,
     /// The index of the last entry in this manager's log.
     pub(crate) last_index: u64,

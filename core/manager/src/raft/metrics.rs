@@ -29,7 +29,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Whether the cluster has a usable leader: either this manager, confirmed by a quorum, or another manager.
+    /// Whether the election has a result that can be acted on. Either another manager leads, or this manager leads and
+    /// is ready to make decisions.
     pub(crate) fn is_decided(&self, own_node_id: &str) -> bool {
         self.leads_here || self.leader.as_ref().is_some_and(|leader| leader.node_id != own_node_id)
     }
@@ -58,10 +59,13 @@ pub(crate) struct RaftStatus {
 }
 
 impl RaftStatus {
-    /// Builds the status from openraft's data and server metrics, which are the two that wake [`Changes`]. openraft
-    /// updates its combined metrics only afterwards, so a reader that was just woken could get outdated values there.
+    /// Builds the status from openraft's `data` and `server` metrics.
     ///
-    /// `is_leader_lost` means that this manager no longer hears its leader, and is asking the others for pre-votes.
+    /// These two are used because they are the ones that wake [`Changes`]. openraft updates its combined metrics only
+    /// afterwards, so a task that was just woken could still see old values there.
+    ///
+    /// `is_leader_lost` means that the leader's heartbeats have stopped, and that this manager is asking the others
+    /// whether they would elect it.
     pub(super) fn new(
         is_running: bool,
         data: &RaftDataMetrics<u64>,
@@ -99,7 +103,7 @@ impl RaftStatus {
         }
     }
 
-    /// Compares everything but the time since the quorum's last answer, which changes with every heartbeat.
+    /// Whether two statuses are equal apart from `quorum_acked_ms_ago`, which changes with every heartbeat.
     pub(crate) fn equals_except_times(&self, other: &Self) -> bool {
         self.without_times() == other.without_times()
     }
@@ -130,8 +134,10 @@ impl RaftStatus {
         self.membership.membership().voter_ids().eq([self.own_raft_id])
     }
 
-    /// Returns who leads. `is_confirmed` says whether a quorum has answered this manager recently. Raft's role alone is
-    /// not enough, because openraft restores the role of leader after a restart and keeps it without any answer.
+    /// Returns who leads the cluster, and whether this manager may act as the leader.
+    ///
+    /// `is_confirmed` says whether a quorum has answered this manager recently. Raft's role alone is not enough,
+    /// because openraft restores the role of leader after a restart, and keeps it even if nobody answers.
     pub(crate) fn leadership(&self, is_confirmed: bool) -> Leadership {
         let leader_id = LeaderId::new(self.term, self.voted_for);
         // Once a leader has applied an entry of its own, it has also applied those of all earlier leaders.
@@ -182,8 +188,8 @@ impl Changes {
         self.next_filtered(with_data).await
     }
 
-    /// Like [`Self::next`], but ignores the progress of the log unless `with_data` is set. Every entry and every
-    /// heartbeat changes that progress, so it would wake the caller very often.
+    /// Like [`Self::next`], but wakes for changes to log and replication positions only if `with_data` is set. Every
+    /// entry and every heartbeat changes those, so they would wake the caller very often.
     pub(crate) async fn next_filtered(&mut self, with_data: bool) -> Result<(), StopReason> {
         let changed = tokio::select! {
             biased;

@@ -77,7 +77,7 @@ pub(crate) struct Consensus {
     raft: Opaque<Raft>,
     pub(crate) log: LogStore,
     snapshots: Arc<SnapshotStore>,
-    /// Reports whether this manager's proposals were committed.
+    /// This manager's proposals that are waiting to learn whether they were committed.
     pub(crate) pending: PendingProposals,
     /// The timeouts of calls and elections, which adapt to the measured speed of disks and network.
     pub(crate) timing: AdaptiveTiming,
@@ -94,10 +94,11 @@ pub(crate) struct Consensus {
     disk: Arc<dyn Disk>,
 }
 
-/// Returns the index that `leader` must have applied before it serves a read.
+/// Returns the log index up to which `leader` must have applied its log before it may serve a read.
 ///
-/// That is usually the index of `committed`. But a leader that resumes its term after a restart may not know yet that
-/// its last entries were committed, so it also waits for all entries that its log had at the start.
+/// That is usually the index of `committed`. But a leader can restart and continue in the same term, and then may not
+/// know yet that its last entries were committed. Such a leader also waits for all entries that were in its log at
+/// startup.
 fn read_index(committed: Option<LogId>, last_entry_at_start: Option<LogId>, leader: LeaderId) -> Option<u64> {
     let has_resumed_term = last_entry_at_start.is_some_and(|entry| entry.leader_id == leader);
     let last_needed = if has_resumed_term { committed.max(last_entry_at_start) } else { committed };
@@ -105,8 +106,7 @@ fn read_index(committed: Option<LogId>, last_entry_at_start: Option<LogId>, lead
 }
 
 impl Consensus {
-    /// Waits until no other change of the membership or the leader runs. The next change may start when the guard is
-    /// dropped.
+    /// Takes the lock that allows only one membership change or leadership transfer at a time.
     pub(crate) async fn membership_lock(&self) -> MutexGuard<'_, ()> {
         self.membership_lock.lock().await
     }
@@ -126,8 +126,10 @@ impl Consensus {
         }
     }
 
-    /// Returns the error for a request that only the leader can handle. Raft keeps reporting an unreachable leader
-    /// until the next election, so `leader` is left out of the error if this manager no longer hears it.
+    /// Returns the "not the leader" error, which normally points the caller to `leader`.
+    ///
+    /// Raft keeps reporting a dead leader until the next election. So if that leader's heartbeats have stopped, the
+    /// error names no leader.
     fn not_leader_error(&self, leader: Option<Peer>) -> ProposeError {
         let vote = self.raft.server_metrics().borrow().vote;
         if self.elections.is_leader_lost(&vote) {
@@ -144,8 +146,9 @@ impl Consensus {
 
     /// Waits until everything that this leader has committed is applied here.
     ///
-    /// No quorum is asked, so another manager may already have taken over. That is safe before a proposal, because the
-    /// proposal can be committed in this term only if none has.
+    /// This does not confirm with a quorum that this manager still leads, so the state may be stale. That is safe as
+    /// preparation for a proposal: if another manager has taken over, the proposal cannot be committed in this term
+    /// anyway.
     pub(crate) async fn wait_for_committed_entries(&self) -> Result<(), ProposeError> {
         let committed = self.raft.with_raft_state(|state| state.committed).await;
         let committed = committed.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
@@ -156,7 +159,8 @@ impl Consensus {
     /// Waits until all proposals that were passed to Raft so far are applied here, including those whose callers have
     /// stopped waiting. There is no deadline, so drop the future when this manager no longer leads.
     pub(crate) async fn wait_for_proposed_entries(&self) -> Result<(), ProposeError> {
-        // Raft handles requests in order, so the earlier proposals are in the log once it has answered this empty one.
+        // This empty request is only a barrier. Raft handles requests in order, so once it has answered, all earlier
+        // proposals are in the log.
         self.raft.with_raft_state(|_| ()).await.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
 
         let last_index = self.log.indexes().last;
@@ -252,7 +256,7 @@ impl Consensus {
         self.snapshots.run_blocking(work)
     }
 
-    /// Stops Raft, writes the log's last commit mark and closes the log.
+    /// Stops Raft, saves the latest commit position to the log, and closes the log.
     pub(crate) async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
@@ -266,7 +270,7 @@ impl Consensus {
         self.confirmations.started.load(std::sync::atomic::Ordering::SeqCst)
     }
 
-    /// Closes the log's files without writing the last commit mark, as if the process had been killed.
+    /// Closes the log's files without saving the latest commit position, as if the process had been killed.
     #[cfg(test)]
     pub(crate) async fn halt(&self) {
         self.log.halt().await;

@@ -32,7 +32,7 @@ const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(60);
 /// Maximum number of entries in one message to a follower. The log store also limits their total size.
 const ENTRIES_PER_MESSAGE_MAX: u64 = 300;
 
-/// The parts that Raft is started with.
+/// Everything that `open` needs to start this manager's Raft node.
 pub(crate) struct ConsensusParts {
     pub(crate) config: Arc<ManagerConfig>,
     pub(crate) keyring: Arc<SharedKeyring>,
@@ -65,7 +65,8 @@ pub enum OpenError {
     Storage(StopReason),
 }
 
-/// Entries were purged from the log, and the snapshot that holds them was removed or replaced by an older one.
+/// The error for a gap in this manager's data. Old entries were purged from the log, and the snapshot that contained
+/// them has been deleted or replaced by an older one.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the log starts after entry {purged}, and the snapshot of the earlier entries is missing or was replaced by an \
@@ -75,8 +76,10 @@ pub struct SnapshotGone {
     purged: u64,
 }
 
-/// Checks that the newest snapshot covers all purged entries. A purge becomes durable only after that snapshot, so a
-/// power cut cannot cause a gap.
+/// Checks that the newest snapshot contains all entries that were purged from the log.
+///
+/// Entries are purged only after their snapshot is on disk, so not even a power cut can leave a gap. A gap means that
+/// the snapshot file was deleted or replaced.
 pub(crate) fn check_snapshot_covers_purged(
     last_purged: Option<LogId>,
     last_in_snapshot: Option<LogId>,
@@ -133,8 +136,8 @@ pub(crate) async fn open(parts: ConsensusParts) -> Result<Consensus, OpenError> 
         failure: parts.failure,
         disk: parts.dependencies.disk,
     };
-    // Once Raft has answered a request, it has published its membership, against which the senders of incoming messages
-    // are checked.
+    // Called only to wait until Raft is running. Once it has answered a request, it has also published its membership,
+    // which is needed to check the senders of incoming messages.
     consensus.last_contact().await.map_err(OpenError::Storage)?;
     Ok(consensus)
 }

@@ -42,8 +42,10 @@ struct PendingProposal {
 }
 
 impl PendingProposals {
-    /// Registers a proposal that is about to be sent to `leader`, and returns the receiver for its result. No other
-    /// leader will accept the proposal, so it is lost from the start if a later leader has already written an entry.
+    /// Registers a proposal that is about to be sent to `leader`, and returns the receiver for its result.
+    ///
+    /// If this manager has already applied an entry from a later leader, then `leader` has been deposed and cannot
+    /// commit the proposal. The result is then `Lost` right away.
     pub(crate) fn register(&self, proposal: &Arc<[u8]>, leader: LeaderId) -> oneshot::Receiver<CommitResult> {
         let (sender, receiver) = oneshot::channel();
         let mut table = self.0.lock();
@@ -60,14 +62,16 @@ impl PendingProposals {
         self.0.lock().waiting.is_empty()
     }
 
-    /// Reports an applied entry to its proposer, and reports all proposals to earlier leaders as lost. `payload` is
-    /// empty for Raft's own entries.
+    /// Called for each applied log entry. If `payload` matches a waiting proposal, tells its proposer the outcome.
+    ///
+    /// `leader` is the leader that wrote the entry. Proposals that were sent to an earlier leader can no longer be
+    /// committed, so they are reported as lost. `payload` is empty for Raft's own entries.
     pub(super) fn report_applied(&self, leader: LeaderId, index: u64, payload: &[u8], outcome: &Outcome) {
         let mut table = self.0.lock();
         table.latest_leader = leader;
 
-        // Identical proposals each get their own entry and may have different outcomes, so an entry is reported to only
-        // one proposer.
+        // Two waiting proposals can have identical bytes. Each gets its own entry, and the outcomes may differ, so
+        // report this entry to only one of them.
         let mut is_reported = false;
         table.send_results(|pending| {
             if !is_reported && *pending.proposal == *payload && !pending.sender.is_closed() {
@@ -81,8 +85,8 @@ impl PendingProposals {
         });
     }
 
-    /// Reports that a snapshot replaced the state up to an entry of `leader`. A snapshot does not show which entries it
-    /// was built from, so the result of every waiting proposal is unknown.
+    /// Called when this manager installs a snapshot, whose last entry was written by `leader`. A snapshot does not show
+    /// which proposals went into it, so every waiting proposal gets the result `Unknown`.
     pub(crate) fn report_snapshot(&self, leader: LeaderId) {
         let mut table = self.0.lock();
         table.latest_leader = leader;
@@ -91,8 +95,8 @@ impl PendingProposals {
 }
 
 impl Table {
-    /// Sends each waiting proposal the result that `result_for` returns. A proposal without a result keeps waiting,
-    /// unless its proposer has given up.
+    /// Calls `result_for` on each waiting proposal, and sends the result to its proposer. If it returns `None`, the
+    /// proposal keeps waiting, unless its proposer has given up.
     fn send_results(&mut self, mut result_for: impl FnMut(&PendingProposal) -> Option<CommitResult>) {
         if self.waiting.is_empty() {
             return;

@@ -16,7 +16,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 /// Why a proposal was not confirmed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// Every manager refused the change for the same reason. Nothing changed.
+    /// The state machine refused the change, for example because it is invalid. Nothing changed.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// This manager is not the leader. Nothing changed. `leader` is `None` if no leader is known.
@@ -29,7 +29,8 @@ pub enum ProposeError {
         DEADLINE.as_secs()
     )]
     NoQuorum,
-    /// A snapshot has replaced the log on this manager, and the leader did not report what happened to the change.
+    /// The change may or may not have been made. This manager received a snapshot instead of the log entries that would
+    /// tell, and the leader did not report the result either.
     #[error(
         "the change may have been made, but this manager cannot confirm it; check before you repeat it, or use another \
          manager"
@@ -41,7 +42,8 @@ pub enum ProposeError {
          smaller"
     )]
     TooLarge { bytes: usize },
-    /// The command needs a newer format than the cluster has. Nothing was proposed.
+    /// The command needs a newer format of the cluster state than the cluster uses, usually because a manager still
+    /// runs an older release. Nothing was proposed.
     #[error(
         "a manager runs an older version of wardroom without this feature; `wardroom status` shows which one. Upgrade \
          that manager, then try again"

@@ -20,7 +20,8 @@ pub enum StopReason {
     /// The task that waited for a write was cancelled, or has panicked.
     #[error(transparent)]
     Task(Arc<JoinError>),
-    /// Raft refused an ordinary write as if it changed the membership.
+    /// Raft answered an ordinary write with an error that is meant for membership changes. This is not expected to
+    /// happen.
     #[error(transparent)]
     Membership(Arc<ChangeMembershipError<u64>>),
     #[error("raft ended")]

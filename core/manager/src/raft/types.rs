@@ -33,14 +33,17 @@ openraft::declare_raft_types!(
 pub(crate) type Raft = openraft::Raft<TypeConfig>;
 pub(crate) type Entry = openraft::Entry<TypeConfig>;
 pub(crate) type LogId = openraft::LogId<u64>;
-/// A term and a Raft id. A term may have several successive leaders, and a later one always has a higher Raft id.
+/// Identifies a leader by its term and its Raft id. In openraft, one term can have several leaders in succession, and a
+/// later one always has a higher Raft id.
 pub(crate) type LeaderId = openraft::LeaderId<u64>;
 pub(crate) type Vote = openraft::Vote<u64>;
 pub(crate) type Membership = openraft::Membership<u64, Peer>;
 pub(crate) type StoredMembership = openraft::StoredMembership<u64, Peer>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, Peer>;
-/// A change of the membership. `SetNodes` is used to change addresses. openraft warns that it could put two nodes under
-/// one id, but that cannot happen here, because a member proves its identity in the TLS handshake.
+/// A change of the Raft membership.
+///
+/// Addresses are changed with its `SetNodes` variant. openraft warns that a wrong address could let another node act
+/// under a member's id. That cannot happen here, because a member proves its identity in the TLS handshake.
 pub(crate) type MemberChange = openraft::ChangeMembers<u64, Peer>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 pub(crate) type StorageIoError = openraft::StorageIOError<u64>;
@@ -89,8 +92,10 @@ pub(crate) enum SnapshotData {
     InMemory(State),
 }
 
-/// The shortest timeout that openraft may put on a call. Its own timeouts are fixed at the start, so they are raised to
-/// this value. The shorter deadlines of [`crate::raft::transport::network`], which adapt to the disks, apply instead.
+/// The shortest timeout that openraft may put on a call.
+///
+/// openraft's timeouts cannot adapt to slow disks, so they are effectively disabled by raising them to this value. The
+/// shorter, adaptive deadlines in [`crate::raft::transport::network`] apply instead.
 const OPENRAFT_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
 /// The Tokio runtime for openraft, except that no timeout is shorter than [`OPENRAFT_TIMEOUT_MIN`].

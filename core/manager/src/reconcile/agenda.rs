@@ -12,7 +12,8 @@ use crate::reconcile::run_loops;
 use crate::replica::Changes;
 use crate::worklist::{Scope, Timetable};
 
-/// The objects that [`run_loops`] has to examine, in the next round and later.
+/// The to-do list of the reconcile loops: which objects [`run_loops`] has to examine in the next round, and which
+/// services it has to come back to later.
 #[derive(Debug, Default)]
 pub(crate) struct Agenda {
     scope: Scope,
@@ -22,7 +23,8 @@ pub(crate) struct Agenda {
 }
 
 impl Agenda {
-    /// Adds to the next round the objects that `changes` may affect, and the services whose wait has ended.
+    /// Schedules for the next round the objects that `changes` may affect, and the services whose wake-up time has
+    /// come.
     pub(crate) fn add(&mut self, state: &State, changes: &Changes, now_ms: i64) {
         self.scope.add(state, changes);
         self.usage.apply_changes(state, changes);
@@ -30,7 +32,8 @@ impl Agenda {
             self.scope.services.extend(self.usage.services_to_move().cloned());
         }
 
-        // These changes can end a new service's wait for the rest of its stack early.
+        // A new service of a stack holds back its replicas for a few seconds, until the stack's other services exist. A
+        // change to a service, a node or a team can end that wait early, so examine such services now.
         if changes.touches(|key| matches!(key, ObjectKey::Service(_) | ObjectKey::Node(_) | ObjectKey::Teams)) {
             let due_soon = self.wakeups.due(now_ms.saturating_add(STACK_DEPLOY_MS));
             self.scope.services.extend(due_soon.filter(|id| may_await_stack(state, id, now_ms)).cloned());
@@ -45,8 +48,10 @@ impl Agenda {
         self.scope.count_objects(state) + rotations.sum::<usize>()
     }
 
-    /// Runs the loops once. If they return commands, the next round examines the same objects again. Otherwise the
-    /// scope is emptied, and the result says when the next round is due.
+    /// Runs the reconcile loops once over the scheduled objects.
+    ///
+    /// If the loops return commands, the objects stay scheduled, so that the next round can continue with them.
+    /// Otherwise the objects are done, and the result says when the next round is due.
     pub(crate) fn run_round(&mut self, state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
         let mut decision = run_loops(state, &self.scope, &self.usage, now_ms, new_id);
         if !decision.commands.is_empty() {
@@ -58,7 +63,8 @@ impl Agenda {
             self.wakeups.set(&service, None);
         }
         for (service, at_ms) in std::mem::take(&mut decision.service_wakeups) {
-            // A rotation can set a time for a service outside the scope, which may already have an earlier time.
+            // A rotation can request a wake-up for a service that this round did not examine. That service may already
+            // have an earlier wake-up, which must be kept.
             let existing_ms = self.wakeups.get(&service).unwrap_or(at_ms);
             self.wakeups.set(&service, Some(existing_ms.min(at_ms)));
         }
@@ -75,8 +81,8 @@ pub(crate) fn decide_all(state: &State, now_ms: i64, new_id: &mut dyn FnMut() ->
     run_loops(state, &Scope::everything(state), &Usage::from_state(state), now_ms, new_id)
 }
 
-/// Returns the commands that a round over all objects would propose, so that debug builds can check the scope. Large
-/// clusters are skipped to keep the tests fast.
+/// Returns the commands that a round over all objects would propose. Debug builds use this to assert that the normal,
+/// incremental round has missed nothing. For a large cluster it returns nothing, to keep the tests fast.
 fn missed_commands(state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Vec<Command> {
     const OBJECTS_MAX: usize = 200;
     let is_small = state.secrets().len() + state.tasks().len() < OBJECTS_MAX;

@@ -11,13 +11,14 @@ use crate::placement::{Placement, Usage};
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::worklist::earliest;
 
-/// The maximum size of the items in one command. This is far below the limit of a proposal, but enough for one task
-/// with the maximum number of grants.
+/// The maximum size of the task changes or new tasks in one command. This is far below the size limit of a proposal,
+/// but enough for one task with the maximum number of secrets.
 const BATCH_BYTES: usize = 512 * 1024;
-/// The estimated size of an item's ids, numbers and lengths. Its strings of variable length are counted separately.
+/// The estimated encoded size of one task change, new task or file, not counting its strings of variable length.
 const ITEM_BYTES: usize = 128;
 
-/// The result of one loop for one state. Times are in Unix milliseconds.
+/// What a reconcile loop has decided: the commands to propose, and when it has to run again. Times are in Unix
+/// milliseconds.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Decision {
     pub(crate) commands: Vec<Command>,
@@ -39,8 +40,8 @@ impl Decision {
         earliest(self.service_wakeups.values().copied().min(), self.wake_at_ms)
     }
 
-    /// Turns the time requested with [`Self::wake_at`] into a wakeup for `service`. A loop calls this when it has
-    /// finished with a service, so that the later round knows which service to examine.
+    /// Moves the time requested with [`Self::wake_at`] into `service_wakeups`, under `service`. A loop calls this after
+    /// examining each service, so that the later round knows which service it was woken for.
     pub(crate) fn assign_wakeup_to(&mut self, service: &ServiceId) {
         if let Some(at_ms) = self.wake_at_ms.take() {
             self.wake_service_at(service.clone(), at_ms);
@@ -78,7 +79,8 @@ impl Decision {
     }
 }
 
-/// Collects the changed and new tasks of all services that a loop examines.
+/// Collects the task changes and the new tasks that a reconcile loop decides on, across all services that it examines.
+/// `into_decision` then turns them into commands.
 pub(crate) struct TaskChanges<'a, 'f> {
     pub(crate) state: &'a State,
     pub(crate) now_ms: i64,
@@ -90,7 +92,7 @@ pub(crate) struct TaskChanges<'a, 'f> {
 }
 
 impl<'a, 'f> TaskChanges<'a, 'f> {
-    /// `new_id` generates the ids of new tasks.
+    /// Creates an empty collection. `new_id` generates the ids of new tasks.
     pub(crate) fn new(state: &'a State, usage: &'a Usage, now_ms: i64, new_id: &'f mut dyn FnMut() -> TaskId) -> Self {
         let decision = Decision::default();
         let placement = Placement::new(state, usage);
@@ -108,7 +110,8 @@ impl<'a, 'f> TaskChanges<'a, 'f> {
         }
     }
 
-    /// Adds a task of the service's current generation. If `node` is `None`, the task is assigned to a node later.
+    /// Adds a new task for replica number `slot`, with the current spec of the service that `queue` belongs to. If
+    /// `node` is `None`, the task is assigned to a node later.
     pub(crate) fn create_task(&mut self, queue: &RolloutQueue<'_>, slot: u32, node: Option<NodeId>) {
         self.new_tasks.push(NewTask {
             id: (self.new_id)(),

@@ -24,7 +24,8 @@ const HEARTBEATS_MISSED_MAX: u32 = 3;
 /// A worker that has not sent this leader any heartbeat yet is down after it has missed this many.
 const FIRST_HEARTBEATS_MISSED_MAX: u32 = 6;
 
-/// How long workers may take to register with a new leader. They look for it as soon as they lose the previous one.
+/// How long workers have to connect to a new leader before they are marked as unknown. It is short, because they start
+/// looking for the new leader as soon as they lose the old one.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Liveness {
@@ -33,7 +34,8 @@ impl Liveness {
         let Some(&last_heartbeat) = self.last_heartbeats.get(node) else {
             return self.waiting_since(node, first_seen) + self.period * FIRST_HEARTBEATS_MISSED_MAX;
         };
-        // After the period has changed, the worker may still use the previous one for a while.
+        // If the heartbeat period was just changed, the worker may not have learned the new one yet. Use the longer of
+        // the two periods in that case.
         let period = match self.previous_period {
             Some((previous_period, used_until)) if last_heartbeat < used_until => self.period.max(previous_period),
             _ => self.period,
@@ -41,12 +43,13 @@ impl Liveness {
         last_heartbeat + period * HEARTBEATS_MISSED_MAX
     }
 
-    /// When the state of a worker that has not registered with this leader counts as unknown.
+    /// The time at which a worker is marked as unknown if it has still not connected to this leader.
     fn unknown_at(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
         self.waiting_since(node, first_seen) + REGISTRATION_TIMEOUT
     }
 
-    /// When this leader began to wait for the worker's first heartbeat: at its election, or when the worker joined.
+    /// When this leader began to wait for the worker's first heartbeat. That is when the leader was elected, or when
+    /// the worker joined the cluster if that was later.
     fn waiting_since(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
         match first_seen.by_node.get(node) {
             Some(&seen_at) => seen_at.max(self.leading_since),
@@ -97,7 +100,7 @@ fn workers_not_down(state: &State) -> impl Iterator<Item = &Node> {
     workers(state).filter(|node| node.state != NodeState::Down)
 }
 
-/// The workers that the state lists as ready, although they have not registered with this leader.
+/// The workers that the cluster state lists as ready, although they have no session with this leader.
 fn unregistered_workers<'a>(state: &'a State, liveness: &Liveness) -> impl Iterator<Item = &'a Node> {
     workers(state).filter(|node| node.state == NodeState::Ready && !liveness.last_heartbeats.contains_key(&node.id))
 }
@@ -129,7 +132,7 @@ fn set_node_state(node: &Node, state: NodeState, message: String) -> Command {
     Command::SetNodeState { node: node.id.clone(), state, message }
 }
 
-/// Whether a leader has marked the node as unknown, because the node did not register in time.
+/// Whether a leader has marked the node as unknown because the node did not connect to it in time.
 fn is_marked_unregistered(node: &Node) -> bool {
     node.state == NodeState::Unknown && NodeMessage::parse(&node.message) == Some(NodeMessage::NotReported)
 }

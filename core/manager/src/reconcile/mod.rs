@@ -73,16 +73,20 @@ use crate::reconcile::decision::Decision;
 use crate::replica::{Applied, Changes, ScanThrottle};
 use crate::worklist::{Scope, earliest, wait_until};
 
-/// How long to pause after a failed proposal, because the state that it was based on is about to change.
+/// How long to pause after a proposal has failed. The cluster state is probably changing just then, so deciding again
+/// at once would be pointless.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// How often a round examines all objects. If `worklist/scope.rs` overlooks a dependency, a service is delayed by at
-/// most this long. No timer is needed, because the leader wakes often to check the workers' heartbeats.
+/// How often a round examines all objects, and not only those that a change affects.
+///
+/// This is a safety net: if `worklist/scope.rs` overlooks a dependency, a service is delayed by at most this long. It
+/// needs no timer of its own, because the leader wakes often anyway to check the workers' heartbeats.
 const FULL_ROUND_INTERVAL: Duration = Duration::from_secs(600);
-/// The extra time that workers get to register in a demo's slow motion. During a long election, they try to connect
-/// only this often.
+/// The extra time that workers get to connect to a new leader in a demo's slow motion. An election then takes so long
+/// that their retries have backed off to this interval.
 const SLOW_MOTION_GRACE: Duration = Duration::from_secs(8);
 
-/// Runs the loops for one term. Returns only if the replica is gone; the caller drops the future when the term ends.
+/// Runs the reconcile loops, and accepts worker sessions, while this manager leads. The caller drops the future when
+/// the leadership ends. It returns by itself only if the manager is stopping.
 pub(crate) async fn lead(context: Context) {
     let context = &context;
     context.replica.read(|state| context.time.begin_term(state));
@@ -93,12 +97,13 @@ pub(crate) async fn lead(context: Context) {
     let mut changes = Changes::everything();
     let mut throttle = ScanThrottle::default();
     let mut next_full_round = Instant::now() + FULL_ROUND_INTERVAL;
-    // This starts as `true`, because a leader that briefly loses its quorum drops these loops and starts them again in
-    // the same term.
+    // Start with `true`. A leader that briefly loses its quorum restarts this function in the same term, and a proposal
+    // from the previous run may still be pending.
     let mut may_have_pending_proposal = true;
 
     loop {
-        // A proposal that was not confirmed can still be applied. A round that ran before that could fill a slot twice.
+        // A proposal that timed out can still be applied later. Wait for it, because a round that does not see its
+        // effect could, for example, create the same replica twice.
         if may_have_pending_proposal {
             if context.consensus.wait_for_proposed_entries().await.is_err() {
                 return;
@@ -118,7 +123,8 @@ pub(crate) async fn lead(context: Context) {
         if !round.commands.is_empty() {
             match propose_all(context, round.commands).await {
                 Ok(()) => continue,
-                // A worker's report changed the state in between; the next round takes it into account.
+                // The state changed between the decision and the proposal, typically through a worker's report. The
+                // next round takes that into account.
                 Err(ProposeError::Refused(refusal)) => tracing::debug!(%refusal, "a reconcile step was refused"),
                 Err(error) => {
                     tracing::warn!(%error, "a reconcile step was not confirmed");
@@ -154,11 +160,13 @@ struct Leader {
 }
 
 impl Leader {
-    /// Decides what to propose next. Changes to the state of workers come first; the loops run only if there are none.
+    /// Decides what to propose next. Marking workers as down or ready has priority, and the reconcile loops run only if
+    /// there is nothing of that kind to do.
     fn run_round(&mut self, context: &Context, changes: &mut Changes, applied: &mut Receiver<Arc<Applied>>) -> Round {
         let now = Instant::now();
         context.replica.read(|state| {
-            // The changes are taken while the state is locked, so that the agenda knows every change in this state.
+            // Collect the queued changes while holding the lock on the state. That way, the agenda knows of every
+            // change that this state contains.
             changes.take_queued(applied);
             let changes = std::mem::take(changes);
             let now_ms =
@@ -166,7 +174,8 @@ impl Leader {
             self.agenda.add(state, &changes, now_ms);
             let mut objects_examined = self.agenda.count_objects(state);
 
-            // A change to the cluster matters, because its settings include the heartbeat period.
+            // Check the heartbeats after a change to a node, and also after a change to the cluster's settings, which
+            // include the heartbeat period.
             let affects_workers = changes.touches(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Cluster));
             if affects_workers || self.next_heartbeat_check.is_some_and(|at| at <= now) {
                 objects_examined += state.nodes().len();
@@ -206,12 +215,13 @@ impl Leader {
     }
 }
 
-/// Runs the loops in order for the objects in `scope`. Returns the commands of the first loop that has any. If no loop
-/// has any, returns the times at which the loops have to run again.
+/// Runs the reconcile loops in order for the objects in `scope`, and returns the commands of the first loop that has
+/// any. If no loop has commands, the result has the times at which the loops must run again.
 fn run_loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
     // Two of the loops create tasks, so they share the generator of ids.
     let new_id = RefCell::new(new_id);
-    // The order matters: a failed task must be judged before it is replaced, and replaced before its record is deleted.
+    // The order matters. Rotations and updates must see a failed task before it is replaced, so that they can react to
+    // the failure. And a task must be replaced before its record is deleted.
     let loops: [&dyn Fn() -> Decision; 9] = [
         &|| rotation::decide(state, now_ms),
         &|| update::decide(state, scope, now_ms),
@@ -229,7 +239,8 @@ fn run_loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &
     let mut wakeups = Decision::default();
     for decide in loops {
         let mut decision = decide();
-        // The progress of a rotation changes with each receipt, so the other loops must not wait until it is recorded.
+        // Commands that only update a rotation's progress do not end the round. The progress changes with every report
+        // from a worker, so they would keep the later loops from running.
         let only_progress = decision.commands.extract_if(.., |command| rotation::only_updates_progress(state, command));
         progress_updates.extend(only_progress);
         commands.append(&mut decision.commands);
@@ -248,7 +259,8 @@ fn run_loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &
 async fn propose_all(context: &Context, commands: Vec<Command>) -> Result<(), ProposeError> {
     for command in commands {
         if let Command::SetNodeState { node, state: NodeState::Down, .. } = &command {
-            // Ending the session forces a worker that was only slow to register again, which marks it as ready.
+            // End the session of a worker that is marked as down. If the worker was only slow, it then has to
+            // reconnect, which marks it as ready again.
             context.tables.sessions.end_session(node);
         }
         context.proposer.propose_as_system(command).await?;

@@ -1,5 +1,5 @@
 //! Removes finished one-off services, and deletes the records of old tasks. It keeps the newest ended tasks of each
-//! slot, and every task whose worker still has to confirm an erasure.
+//! replica as a history, and every task whose worker still has to confirm that its secret files are erased.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,11 @@ use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::ATTEMPTS_COUNTED;
 use crate::worklist::Scope;
 
-/// How many ended tasks are kept for each slot, if the cluster has no setting.
+/// How many ended tasks are kept as history for each replica of a service, if the cluster has no setting for that.
 const DEFAULT_TASK_HISTORY: u32 = 5;
 
-/// Identifies a slot of a replicated service, or a node of a global service.
+/// Identifies one replica of a service: by its number (`slot`) if the service is replicated, and by its node if the
+/// service is global.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SlotKey<'a> {
     service: &'a ServiceId,
@@ -24,7 +25,8 @@ struct SlotKey<'a> {
     node: Option<&'a NodeId>,
 }
 
-/// Deletes the ended tasks that were removed, or that exceed the task history of their slot.
+/// Deletes the records of ended tasks that are no longer needed. These are tasks that were removed, and tasks that are
+/// too old for the history that is kept for each replica.
 pub(crate) fn decide(state: &State, scope: &Scope) -> Decision {
     let task_history = match state.cluster() {
         Some(cluster) => cluster.task_history,
@@ -56,8 +58,10 @@ pub(crate) fn decide(state: &State, scope: &Scope) -> Decision {
     decision
 }
 
-/// How many ended tasks of each slot the restart policy needs: one for each attempt that it allows, plus the last task,
-/// from whose end the delay is measured.
+/// How many ended tasks must be kept for each replica so that the service's restart policy works.
+///
+/// Restart attempts are counted from these records. So the policy needs one for each attempt that it allows, plus the
+/// most recent task, whose end starts the restart delay.
 fn history_for_restarts(state: &State, service: &ServiceId) -> usize {
     let attempts = match state.services().get(service) {
         Some(service) => service.spec.restart.max_attempts.min(ATTEMPTS_COUNTED),
@@ -66,12 +70,14 @@ fn history_for_restarts(state: &State, service: &ServiceId) -> usize {
     usize::try_from(attempts).unwrap_or(usize::MAX).saturating_add(1)
 }
 
-/// Whether the task's worker may still have one of its files, and can still confirm the erasure.
+/// Whether the task's worker may still have one of the task's secret files. If so, the task's record has to stay until
+/// the worker confirms the erasure.
 fn may_have_files(state: &State, task: &Task) -> bool {
     state.file_records_of_task(&task.id).any(|(_, record)| record.is_live())
 }
 
-/// Removes each one-off service whose task has ended, once the worker has erased all its files.
+/// Removes each one-off service (a single run of a program) once its task has ended and the worker has erased the
+/// task's secret files.
 pub(crate) fn remove_one_off_services(state: &State, scope: &Scope) -> Decision {
     let mut decision = Decision::default();
     for service in scope.services.iter().filter_map(|id| state.services().get(id)) {

@@ -11,11 +11,13 @@ use crate::reconcile::slots::{ServiceSlot, has_failed, has_failed_version};
 
 /// The restart delay doubles up to this limit. A task that has run for this long resets the delay.
 const BACKOFF_MAX_MS: u64 = 60_000;
-/// The highest limit on restart attempts that is enforced. Attempts are counted from the records of ended tasks, and a
-/// slot keeps at most this many records for that purpose. A higher limit counts as unlimited.
+/// The highest value of a restart policy's `max_attempts` that is enforced. A higher value counts as unlimited.
+///
+/// Attempts are counted from the records of ended tasks, so this limits how many records have to be kept for each
+/// replica.
 pub(crate) const ATTEMPTS_COUNTED: u64 = 1_000;
 
-/// When a slot gets its next task.
+/// When a replica whose task has ended gets a new task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Restart {
     Now,
@@ -25,7 +27,8 @@ pub(crate) enum Restart {
 }
 
 impl RolloutQueue<'_> {
-    /// Decides when the slot may get its next task, based on how its earlier tasks ended.
+    /// Decides when a replica (`slot`) may get a new task, from the service's restart policy and from how the replica's
+    /// earlier tasks ended.
     pub(crate) fn next_restart(&self, slot: &ServiceSlot<'_>) -> Restart {
         let service = self.service;
         let policy = &service.spec.restart;
@@ -39,8 +42,9 @@ impl RolloutQueue<'_> {
             return Restart::Never;
         }
 
-        // The policy does not apply after a change of the spec, after a failure with a version that has been rolled
-        // back, or to a task that was stopped.
+        // The restart policy is meant for programs that exit on their own. So start a new task at once if the service's
+        // spec has changed, if the task failed with a secret version that has since been rolled back, or if the task
+        // was stopped.
         let failed_before_rollback = has_failed(last_task) && has_failed_version(self.state, last_task);
         let was_stopped = last_task.desired.is_final() || !ended_by_itself(last_task);
         if !is_current || failed_before_rollback || was_stopped {
@@ -62,7 +66,8 @@ impl RolloutQueue<'_> {
     }
 }
 
-/// Whether the policy forbids a restart after this task has completed, or after it was shut down along with its worker.
+/// Whether the restart policy forbids another run after `task`. This covers only tasks that completed successfully, and
+/// tasks that were shut down because their worker stopped. For all others it returns `false`.
 fn is_last_run(policy: &RestartPolicy, task: &Task) -> bool {
     match task.status.state {
         // A job that has completed does not run again, even if it was told to stop at the same moment.
@@ -86,11 +91,11 @@ fn max_attempts(policy: &RestartPolicy) -> Option<usize> {
     }
 }
 
-/// Whether the policy allows no more restarts. `ended_tasks` is sorted newest first, and every task but the newest was
-/// followed by a restart.
+/// Whether a replica has been restarted as often as the policy allows. `ended_tasks` are the replica's tasks, newest
+/// first. Each of them except the newest counts as one restart.
 ///
-/// The policy's window is measured back from the end of the newest task, not from the current time. Waiting therefore
-/// does not allow new attempts; only a change of the service does.
+/// Only restarts within the policy's time window count. The window is measured back from the end of the newest task,
+/// not from the current time. So waiting does not allow new attempts; only a change of the service does.
 fn has_used_up_attempts(policy: &RestartPolicy, ended_tasks: &[&Task]) -> bool {
     let Some(max_attempts) = max_attempts(policy) else { return false };
     let Some((newest, earlier_tasks)) = ended_tasks.split_first() else { return false };
@@ -103,10 +108,13 @@ fn has_used_up_attempts(policy: &RestartPolicy, ended_tasks: &[&Task]) -> bool {
     ages_ms.filter(|age_ms| *age_ms < window_ms).count() >= max_attempts
 }
 
-/// The delay before the next restart. If the attempts are unlimited, it doubles with each quick failure in a row.
-/// `ended_tasks` is sorted newest first.
+/// How long to wait before restarting a replica whose `ended_tasks` are given, newest first.
+///
+/// This is the policy's delay. If the policy allows unlimited attempts, the delay doubles with each task in a row that
+/// failed soon after its start.
 fn restart_delay_ms(policy: &RestartPolicy, ended_tasks: &[&Task]) -> u64 {
-    // A growing delay would exceed the policy's window, so that limited attempts would never be used up.
+    // Do not back off if the attempts are limited. A growing delay would spread them over more than the policy's time
+    // window, and the limit would never be reached.
     if max_attempts(policy).is_some() {
         return policy.delay_ms;
     }

@@ -12,8 +12,10 @@ use wardroom_state::model::secret::{ExpiringVersion, Secret};
 use crate::reconcile::decision::Decision;
 use crate::worklist::Scope;
 
-/// Destroys the old versions that are due. If a version is still needed when it is due, the change that ends the need
-/// starts another round.
+/// Destroys the old versions of secrets that are due for destruction.
+///
+/// A version that is still in use is skipped. No timer is needed for it, because the change that ends its use triggers
+/// another round.
 pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     let secrets = scope.secrets.iter().filter_map(|id| state.secrets().get(id));
@@ -22,8 +24,11 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     decision
 }
 
-/// Returns the command that destroys the values that erasing rotations have replaced, once such a rotation is done.
-/// This includes the values that earlier erasing rotations left behind, and every old version with the same value.
+/// Returns the command that destroys the secret's replaced values, for rotations that were told to erase the old value.
+/// Returns `None` if there is nothing to destroy.
+///
+/// This waits until such a rotation has succeeded. It then also destroys the values that earlier rotations of that kind
+/// left behind, and every old version that has the same value as one of those.
 fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> {
     let verified_version = erasing_rotations(state, secret)
         .filter(|rotation| rotation.phase == RotationPhase::Done)
@@ -62,7 +67,8 @@ fn erasing_rotations<'a>(state: &'a State, secret: &'a Secret) -> impl Iterator<
 /// Destroys the unneeded versions whose retention time is over, and requests a wakeup for the next version to expire.
 fn destroy_expired_versions(state: &State, now_ms: i64, decision: &mut Decision) {
     let mut expired_versions: BTreeMap<&SecretId, BTreeSet<u32>> = BTreeMap::new();
-    // The versions are sorted by the end of their retention time.
+    // The versions are sorted by the end of their retention time, so the loop can stop at the first one that has not
+    // expired.
     for &ExpiringVersion { expires_at_ms: end_ms, ref secret, version } in state.expiring_versions() {
         if end_ms > now_ms {
             decision.wake_at(end_ms);

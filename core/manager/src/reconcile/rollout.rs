@@ -16,7 +16,8 @@ use crate::reconcile::slots::{ServiceSlot, has_ended_early, has_failed_version, 
 use crate::stale_values::uses_failed_version;
 use crate::worklist::Scope;
 
-/// Takes the next rollout step for each service in the scope. `new_id` generates the ids of new tasks.
+/// Takes the next step in rolling out changes to the tasks of each service in `scope`. The changes may come from a
+/// service update or from a secret's rotation. `new_id` generates the ids of new tasks.
 pub(crate) fn decide(
     state: &State,
     scope: &Scope,
@@ -33,7 +34,8 @@ pub(crate) fn decide(
 }
 
 impl<'a> TaskChanges<'a, '_> {
-    /// Makes the file changes that all tasks can get at once, and then changes the tasks whose turn has come.
+    /// Advances the rollout of one service. File changes that need no monitoring are made in all tasks at once. Other
+    /// changes are made only in the next few tasks.
     fn roll_out(&mut self, queue: &RolloutQueue<'a>) {
         let mut has_pending_steps = false;
         for task in queue.live_tasks() {
@@ -52,10 +54,12 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
-    /// Changes as many tasks as the parallelism allows. Tasks that are not running go first, because changing them does
-    /// not reduce the service's capacity.
+    /// Picks the next tasks to update or replace, as many as the service's parallelism setting allows, and starts
+    /// changing them. Tasks that are not running go first, because changing them does not reduce the service's
+    /// capacity.
     fn change_next_tasks(&mut self, queue: &RolloutQueue<'a>) {
         let rollout = Rollout::current(queue);
+        // A parallelism of 0 means no limit.
         let parallelism = match rollout.settings.parallelism {
             0 => usize::MAX,
             limit => usize::try_from(limit).unwrap_or(usize::MAX),
@@ -80,8 +84,8 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
-    /// Whether the slot's change, or the delay that follows it, is still in progress. Requests a wakeup for the end of
-    /// the delay.
+    /// Whether a replica counts towards the limit of replicas that may be changed at the same time. It does while it is
+    /// being changed, and during the configured delay afterwards. Requests a wakeup for the end of that delay.
     fn counts_against_parallelism(&mut self, progress: &SlotProgress<'_>, rollout: &Rollout) -> bool {
         let since_ms = match *progress {
             SlotProgress::InProgress => return true,
@@ -101,7 +105,8 @@ impl<'a> TaskChanges<'a, '_> {
         true
     }
 
-    /// Changes the task's files in place if that is enough. Otherwise starts to replace the task.
+    /// Brings one task up to date. If the task can keep running, only its secret files are changed. Otherwise this
+    /// starts to replace the task, in the given `order`.
     fn change_task(&mut self, queue: &RolloutQueue<'a>, order: RollOrder, task: &Task) {
         if !queue.is_outdated(task) {
             self.set_files(task, queue.files_without_restart(task));
@@ -115,8 +120,11 @@ impl<'a> TaskChanges<'a, '_> {
         self.set_desired_state(task, TaskState::Shutdown);
     }
 
-    /// Starts a successor while `task` still runs. [`super::tasks`] stops `task` once the successor is healthy. Returns
-    /// `false` if the successor cannot start yet, because no suitable node has its published ports free.
+    /// Starts the replacement for `task` while `task` is still running. [`super::tasks`] stops `task` once the
+    /// replacement is healthy.
+    ///
+    /// Returns `false` if the two cannot run side by side, because no suitable node has the service's published ports
+    /// free.
     fn try_start_successor(&mut self, queue: &RolloutQueue<'a>, task: &Task) -> bool {
         let publishes_ports = queue.service.spec.run.ports.iter().any(|port| port.published != 0);
         let is_global = task.slot == 0;
@@ -133,8 +141,10 @@ impl<'a> TaskChanges<'a, '_> {
     }
 }
 
-/// Whether the rollout may change the task now. A change in place is always allowed. A one-off task is never replaced,
-/// and while an update is paused, only tasks that have or use a failed version are replaced.
+/// Whether the rollout may change `task` now.
+///
+/// Changing only its files is always allowed. Replacing it is not allowed for a one-off task. While the service's
+/// update is paused, a task is replaced only if it has or uses a secret version that was rolled back.
 fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
     let may_be_replaced = if queue.service.spec.one_off {
         false
@@ -146,40 +156,46 @@ fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
     may_be_replaced || !queue.is_outdated(task)
 }
 
-/// How far the rollout has advanced in one slot. Times are in Unix milliseconds.
+/// How far a rollout has got with one replica (slot) of the service. Times are in Unix milliseconds.
 #[derive(Clone, Copy)]
 pub(crate) enum SlotProgress<'a> {
     /// This task still has to be changed.
     Pending(&'a Task),
-    /// The slot is being changed, or its task has not been healthy for long enough.
+    /// The replica is being changed, or its task has not been healthy for long enough yet.
     InProgress,
-    /// The changed task has failed, and the slot has no healthy replacement yet. Such a slot does not block the others;
-    /// [`super::update`] counts the failure and decides whether to continue.
+    /// The changed task has failed, and has no healthy replacement yet. This does not hold up the other replicas.
+    /// [`super::update`] counts the failure, and decides whether the update continues.
     Failed,
-    /// The task is healthy, and its monitor time is over. The delay before the next change counts from `since_ms`,
-    /// which is 0 if the task did not change.
+    /// The task has stayed healthy for the whole monitoring period. The delay before the next replica is changed counts
+    /// from `since_ms`, which is 0 if this rollout did not change the task.
     Settled { since_ms: i64 },
-    /// The replacement has been running since `since_ms`. It is still monitored while the next tasks are replaced.
+    /// The replacement task has been running since `since_ms`. It is still being watched for failures, but the rollout
+    /// may already go on to the next replicas.
     Monitored { since_ms: i64 },
-    /// The slot's task has ended, and the restart policy does not replace it.
+    /// The replica's task has ended, and the restart policy does not replace it.
     Stopped,
 }
 
 /// The settings of a service's current rollout, which is an update, a rotation, or the rollback of either.
 pub(crate) struct Rollout {
     settings: RollSettings,
-    /// When the update started, or when the version that is being reverted failed. Earlier failures of tasks do not
-    /// count. This is 0 for any other rollout.
+    /// When the update started or, for the rollback of a rotation, when the new version was marked as failed. Tasks
+    /// that failed before this time do not count as failures of the rollout. It is 0 for any other rollout.
     started_at_ms: i64,
     monitor_ms: u64,
-    /// Whether the next task is replaced as soon as the previous replacement runs, as in Docker. This applies only to
-    /// replaced tasks: a file that changes in place is monitored first, before other tasks get it.
+    /// Whether the rollout moves on to the next task as soon as a replacement is running, without waiting for its
+    /// monitoring period to end. Docker's updates do the same.
+    ///
+    /// This applies only to replaced tasks. If a file changes in a running task, that task is monitored before the next
+    /// one gets the file.
     overlaps_monitoring: bool,
-    /// Whether the tasks return from a failed version of a secret to the version that was healthy before.
+    /// Whether this rollout takes the tasks back from a failed version of a secret to the previous version.
     reverts_failed_version: bool,
 }
 
 impl Rollout {
+    /// Works out which rollout the service is in, and which settings apply. Going back from a failed secret version
+    /// takes priority over a running update.
     pub(crate) fn current(queue: &RolloutQueue<'_>) -> Self {
         let spec = &queue.service.spec;
         if let Some(failed_at_ms) = version_failed_at_ms(queue) {
@@ -209,7 +225,8 @@ impl Rollout {
     }
 }
 
-/// If live tasks of the service still have failed versions, returns when the first of them was marked as failed.
+/// If live tasks of the service still have secret versions that are marked as failed, returns the earliest time at
+/// which one of those versions was marked.
 fn version_failed_at_ms(queue: &RolloutQueue<'_>) -> Option<i64> {
     queue
         .live_tasks()
@@ -220,7 +237,8 @@ fn version_failed_at_ms(queue: &RolloutQueue<'_>) -> Option<i64> {
         .min()
 }
 
-/// Determines the progress of every slot, and requests a wakeup for the next time at which one of them advances.
+/// Returns how far the rollout has got with each replica of the service. It also requests a wakeup in `decision` for
+/// the next time at which one of them advances just because time has passed.
 pub(crate) fn progress_of_slots<'a>(
     queue: &RolloutQueue<'a>,
     rollout: &Rollout,
@@ -256,7 +274,8 @@ fn progress_of_slot<'a>(
     }
 }
 
-/// The progress of a slot whose `task` needs no further change. Requests a wakeup for the end of its monitor time.
+/// Returns the rollout's progress for a replica whose `task` is already up to date. If the task is still being
+/// monitored, this requests a wakeup for the end of that period.
 fn progress_of_changed_task<'a>(
     queue: &RolloutQueue<'a>,
     rollout: &Rollout,
@@ -265,8 +284,9 @@ fn progress_of_changed_task<'a>(
     decision: &mut Decision,
 ) -> SlotProgress<'a> {
     let Some(settled_at_ms) = queue.settled_at_ms(task, rollout.started_at_ms, rollout.monitor_ms) else {
-        // The task is not healthy. If it is waiting for a node, the other tasks must not keep a failed version for that
-        // long, so the slot does not block them.
+        // The task is not healthy, which normally holds up the rollout. But while a failed secret version is being
+        // reverted, a task that has no node yet could keep the other tasks on that version indefinitely. Report it as
+        // failed, so that the rollout moves on.
         let delays_revert = rollout.reverts_failed_version && task.node.is_none();
         if has_rollout_failure(queue, rollout, slot) || delays_revert {
             return SlotProgress::Failed;
@@ -274,7 +294,8 @@ fn progress_of_changed_task<'a>(
         return SlotProgress::InProgress;
     };
 
-    // If monitoring overlaps with the next change, the delay counts from the start of the monitor time, not its end.
+    // If the rollout does not wait for the monitoring period to end, the delay before the next change counts from the
+    // start of that period.
     let overlaps = rollout.overlaps_monitoring && task.created_at_ms >= rollout.started_at_ms;
     let since_ms = match i64::try_from(rollout.monitor_ms) {
         Ok(monitor_ms) if overlaps && settled_at_ms > 0 => settled_at_ms.saturating_sub(monitor_ms),
@@ -291,8 +312,10 @@ fn progress_of_changed_task<'a>(
     if overlaps { SlotProgress::Monitored { since_ms } } else { SlotProgress::InProgress }
 }
 
-/// The progress of a slot whose `task` still has to be changed. If a successor has already failed while `task` kept
-/// running, the next attempt follows the restart policy.
+/// Returns the rollout's progress for a replica whose `task` still has to be changed.
+///
+/// A replacement may already have been started next to `task`, and have failed. In that case the restart policy decides
+/// when to try again.
 fn progress_of_pending_task<'a>(
     queue: &RolloutQueue<'a>,
     rollout: &Rollout,
@@ -321,8 +344,8 @@ fn has_rollout_failure(queue: &RolloutQueue<'_>, rollout: &Rollout, slot: &Servi
     slot.tasks.iter().any(|task| failed_during_rollout(queue, rollout, task))
 }
 
-/// Whether the task is of the current generation, and has failed since the rollout started. A task with a rolled-back
-/// version does not count, because that version explains its failure.
+/// Whether the task runs the service's current spec, and has failed since the rollout started. A task with a secret
+/// version that was rolled back does not count, because that version explains its failure.
 fn failed_during_rollout(queue: &RolloutQueue<'_>, rollout: &Rollout, task: &Task) -> bool {
     let is_current = task.generation == queue.service.generation;
     let ended_since_start = rollout.started_at_ms > 0 && task.status.since_ms >= rollout.started_at_ms;

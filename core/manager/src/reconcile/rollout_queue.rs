@@ -21,21 +21,27 @@ use crate::reconcile::settled::{has_health_check, needs_monitoring};
 use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::replace_at_ms;
 
-/// One service at one point in time, with the rotations that have to wait for their turn.
+/// Decides in which order the pending changes of one service reach its tasks, and so which secret files each task
+/// should have right now.
+///
+/// The changes are the service's own update and the rotations of its secrets. A rotation that has to wait for another
+/// change is "held back".
 pub(crate) struct RolloutQueue<'a> {
     pub(crate) state: &'a State,
     pub(crate) service: &'a Service,
     pub(crate) now_ms: i64,
-    /// For each secret whose rotation is held back, the previous version, which new tasks get in the meantime.
+    /// For each secret whose rotation has to wait at this service, the number of the previous version. New tasks get
+    /// that version in the meantime.
     held_versions: BTreeMap<&'a SecretId, u32>,
-    /// The secrets whose previous version would only make the update fail again. New tasks get the new version of
-    /// these, although the rotation is held back.
+    /// The secrets whose rotation is waiting, but whose previous version makes the service's tasks fail. As an
+    /// exception, new tasks get the new version of these secrets, because the update would otherwise just fail again.
     previous_version_fails: BTreeSet<&'a SecretId>,
     wait_reasons: BTreeMap<&'a RotationId, String>,
 }
 
 impl<'a> RolloutQueue<'a> {
-    /// Determines which of the service's running rotations may proceed, and holds back the others.
+    /// Builds the queue for `service`. It goes through the running rotations of the service's secrets, and decides
+    /// which of them may proceed and which have to wait.
     pub(crate) fn new(state: &'a State, service: &'a Service, now_ms: i64) -> Self {
         let mut queue = Self {
             state,
@@ -49,7 +55,8 @@ impl<'a> RolloutQueue<'a> {
         let mut active_rotation: Option<&Rotation> = None;
         for rotation in running_rotations(state, service) {
             if rotation.phase == RotationPhase::RollingBack {
-                // A rollback never waits, but later rotations wait for it.
+                // A rotation that is being rolled back never waits. Later rotations wait for it as long as a task still
+                // has the failed version.
                 if queue.any_task_has_new_version(rotation) {
                     active_rotation = Some(rotation);
                 }
@@ -74,8 +81,10 @@ impl<'a> RolloutQueue<'a> {
         queue
     }
 
-    /// Keeps the service on the rotation's previous version. If that version no longer has a value, only the reason is
-    /// recorded, and tasks get the new version.
+    /// Makes `rotation` wait at this service, so that tasks keep getting the previous version of the secret. `reason`
+    /// is the explanation for operators.
+    ///
+    /// If the previous version no longer has a value, only the reason is recorded, and tasks get the new version.
     fn hold_back(&mut self, rotation: &'a Rotation, reason: Option<String>) {
         if let Some(from) = rotation.from
             && let Some(previous) = self.state.version_with_value(&rotation.secret, from)
@@ -94,7 +103,8 @@ impl<'a> RolloutQueue<'a> {
         match status.state {
             UpdateState::Updating => Some(format!("waits for the update of service {name}")),
             UpdateState::RollbackStarted => Some(format!("waits for the rollback of service {name}")),
-            // Replacing tasks would continue the paused update.
+            // The rotation would have to replace tasks. The replacements would run the new spec, and so would continue
+            // the update although it is paused.
             UpdateState::Paused | UpdateState::RollbackPaused if self.is_restarted_by(rotation) => {
                 Some(RotationMessage::UpdatePaused { service: name }.to_string())
             }
@@ -106,7 +116,8 @@ impl<'a> RolloutQueue<'a> {
         on_change_actions(self.state, self.service, rotation).contains(&OnChange::Restart)
     }
 
-    /// Whether one task has failed with the previous version, and another has run with the new version without failing.
+    /// Whether the rotation's new version appears to fix the service: one task has failed with the previous version,
+    /// and another has run with the new version without failing.
     fn new_version_fixes_failure(&self, rotation: &Rotation) -> bool {
         let Some(previous_version) = rotation.from else { return false };
         let previous_has_failed = self.tasks().any(|task| {
@@ -122,7 +133,8 @@ impl<'a> RolloutQueue<'a> {
         })
     }
 
-    /// Whether a reachable task that has not ended has the rotation's new version.
+    /// Whether any task still has the rotation's new version. Tasks that have ended, or whose node is down, are
+    /// ignored.
     fn any_task_has_new_version(&self, rotation: &Rotation) -> bool {
         self.reachable_tasks()
             .any(|task| !task.status.state.is_final() && has_version(task, &rotation.secret, rotation.to))
@@ -141,7 +153,8 @@ impl<'a> RolloutQueue<'a> {
         self.state.tasks_of(&self.service.id)
     }
 
-    /// All tasks except those that may still run on a node that is down. No change waits for such tasks.
+    /// The service's tasks, without those that may still be running on a node that is down. Updates and rotations do
+    /// not wait for such tasks.
     fn reachable_tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
         let state = self.state;
         self.tasks().filter(move |task| !state.is_unreachable(task))
@@ -158,7 +171,8 @@ impl<'a> RolloutQueue<'a> {
         self.reachable_tasks().filter(|task| !task.status.state.is_final() && task.desired < TaskState::Remove)
     }
 
-    /// Why the rotation is held back at this service. Returns `None` if it is not held back, or if it is paused.
+    /// The message that says what `rotation` is waiting for at this service. Returns `None` if it is not waiting, or
+    /// only because it is paused.
     pub(crate) fn wait_reason(&self, rotation: &Rotation) -> Option<&str> {
         self.wait_reasons.get(&rotation.id).map(String::as_str)
     }
@@ -167,8 +181,8 @@ impl<'a> RolloutQueue<'a> {
         self.state.files_with(self.service, |grant| self.version_for_new_task(grant))
     }
 
-    /// The version that a new task gets: the previous one while a rotation is held back, and otherwise the one that the
-    /// grant refers to.
+    /// The version of the granted secret that a new task gets. That is normally the version that the grant refers to.
+    /// While the secret's rotation is waiting at this service, it is the previous version.
     fn version_for_new_task(&self, grant: &Grant) -> Option<&'a Version> {
         if let Some(number) = self.held_version(grant)
             && !self.previous_version_fails.contains(&grant.secret)
@@ -179,7 +193,8 @@ impl<'a> RolloutQueue<'a> {
         self.state.granted_version(grant)
     }
 
-    /// The previous version, if the grant follows a rotation that is held back. A pinned grant follows no rotation.
+    /// If the rotation of the granted secret is waiting at this service, returns the number of the previous version.
+    /// Returns `None` for a grant that is pinned to a version, because rotations do not affect it.
     fn held_version(&self, grant: &Grant) -> Option<u32> {
         if grant.pinned.is_some() {
             return None;
@@ -195,8 +210,10 @@ impl<'a> RolloutQueue<'a> {
         })
     }
 
-    /// Returns the version that the task has for the grant, if the task should keep it for now. A task keeps its
-    /// version while the rotation is held back, and after the current version was revoked during its rotation.
+    /// Returns the version of the granted secret that `task` has now, if the task should keep it for the time being.
+    ///
+    /// That is the case while the secret's rotation is waiting at this service. It is also the case if the secret has
+    /// no current version, because that was revoked during its rotation.
     fn version_to_keep(&self, task: &Task, grant: &Grant) -> Option<&'a Version> {
         let file = task.files.iter().find(|file| file.target == grant.target && file.secret == grant.secret)?;
         let has_no_current_version = grant.pinned.is_none() && self.state.granted_version(grant).is_none();
@@ -205,7 +222,7 @@ impl<'a> RolloutQueue<'a> {
         }
 
         let version = self.state.version_with_value(&grant.secret, file.version)?;
-        // A failed version is replaced even if the rotation is held back.
+        // A task never keeps a version that was marked as failed, even while the rotation is waiting.
         if version.state == VersionState::Failed { None } else { Some(version) }
     }
 
@@ -216,7 +233,8 @@ impl<'a> RolloutQueue<'a> {
 
     /// The name of the first secret that is granted to the service, but has no version to deliver.
     pub(crate) fn secret_without_value(&self) -> Option<&'a str> {
-        // A task that syncs a Docker Swarm must run even without a value, because it removes the revoked value there.
+        // A task that syncs secrets into a Docker Swarm must run even if a secret has no value, because it is this task
+        // that removes a revoked value from the Swarm.
         if self.service.spec.run.executor.is_swarm() {
             return None;
         }
@@ -224,8 +242,8 @@ impl<'a> RolloutQueue<'a> {
         Some(self.state.secret_name(&grant.secret))
     }
 
-    /// The time by which the task's program must have read the new versions of its files, or else the task is replaced.
-    /// Secrets whose rotation is held back do not count.
+    /// The time by which the task's program must have read the new versions of its secret files. If it has not, the
+    /// task is replaced. Returns `None` if no such read is outstanding. Secrets whose rotation is waiting do not count.
     pub(crate) fn read_deadline_ms(&self, task: &Task) -> Option<i64> {
         let files = task.files.iter().filter(|file| !self.held_versions.contains_key(&file.secret));
         files.filter_map(|file| replace_at_ms(self.state, self.service, task, file)).min()
@@ -249,13 +267,14 @@ impl<'a> RolloutQueue<'a> {
         task.generation != self.service.generation
     }
 
-    /// Whether the task needs a change that is rolled out a few tasks at a time: a replacement, or a change of files
-    /// that has to be monitored.
+    /// Whether the task needs a change that is made in only a few tasks at a time. That is either a replacement of the
+    /// task, or a file change after which the task has to be watched for failures.
     pub(crate) fn needs_rollout_step(&self, task: &Task) -> bool {
         self.is_outdated(task) || self.files_after_immediate_changes(task) != self.files_without_restart(task)
     }
 
-    /// Whether the task has to be replaced to get its desired files.
+    /// Whether the task has to be replaced to get the secret files that it should have, for example because a changed
+    /// file has `on-change=restart`.
     pub(crate) fn files_require_restart(&self, task: &Task) -> bool {
         let desired_files = self.desired_files(task);
         for desired in &desired_files {
@@ -270,8 +289,10 @@ impl<'a> RolloutQueue<'a> {
         task.files.iter().any(|file| restarts_on_change(file) && !desired_files.contains(file))
     }
 
-    /// The task's files after all changes that need no restart. A task that has no node yet is not running, so it gets
-    /// the new files unless it is of an older generation.
+    /// Returns the secret files that the task would have after all changes that need no restart.
+    ///
+    /// A task that has no node yet is not running, so it can take all the new files, unless it was created from an
+    /// older spec.
     pub(crate) fn files_without_restart(&self, task: &Task) -> Vec<SecretFile> {
         let new_files: Vec<SecretFile> =
             self.desired_files(task).into_iter().filter_map(|file| self.file_until_restart(task, file)).collect();
@@ -280,13 +301,15 @@ impl<'a> RolloutQueue<'a> {
         if needs_replacement { self.files_until_replaced(task, &new_files) } else { new_files }
     }
 
-    /// The files of a task that is waiting to be replaced. It keeps its own set of files, because its successor's files
-    /// may not suit it, but it gets the versions from `new_files` that need no restart.
+    /// Returns the secret files that a task should have while it is waiting to be replaced.
+    ///
+    /// The task mostly keeps its own set of files, because the files meant for its replacement may not suit its
+    /// program. It does get the new versions from `new_files` that need no restart.
     fn files_until_replaced(&self, task: &Task, new_files: &[SecretFile]) -> Vec<SecretFile> {
         let is_older = self.has_older_generation(task);
         let mut files_by_target = BTreeMap::new();
         if !is_older && self.service.spec.one_off {
-            // A one-off task never gets a successor, so it receives added files itself.
+            // A one-off task is never replaced, so give it newly granted files directly.
             for new in new_files.iter().filter(|new| !restarts_on_change(new)) {
                 files_by_target.insert(&new.target, new.clone());
             }
@@ -309,8 +332,11 @@ impl<'a> RolloutQueue<'a> {
         files_by_target.into_values().collect()
     }
 
-    /// Returns `desired`, unless a template with `on-change=restart` inserts its value. Such a value changes only when
-    /// the task is replaced, so until then the task keeps the file that it has at that target, if any.
+    /// Returns the file that the running task can have in place of `desired` without a restart.
+    ///
+    /// That is normally `desired` itself. But if a template with `on-change=restart` includes the value, the value may
+    /// change only when the task is replaced. Until then the result is the task's current file under that name, or
+    /// `None` if it has none.
     fn file_until_restart(&self, task: &Task, desired: SecretFile) -> Option<SecretFile> {
         let current = task.file_at(&desired.target);
         let is_same_value = current.is_some_and(|file| file.version_id == desired.version_id);
@@ -321,8 +347,10 @@ impl<'a> RolloutQueue<'a> {
         if template_restarts { current.cloned() } else { Some(desired) }
     }
 
-    /// The task's files after the changes that all tasks get at once: swaps that need no monitoring, added and removed
-    /// files, and the return from a failed version.
+    /// Returns the secret files that the task would have after the changes that all tasks get at once.
+    ///
+    /// These changes are adding and removing files, going back from a failed version, and new versions after which the
+    /// task need not be watched for failures.
     pub(crate) fn files_after_immediate_changes(&self, task: &Task) -> Vec<SecretFile> {
         let mut files = self.files_without_restart(task);
         if task.node.is_none() {
@@ -338,8 +366,8 @@ impl<'a> RolloutQueue<'a> {
         files
     }
 
-    /// Whether replacing the file `current` with `new` has to wait for the task's turn in the rollout. A failed version
-    /// is replaced without waiting.
+    /// Whether the task must wait for its turn in the rollout before its file `current` is replaced with `new`. That is
+    /// so if the change could make the task fail. A version that was marked as failed is replaced without waiting.
     fn change_waits_for_turn(&self, task: &Task, current: &SecretFile, new: &SecretFile) -> bool {
         if current == new {
             return false;
@@ -359,7 +387,8 @@ pub(crate) fn running_update(service: &Service) -> Option<&UpdateStatus> {
     }
 }
 
-/// The running rotations of secrets that the service follows, in the order in which they started.
+/// The running rotations of the secrets that are granted to the service, oldest first. Grants that are pinned to a
+/// version are ignored.
 fn running_rotations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Rotation> {
     let grants = service.spec.grants.iter().filter(|grant| grant.pinned.is_none());
     let mut rotations: Vec<&Rotation> = grants.filter_map(|grant| state.running_rotation(&grant.secret)).collect();
@@ -368,7 +397,8 @@ fn running_rotations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Rota
     rotations
 }
 
-/// The `on-change` of each grant that follows the rotation, and of each template that inserts such a grant's value.
+/// Lists what happens to the service's tasks when the rotated secret changes, such as a restart or a signal. These are
+/// the `on-change` settings of the secret's unpinned grants, and of the templates that include its value.
 fn on_change_actions(state: &State, service: &Service, rotation: &Rotation) -> Vec<OnChange> {
     let mut actions = Vec::new();
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == rotation.secret && grant.pinned.is_none()) {
@@ -379,8 +409,11 @@ fn on_change_actions(state: &State, service: &Service, rotation: &Rotation) -> V
     actions
 }
 
-/// Whether the rotation can make the service's tasks fail immediately, so that it must not overlap with other such
-/// rotations. Rotations with `on-change=auto` run together, so that a task with two new versions is replaced only once.
+/// Whether `rotation` must not overlap with similar rotations at this service.
+///
+/// That applies if it can make tasks fail at once, through a restart, a signal or a health check, because the cause of
+/// a failure would otherwise be unclear. Rotations with `on-change=auto` may overlap, so that a task with two new
+/// versions is replaced only once.
 fn must_run_alone(state: &State, service: &Service, rotation: &Rotation) -> bool {
     on_change_actions(state, service, rotation).iter().any(|on_change| match on_change {
         OnChange::Auto => false,

@@ -6,8 +6,10 @@ use wardroom_state::command::Command;
 
 use crate::reconcile::decision::Decision;
 
-/// Retires the old roots that nobody depends on, and requests a wakeup for the next expiry of a certificate from an old
-/// root. `now_ms` must be the cluster time, because the state machine repeats the check with that time.
+/// Stops trusting each old root CA once no valid certificate from it is left. Requests a wakeup for when the next such
+/// certificate expires.
+///
+/// `now_ms` must be the cluster's time, because the state machine repeats the check with that time.
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     let Some(cluster) = state.cluster() else { return decision };

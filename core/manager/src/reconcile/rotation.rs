@@ -1,7 +1,7 @@
 //! Finishes a rotation once every task has verified the new version, or rolls the rotation back.
 //!
 //! Each failure of a task is attributed to one cause. A failure does not count against a rotation if an update or
-//! another rotation caused it, or if the task's slot was already failing before the rotation started.
+//! another rotation caused it, or if that replica was already failing before the rotation started.
 
 use wardroom_api::RotationMessage;
 use wardroom_api::TaskActivity;
@@ -43,15 +43,18 @@ fn advance(state: &State, rotation: &Rotation, queues: &[RolloutQueue<'_>], deci
     }
 }
 
-/// Whether the command changes only the task counts of a rotation. No decision depends on these counts.
+/// Whether `command` changes nothing but the counts of tasks that show a rotation's progress. No decision depends on
+/// those counts.
 pub(crate) fn only_updates_progress(state: &State, command: &Command) -> bool {
     let Command::AdvanceRotation { rotation, phase, message, .. } = command else { return false };
     let Some(stored) = state.rotations().get(rotation) else { return false };
     stored.phase == *phase && stored.message == *message
 }
 
-/// Counts, for each service, the tasks that have verified the new version and the tasks that have settled with it.
-/// Requests a wakeup for the time at which the next task settles.
+/// Counts the rotation's progress at each service: how many tasks have confirmed the new version ("verified"), and how
+/// many have also stayed healthy with it for long enough ("settled").
+///
+/// It also requests a wakeup for when the next task will have settled.
 fn count_progress(
     state: &State,
     rotation: &Rotation,
@@ -68,7 +71,8 @@ fn count_progress(
             }
         }
         if queue.service.spec.run.executor.is_swarm() {
-            // A receipt from the task that syncs a Docker Swarm does not show that the Swarm has the version.
+            // The task that syncs a Docker Swarm confirms a version as soon as it has received it, which does not mean
+            // that the Swarm has it. So count it only once it has settled.
             counts.verified = counts.settled;
         }
         decision.assign_wakeup_to(&queue.service.id);
@@ -76,7 +80,8 @@ fn count_progress(
     progress
 }
 
-/// Returns the phase and the message that a rotation should have while it delivers its new version.
+/// Returns the phase and the status message that a rotation should have now, for a rotation that is not being rolled
+/// back.
 fn next_forward_phase(
     state: &State,
     rotation: &Rotation,
@@ -99,8 +104,8 @@ fn next_forward_phase(
         if has_switched && counts.verified == counts.tasks && counts.settled == counts.tasks {
             continue;
         }
-        // A service that was failing before the rotation, and still fails, does not block the other services. It only
-        // makes the rotation fail after they have finished.
+        // This service has not finished. If it was already failing before the rotation and still is, it may never
+        // finish, so do not wait for it. It makes the rotation fail once the other services are done.
         match find_continued_failure(queue, rotation) {
             Some(failure) => continued_failure = Some(failure),
             None if has_switched => is_verifying = true,
@@ -173,7 +178,7 @@ fn explain_wait_for_restart(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Op
     Some(RotationMessage::UpdatePaused { service: &queue.service.spec.name }.to_string())
 }
 
-/// Whether all files of the task that follow the rotation get the new version without a restart.
+/// Whether the task can get the rotation's new version in all affected files without being restarted.
 fn gets_new_version_in_place(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
     let files = queue.files_without_restart(task);
     let mut targets = queue.service.rotated_targets_of_task(task, rotation);
@@ -198,8 +203,8 @@ fn explain_wait_for_readers(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Op
     }
 }
 
-/// Whether the task's program may still use an old version of the rotated secret. Only files with `on-change=auto`
-/// count.
+/// Whether the task's program may still be using an old version of the rotated secret, because it has not read the new
+/// file yet. Only files with `on-change=auto` count.
 fn may_use_old_version(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
     let mut files = task.files.iter().filter(|file| file.secret == rotation.secret);
     files.any(|file| may_use_old_value(queue.state, queue.service, task, file))
@@ -217,7 +222,7 @@ fn next_rollback_phase(state: &State, rotation: &Rotation, queues: &[RolloutQueu
             return (RotationPhase::Failed, message);
         }
     };
-    // A rollback is checked like a rotation to the previous version.
+    // To check how far the rollback has got, treat it as a rotation to the previous version.
     let rollback = Rotation { to: previous_version, ..rotation.clone() };
 
     if !queues.iter().all(|queue| has_rolled_back(queue, &rollback)) || awaits_erasure(state, rotation) {
@@ -239,7 +244,8 @@ fn next_rollback_phase(state: &State, rotation: &Rotation, queues: &[RolloutQueu
 
 /// Whether all tasks of the service have returned to the previous version, which is `rollback.to`.
 fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
-    // A service that was failing before the rotation may never fill its slots.
+    // Wait until every replica has a task again. The exception is a service that was already failing before the
+    // rotation, which may never get there.
     if !all_slots_filled(queue, rollback) && find_continued_failure(queue, rollback).is_none() {
         return false;
     }
@@ -247,13 +253,14 @@ fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
     all_tasks_switched_to(queue, rollback, rollback.to) && !queue.live_tasks().any(is_reloading)
 }
 
-/// Whether a worker may still have a file with the rotation's failed version that the rollback has to remove.
+/// Whether the rollback of `rotation` still has to wait for a worker to erase a file with the failed version.
 fn awaits_erasure(state: &State, rotation: &Rotation) -> bool {
     let mut file_records = state.file_records_of_version(&rotation.secret, rotation.to);
     file_records.any(|(key, record)| record.is_live() && (record.erasure_pending || !is_kept_by_rollback(state, key)))
 }
 
-/// Whether a rollback leaves the file unchanged, because a grant pins its version or its service is a one-off.
+/// Whether a file keeps its version even if the rotation to that version is rolled back. That is so if the service is
+/// pinned to the version, or is a one-off run of a program.
 fn is_kept_by_rollback(state: &State, key: &FileRecordKey) -> bool {
     let Some(task) = state.tasks().get(&key.task) else { return false };
     let Some(service) = state.services().get(&task.service) else { return false };
@@ -280,10 +287,10 @@ fn all_tasks_switched_to(queue: &RolloutQueue<'_>, rotation: &Rotation, version:
     })
 }
 
-/// Whether no slot is waiting for its next task.
+/// Whether every replica of the service has a task, apart from those that will never be restarted.
 ///
-/// A Docker Swarm keeps running without the task that syncs it. For such a service, the rotation therefore waits until
-/// a task has synced the secret, even if that task's node is down.
+/// A service that syncs secrets into a Docker Swarm is different, because the Swarm keeps using the old value while no
+/// task syncs it. For such a service, this is `true` only once a reachable task has synced the rotated secret.
 fn all_slots_filled(queue: &RolloutQueue<'_>, rotation: &Rotation) -> bool {
     if queue.service.spec.run.executor.is_swarm() {
         return queue.live_tasks().any(|task| has_applied_secret(queue.state, task, &rotation.secret));
@@ -307,8 +314,11 @@ fn find_new_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<Str
     })
 }
 
-/// Describes a task that failed with the new version, in a slot that was already failing before the rotation. Rejected
-/// tasks count, because the rotation would otherwise wait for their slots forever.
+/// Looks for a task that failed with the new version, but whose replica was already failing before the rotation.
+/// Returns the message that describes it.
+///
+/// Tasks that were rejected before they could start count too, because the rotation would otherwise wait for those
+/// replicas forever.
 fn find_continued_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
     let mut new_tasks = queue.tasks().filter(|task| task.created_at_ms > rotation.started_at_ms);
     let task = new_tasks.find(|task| {
@@ -326,15 +336,18 @@ fn failed_with_new_version(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rot
     if !failed_since_start || !has_new_version(task, rotation) {
         return false;
     }
-    // The exit status of a one-off task says nothing about its secrets.
+    // A one-off program may exit with an error for any reason, so its failure is not blamed on the rotation. A task
+    // that an update created counts against that update.
     if queue.service.spec.one_off || was_created_by_update(queue, task) {
         return false;
     }
     !task.files.iter().any(|file| is_likelier_cause(queue.state, file, task, rotation))
 }
 
-/// Whether the task started with the new version, and its reload hook failed. No file of a new task has changed, so its
-/// worker reports that failure only as the task's error, and not in a receipt.
+/// Whether the task was created during the rotation with the new version, and its reload hook then failed.
+///
+/// This needs a separate check. A failed hook is usually reported for the file that changed, but no file of a new task
+/// has changed, so the worker reports it only as the task's error.
 fn first_reload_failed(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
     let has_hook = queue.service.spec.run.reload.is_some();
     let is_new = task.created_at_ms >= rotation.started_at_ms && !was_created_by_update(queue, task);
@@ -342,7 +355,7 @@ fn first_reload_failed(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotatio
     if !has_hook || !is_new || !runs_with_error || !has_new_version(task, rotation) {
         return false;
     }
-    // If a file is missing, the error is about that file and not about the hook.
+    // If one of the task's files has not been delivered, the task's error is about that file and not about the hook.
     task.files.iter().all(|file| verified_since_ms(queue.state, task, file).is_some())
 }
 
@@ -356,8 +369,10 @@ fn was_created_by_update(queue: &RolloutQueue<'_>, task: &Task) -> bool {
     task.created_at_ms >= status.started_at_ms && task.generation == queue.service.generation
 }
 
-/// Whether `file` belongs to another secret that is more likely than `rotation` to have made the task fail. That is the
-/// case if the file's version is already marked as failed, or if its rotation started later.
+/// Whether `file` is a likelier cause of the task's failure than `rotation` is.
+///
+/// That is the case if the file holds another secret, and its version is either marked as failed already or comes from
+/// a rotation that started later.
 fn is_likelier_cause(state: &State, file: &SecretFile, task: &Task, rotation: &Rotation) -> bool {
     file.secret != rotation.secret
         && (is_failed_version(state, file) || has_version_of_later_rotation(state, &file.secret, task, rotation))

@@ -1,7 +1,9 @@
-//! Removes runners that have left or are lost, and runners whose token has expired or is no longer accepted.
+//! Removes runners that have left or are lost, and runners whose token has expired or is no longer accepted. A runner
+//! is a temporary worker that holds the secrets of one program.
 //!
-//! A runner that is still reachable first erases its files, so that their erasure is confirmed. A runner cannot call
-//! `ConfirmErasure`, so this loop also closes the copies in its rendered files, based on the reports of its task.
+//! A runner that is still reachable first erases its files, so that their erasure is confirmed. A runner may also have
+//! rendered values into other files, but cannot call `ConfirmErasure` for them. So this loop marks those copies as
+//! erased once the runner's task reports that it has rewritten the files.
 
 use wardroom_api::TaskActivity;
 use wardroom_state::State;
@@ -17,11 +19,14 @@ use crate::reconcile::decision::Decision;
 use crate::reconcile::settled::is_healthy;
 use crate::runner::{heartbeats_ms, service_name};
 
-/// How long a runner may be down before it is removed, in heartbeat periods.
+/// How long a runner (the temporary worker for one program) may be down before it is removed, in heartbeat periods.
 const HEARTBEATS_DOWN_MAX: u64 = 6;
-/// How long a reachable runner may take to confirm that its files are erased, in heartbeat periods.
+/// How long the leader waits for an expired runner to confirm that it has erased its secret files, in heartbeat
+/// periods. After that the runner is removed anyway.
 const HEARTBEATS_ERASING_MAX: u64 = 60;
 
+/// Looks after the runners, the temporary workers that hold the secrets of one program. It removes those that have
+/// expired or are lost, and marks old values in their rendered files as erased once they have been overwritten.
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for node in state.runner_nodes() {
@@ -35,8 +40,11 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     decision
 }
 
-/// Takes the next step to remove a runner whose access has expired, or that is lost. Its service is removed first,
-/// which makes it erase its files. Its node is removed when that is confirmed, or when the leader stops waiting.
+/// Takes the next step to remove a runner (the temporary worker for one program) whose access has expired, or that has
+/// been down for too long.
+///
+/// The runner's service is removed first, which makes the runner erase its secret files. Its node is removed once the
+/// erasure is confirmed, or when the leader gives up waiting.
 fn remove_if_expired_or_lost(state: &State, node: &Node, now_ms: i64, decision: &mut Decision) {
     let expires_at_ms = state.runner_expires_at_ms(node);
     let erasure_deadline_ms = expires_at_ms.saturating_add_unsigned(heartbeats_ms(state, HEARTBEATS_ERASING_MAX));
@@ -57,8 +65,9 @@ fn remove_if_expired_or_lost(state: &State, node: &Node, now_ms: i64, decision: 
     }
 }
 
-/// Returns the rendered copies of versions that the task no longer has. Returns none until `render --watch` has
-/// rewritten its files, and their reload commands have succeeded.
+/// Returns the copies of old secret versions that the task had rendered into files, and has overwritten since.
+///
+/// The result is empty until `render --watch` has rewritten the files, and their reload commands have succeeded.
 fn overwritten_copies(state: &State, task: &Task) -> Vec<FileRecordKey> {
     let is_reloaded = task.status.activity() == Some(TaskActivity::Reloaded);
     if !is_reloaded || !task.status.error.is_empty() || !is_healthy(state, task) {
@@ -73,13 +82,14 @@ fn is_rendered_copy(state: &State, key: &FileRecordKey) -> bool {
     state.unconfirmed_copy(key).is_some_and(|copy| matches!(copy.holder, Holder::RenderedFiles { .. }))
 }
 
-/// Whether the task may still have a file with the same version as `copy`, at any target.
+/// Whether the task may still have a secret file, under any name, with the same secret and version as `copy`.
 fn still_has_version(state: &State, task: &Task, copy: &FileRecordKey) -> bool {
     let mut file_records = state.file_records_of_task(&task.id);
     file_records.any(|(key, record)| key.secret == copy.secret && key.version == copy.version && record.is_live())
 }
 
-/// When the runner counts as lost, or `None` if it is not down. A runner that has left is lost immediately.
+/// The time at which the leader gives up on a runner that is down, or `None` if it is not down. There is no waiting
+/// time for a runner that has left the cluster by itself.
 fn lost_at_ms(state: &State, node: &Node) -> Option<i64> {
     if node.state != NodeState::Down {
         return None;

@@ -12,10 +12,11 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::stale_values::{may_use_old_value, verified_since_ms};
 
-/// Whether the task is running, is not applying a change, and has a verified receipt for each of its files.
+/// Whether the task is running, is not busy applying a change, and its worker has confirmed that all its secret files
+/// have the right content.
 ///
-/// Two kinds of file need no verified receipt, because they would block every other change of the task: a template that
-/// has lost one of its values, and a file that a Docker Swarm has refused.
+/// Two kinds of file need no such confirmation, because they may never get one and would block every other change of
+/// the task. These are a template that refers to a value that is gone, and a file that a Docker Swarm has refused.
 pub(crate) fn is_healthy(state: &State, task: &Task) -> bool {
     if !is_running_idle(task) && !only_syncs_rotations(state, task) {
         return false;
@@ -27,8 +28,10 @@ pub(crate) fn is_healthy(state: &State, task: &Task) -> bool {
     })
 }
 
-/// Whether the task is running, and all secrets that it is syncing to a Docker Swarm are being rotated. Each of those
-/// rotations waits for the Swarm itself, possibly for days, so other changes do not have to.
+/// Whether the task is running, and is busy only with syncing rotated secrets into a Docker Swarm.
+///
+/// Such a task counts as healthy. The sync can take days, and the rotations wait for it anyway, so other changes should
+/// not be held up too.
 fn only_syncs_rotations(state: &State, task: &Task) -> bool {
     let Some(syncing) = state.syncing(&task.id) else { return false };
     is_running(task) && syncing.keys().all(|secret| state.running_rotation(secret).is_some())
@@ -40,8 +43,10 @@ fn is_refused_by_swarm(state: &State, task: &Task, file: &SecretFile) -> bool {
         && file_records.any(|(key, record)| key.matches_file(file) && record.state == FileRecordState::Failed)
 }
 
-/// Whether the task is running, and has finished passing changes of `secret` on to its programs or its Docker Swarm. If
-/// the task has not reported which secrets it is syncing, it must have finished with all of them.
+/// Whether the task is running, and has finished passing the latest version of `secret` on to its programs or its
+/// Docker Swarm.
+///
+/// If the task does not report which secrets it is still working on, it must not be busy at all.
 pub(crate) fn has_applied_secret(state: &State, task: &Task, secret: &SecretId) -> bool {
     match state.syncing(&task.id) {
         Some(syncing) => is_running(task) && !syncing.contains_key(secret),
@@ -70,7 +75,8 @@ pub(crate) fn has_health_check(service: &Service) -> bool {
     health.test.first().is_none_or(|keyword| keyword != "NONE")
 }
 
-/// Whether a change of the file has to be monitored in this task before the next task gets it.
+/// Whether a task has to be watched for failures after `file` changes, before the rollout gives the change to the next
+/// task.
 ///
 /// A restart, a signal or a failing health check can affect the task as soon as the file changes. Any other change
 /// matters only when the program reads the file again, so all tasks get it at once.
@@ -83,8 +89,10 @@ pub(crate) fn needs_monitoring(state: &State, service: &Service, task: &Task, fi
 }
 
 impl RolloutQueue<'_> {
-    /// Returns when the task settles, which is `monitor_ms` after the last change to its status or its monitored files.
-    /// Returns 0 if nothing has changed since `started_at_ms`, and `None` while the task is not healthy.
+    /// Returns when the task counts as settled, that is, as having stayed healthy for `monitor_ms`.
+    ///
+    /// That period starts with the last change to the task's status, or to a file that could make it fail. Returns
+    /// `Some(0)` if nothing has changed since `started_at_ms`, and `None` while the task is not healthy.
     pub(crate) fn settled_at_ms(&self, task: &Task, started_at_ms: i64, monitor_ms: u64) -> Option<i64> {
         if !is_healthy(self.state, task) {
             return None;
@@ -99,9 +107,11 @@ impl RolloutQueue<'_> {
         Some(last_change_ms.saturating_add_unsigned(monitor_ms))
     }
 
-    /// Returns the time `monitor_ms` after a file of the task was last written, erased or read. Returns 0 if none was
-    /// since `started_at_ms`. Every file counts, even one that needs no monitoring before the next task gets it,
-    /// because the program may read it again and crash.
+    /// Returns until when the task has to be watched because of its files, which is `monitor_ms` after one of them was
+    /// last written, erased or read.
+    ///
+    /// Returns 0 if that has not happened since `started_at_ms`, or if the service runs no program. Every file counts
+    /// here, because the program may read any of them again and crash.
     pub(crate) fn files_monitored_until_ms(&self, task: &Task, started_at_ms: i64, monitor_ms: u64) -> i64 {
         if self.has_no_program() {
             return 0;
@@ -113,8 +123,11 @@ impl RolloutQueue<'_> {
         }
     }
 
-    /// Returns when the task settles with the rotation's new version. Returns `None` while the task is not healthy, has
-    /// not verified that version, or may still have to be replaced to use it.
+    /// Returns when the task will have stayed healthy with the rotation's new version for the service's monitoring
+    /// period.
+    ///
+    /// Returns `None` while the task is not healthy, has not confirmed that version, or may still have to be replaced
+    /// in order to use it.
     pub(crate) fn rotation_settled_at_ms(&self, task: &Task, rotation: &Rotation) -> Option<i64> {
         let state = self.state;
         let service = self.service;
@@ -122,8 +135,9 @@ impl RolloutQueue<'_> {
             return None;
         }
         if self.has_no_program() || state.syncs_swarm(task) {
-            // The leader adds no monitor time, because the task itself monitors the program of `wardroom run` or the
-            // Swarm's services.
+            // Such a task itself watches what uses the secret: the program of `wardroom run`, or the services of the
+            // Docker Swarm. So the leader adds no monitoring period, and `Some(0)` says that the task has already
+            // settled.
             return if has_applied_secret(state, task, &rotation.secret) { Some(0) } else { None };
         }
 
@@ -137,7 +151,8 @@ impl RolloutQueue<'_> {
             copies.extend(state.with_insertions(task, file));
         }
 
-        // Even a plain swap is monitored: if the program reads the file and crashes, the rotation must be rolled back.
+        // Even if the file was only replaced, without a restart or a signal, wait for the monitoring period after the
+        // program reads it. If the program then crashes, the rotation must be rolled back.
         let file_records = state.file_records_of_task(&task.id);
         let rotated_records = file_records.filter(|(key, _)| copies.iter().any(|copy| key.matches_file(copy)));
         match rotated_records.map(|(key, record)| self.last_file_event_ms(key, record)).max() {

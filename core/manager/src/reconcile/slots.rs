@@ -1,4 +1,5 @@
-//! Groups a service's tasks by slot, or by node if the service is global, and classifies their failures.
+//! Groups a service's tasks by slot, and classifies their failures. A slot is one replica: a number for a replicated
+//! service, and a node for a global service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,8 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::placement::keeps_tasks;
 use crate::reconcile::rollout_queue::RolloutQueue;
 
-/// The current and earlier tasks of one slot of a replicated service, or of one node of a global service.
+/// The current and earlier tasks of one replica of a service. A replica is a numbered slot if the service is
+/// replicated, and a node if the service is global.
 #[derive(Default)]
 pub(crate) struct ServiceSlot<'a> {
     pub(crate) tasks: Vec<&'a Task>,
@@ -39,7 +41,7 @@ impl<'a> ServiceSlot<'a> {
 }
 
 impl<'a> RolloutQueue<'a> {
-    /// The slots that a rollout has to change and wait for.
+    /// The service's replicas that a rollout has to change and wait for, each with its current and earlier tasks.
     pub(crate) fn slots(&self) -> Vec<ServiceSlot<'a>> {
         match self.service.spec.mode {
             Mode::Replicated(replicas) => self.replicated_slots(replicas),
@@ -47,7 +49,8 @@ impl<'a> RolloutQueue<'a> {
         }
     }
 
-    /// The slots from 1 to `replicas`, except those whose only live task is on a node that is down.
+    /// Groups the tasks by replica number, from 1 to `replicas`. A replica is left out if its only live task is on a
+    /// node that is down.
     fn replicated_slots(&self, replicas: u32) -> Vec<ServiceSlot<'a>> {
         let mut slots: BTreeMap<u32, ServiceSlot<'_>> =
             (1..=replicas).map(|number| (number, ServiceSlot::default())).collect();
@@ -64,7 +67,8 @@ impl<'a> RolloutQueue<'a> {
         slots.into_values().collect()
     }
 
-    /// One slot for each node that has had a task of the service, is not down, and may still run the service.
+    /// Groups the tasks of a global service by node. Nodes that are down, or may no longer run the service, are left
+    /// out.
     fn global_slots(&self) -> Vec<ServiceSlot<'a>> {
         let mut slots: BTreeMap<&NodeId, ServiceSlot<'_>> = BTreeMap::new();
         for task in self.tasks() {
@@ -77,8 +81,8 @@ impl<'a> RolloutQueue<'a> {
         slots.into_values().collect()
     }
 
-    /// Whether the task's slot was already failing at `at_ms`: a task had failed there before, and no task was running
-    /// stably at that time.
+    /// Whether the replica that `task` belongs to was already failing at `at_ms`. That means that one of its tasks had
+    /// failed before, and none was running stably at that time.
     pub(crate) fn was_slot_failing(&self, task: &Task, at_ms: i64) -> bool {
         let mut earlier_failures = self.tasks().filter(|other| has_failed(other) && other.status.since_ms < at_ms);
         if !earlier_failures.any(|other| is_same_slot(other, task)) {
@@ -97,7 +101,8 @@ impl<'a> RolloutQueue<'a> {
     }
 }
 
-/// Whether two tasks of a service share a slot. All tasks of a global service have slot 0, so their node decides.
+/// Whether two tasks of a service belong to the same replica. All tasks of a global service have slot 0, so their nodes
+/// are compared instead.
 fn is_same_slot(task: &Task, other: &Task) -> bool {
     task.slot == other.slot && (task.slot != 0 || task.node == other.node)
 }

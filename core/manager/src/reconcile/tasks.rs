@@ -1,5 +1,5 @@
-//! Decides which tasks a service should have, and on which nodes: fills slots, removes surplus tasks, and replaces
-//! ended and unreachable ones.
+//! Decides which tasks a service should have, and on which nodes. It creates missing replicas, removes surplus tasks,
+//! and replaces tasks that have ended or whose node is down.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ pub(crate) fn decide(
     let mut changes = TaskChanges::new(state, usage, now_ms, new_id);
     for id in &scope.services {
         if changes.orphan_unreachable_tasks(id) {
-            // The next round sees which slots have become empty, and fills them.
+            // Some tasks on dead nodes were just given up. Leave this service for the next round, which sees that their
+            // replicas have no task and replaces them.
             continue;
         }
         let Some(service) = state.services().get(id) else {
@@ -51,7 +52,8 @@ pub(crate) fn decide(
     changes.into_decision()
 }
 
-/// The tasks of one slot, or of one node of a global service, grouped by their state.
+/// The tasks of one replica of a service, grouped by their state. A replica is a numbered slot or, for a global
+/// service, a node.
 struct SlotStatus<'a> {
     /// The current and earlier tasks that the restart policy takes into account.
     history: ServiceSlot<'a>,
@@ -67,7 +69,8 @@ impl<'a> SlotStatus<'a> {
     fn new(state: &State, mut tasks: Vec<&'a Task>) -> Self {
         let unreachable_task = tasks.iter().copied().find(|task| state.is_unreachable(task));
         if let Some(unreachable) = unreachable_task {
-            // Tasks that ended before the unreachable one must not delay or prevent its replacement.
+            // Leave the ended tasks that are older than the unreachable one out of the history. Otherwise the restart
+            // policy could delay or prevent its replacement because of them.
             tasks.retain(|task| !task.status.state.is_final() || task.created_at_ms > unreachable.created_at_ms);
         }
 
@@ -79,15 +82,18 @@ impl<'a> SlotStatus<'a> {
 }
 
 impl<'a> TaskChanges<'a, '_> {
-    /// Raises the task's desired state to `desired`, which is `Shutdown` or `Remove`. Does nothing if the task has
-    /// already ended, or if its worker is unreachable and could not stop it.
+    /// Tells a task to stop, by setting its desired state to `desired`, which is `Shutdown` or `Remove`.
+    ///
+    /// Does nothing if the task was already told so, if it has ended, or if its worker is unreachable and could not
+    /// stop it.
     fn stop_task(&mut self, task: &Task, desired: TaskState) {
         if task.desired < desired && !task.status.state.is_final() && !self.state.is_unreachable(task) {
             self.set_desired_state(task, desired);
         }
     }
 
-    /// Keeps one task in each of the slots from 1 to `replicas`, and removes the tasks of all other slots.
+    /// Makes sure that a replicated service has one task for each replica number (slot) from 1 to `replicas`, and
+    /// removes tasks with any other number.
     fn reconcile_replicated(&mut self, queue: &RolloutQueue<'a>, replicas: u32) {
         let mut tasks_by_slot: BTreeMap<u32, Vec<&Task>> = (1..=replicas).map(|slot| (slot, Vec::new())).collect();
         for task in queue.tasks() {
@@ -108,7 +114,8 @@ impl<'a> TaskChanges<'a, '_> {
             } else if number > 1
                 && let Some(until_ms) = stack_wait_ends_ms
             {
-                // A new service gets only its first task until the rest of its stack is deployed.
+                // A new service gets only its first replica until the rest of its stack has been created. The other
+                // replicas can then be placed where they share a network with those services.
                 self.decision.wake_at(until_ms);
             } else if self.may_start_task(queue, &slot) {
                 self.fill_slot(queue, number, &slot);
@@ -116,10 +123,10 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
-    /// Creates a task for an empty slot of a replicated service.
+    /// Creates a task for replica `number`, which has no live task on a reachable node.
     fn fill_slot(&mut self, queue: &RolloutQueue<'a>, number: u32, slot: &SlotStatus<'a>) {
         match slot.unreachable_task {
-            // A one-off task is never replaced.
+            // A one-off program must not run twice, so its task is not replaced, even if its node is down.
             Some(_) if queue.service.spec.one_off => {}
             Some(task) => self.replace_unreachable_task(queue, task),
             None => {
@@ -129,11 +136,13 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
-    /// Keeps the slot's best live task and shuts down the others, except that an outdated task keeps running until its
-    /// successor is healthy. Returns the task that occupies the slot, or `None` if the slot has no live task.
+    /// Shuts down all but one of a replica's live tasks, and keeps the one that is closest to running. An outdated task
+    /// also keeps running until its replacement is healthy.
+    ///
+    /// Returns the task that now stands for the replica, or `None` if it has no live task and so needs a new one.
     fn stop_surplus_tasks(&mut self, queue: &RolloutQueue<'_>, slot: &SlotStatus<'a>) -> Option<&'a Task> {
         let candidates = slot.live_tasks.iter().copied().filter(|task| may_stay_on_node(queue, task));
-        // A single task counts as current even if it is outdated, because the rollout decides when to replace it.
+        // If the replica has only one task, keep it even if it is outdated. The rollout decides when to replace it.
         let (outdated_tasks, current_tasks): (Vec<&Task>, Vec<&Task>) =
             candidates.partition(|task| slot.live_tasks.len() > 1 && queue.is_outdated(task));
         let current = most_advanced(current_tasks);
@@ -152,13 +161,14 @@ impl<'a> TaskChanges<'a, '_> {
 
         match (current, predecessor) {
             (Some(task), _) | (None, Some(task)) => Some(task),
-            // A task that was just told to stop still occupies the slot.
+            // All live tasks were just told to stop. Return one of them anyway, so that no new task is started before
+            // they have ended.
             (None, None) => slot.live_tasks.first().copied(),
         }
     }
 
-    /// Whether the slot may get a new task now: the previous task must have ended, and the restart policy must allow
-    /// another. Requests a wakeup if a restart delay is still running.
+    /// Whether a replica may get a new task now. Its previous task must have ended, and the restart policy must allow
+    /// another. Requests a wakeup if the restart delay is still running.
     fn may_start_task(&mut self, queue: &RolloutQueue<'_>, slot: &SlotStatus<'_>) -> bool {
         if slot.is_stopping {
             return false;
@@ -180,7 +190,7 @@ impl<'a> TaskChanges<'a, '_> {
 
     /// Assigns a task without a node to a node, or records why that is not possible.
     fn assign_pending_task(&mut self, queue: &RolloutQueue<'a>, task: &Task) {
-        // The rollout replaces an outdated task, so it does not need a node.
+        // An outdated task is about to be replaced by the rollout, so there is no point in finding a node for it.
         if queue.is_outdated(task) {
             return;
         }
@@ -205,7 +215,8 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
-    /// Creates the slot's next task. If the previous task ended by itself, also records that it should no longer run.
+    /// Creates the next task for replica `number`. If the previous task ended without being told to, this also sets
+    /// that task's desired state to `Shutdown`.
     fn start_next_task(&mut self, queue: &RolloutQueue<'_>, number: u32, node: Option<NodeId>, slot: &SlotStatus<'_>) {
         if let Some(previous) = slot.history.ended_tasks().first()
             && !previous.desired.is_final()
@@ -231,6 +242,7 @@ impl<'a> TaskChanges<'a, '_> {
             let slot = SlotStatus::new(self.state, tasks_by_node.get(node).cloned().unwrap_or_default());
             let occupant = self.stop_surplus_tasks(queue, &slot);
             if occupant.is_none() && self.may_start_task(queue, &slot) && has_all_values {
+                // All tasks of a global service have slot 0.
                 self.start_next_task(queue, 0, Some(node.clone()), &slot);
             }
         }

@@ -1,8 +1,8 @@
 //! Decides what happens to the tasks of a node that is down.
 //!
 //! These tasks probably still run, and stopping them when the node returns would cause a needless outage. A task is
-//! therefore orphaned only after its replacement has started, or if it is no longer wanted. Until then, its slot counts
-//! as empty, and no rotation or update waits for it.
+//! therefore given up ("orphaned") only after its replacement has started, or if it is no longer wanted. Until then,
+//! its replica counts as having no task, and no rotation or update waits for it.
 
 use wardroom_state::State;
 use wardroom_state::command::TaskChange;
@@ -15,12 +15,15 @@ use crate::placement::keeps_tasks;
 use crate::reconcile::decision::TaskChanges;
 use crate::reconcile::rollout_queue::RolloutQueue;
 
-/// How long a node that has just returned waits before it takes over the tasks of nodes that are still down. After a
-/// network partition, nodes return one by one, because each waits up to 8 s between its attempts to connect.
+/// How long after a node has come back it is left alone, before tasks from nodes that are still down are moved to it.
+///
+/// After a network partition, nodes return one by one, because each waits up to 8 s between its attempts to connect.
+/// Without this wait, the first node to return would get the tasks of all the others.
 const RECONNECT_GRACE_MS: i64 = 15_000;
 
 impl<'a> TaskChanges<'a, '_> {
-    /// Orphans the service's unreachable tasks that are not worth keeping. Returns whether it orphaned any.
+    /// Gives up on the service's tasks on dead nodes that are not worth keeping, by marking them as orphaned. Returns
+    /// whether there were any.
     pub(super) fn orphan_unreachable_tasks(&mut self, service: &ServiceId) -> bool {
         let state = self.state;
         let mut has_orphaned = false;
@@ -41,7 +44,8 @@ impl<'a> TaskChanges<'a, '_> {
         let Some(new_node_id) = self.choose_node(queue) else { return };
         let Some(new_node) = state.nodes().get(&new_node_id) else { return };
 
-        // If the new node came up after the task's node went down, the task's node may be about to return, too.
+        // If the new node has only just come up, a network partition may be healing, and the task's own node may be
+        // about to return too. Wait a moment before moving the task.
         let came_up_later =
             node_of(state, task).is_some_and(|old_node| old_node.state_since_ms < new_node.state_since_ms);
         let grace_ends_ms = new_node.state_since_ms.saturating_add(RECONNECT_GRACE_MS);
@@ -52,8 +56,11 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
-    /// Gives unreachable tasks the versions from finished rotations, so that a returning worker changes its files in
-    /// one step. Does nothing while a rotation runs, because a rollback would then have to wait for that worker.
+    /// Updates the secret versions that are assigned to tasks on dead nodes, so that a worker that returns gets the
+    /// latest versions in one step.
+    ///
+    /// This does nothing while one of the service's secrets is being rotated. If that rotation were rolled back, it
+    /// would have to wait for the dead worker to confirm that the new version is erased.
     pub(super) fn update_files_of_unreachable_tasks(&mut self, queue: &RolloutQueue<'a>) {
         let state = self.state;
         if queue.service.spec.grants.iter().any(|grant| state.running_rotation(&grant.secret).is_some()) {
@@ -69,7 +76,8 @@ fn node_of<'a>(state: &'a State, task: &Task) -> Option<&'a Node> {
     state.nodes().get(task.node.as_ref()?)
 }
 
-/// Whether an unreachable task should be kept: it has started, its node may return, and it would then keep running.
+/// Whether a task on a node that is down should be kept. It should if it had started, if its node may return, and if it
+/// would still be wanted then.
 fn should_keep(state: &State, task: &Task) -> bool {
     let Some(node) = node_of(state, task) else { return false };
     let Some(service) = state.services().get(&task.service) else { return false };
@@ -84,8 +92,8 @@ fn should_keep(state: &State, task: &Task) -> bool {
     state.keeps_unreachable_tasks() && has_started(task) && node_may_return && would_keep_running
 }
 
-/// Whether a reachable task has started in the same slot. A task that is only assigned to a node does not count,
-/// because that node may be unreachable too, and not yet marked as down.
+/// Whether a replacement for `task` has started on a reachable node. A replacement that is only assigned to a node does
+/// not count, because that node may be dead too, and just not marked as down yet.
 fn is_replaced(state: &State, task: &Task) -> bool {
     let mut tasks_in_slot = state.tasks_of(&task.service).filter(|other| other.slot == task.slot);
     tasks_in_slot.any(|other| has_started(other) && !state.is_unreachable(other))

@@ -61,8 +61,10 @@ fn next_update_state(
     }
 }
 
-/// Returns the new state and message of an update or rollback in which too many tasks have failed, or `None` if
-/// `action` lets it continue. `task` is the newest failure.
+/// Applies the service's failure `action` after too many tasks have failed in an update or rollback. `task` is the one
+/// that failed most recently.
+///
+/// Returns the new state of the update with its message, or `None` if the update continues.
 fn apply_failure_action(
     queue: &RolloutQueue<'_>,
     status: &UpdateStatus,
@@ -87,7 +89,8 @@ fn failure_message(outcome: &str, task: &Task) -> String {
     format!("{outcome} due to failure or early termination of task {}", task.id)
 }
 
-/// Whether every slot has settled, failed or stopped, and no live task still has to be replaced or get other files.
+/// Whether the update has reached every task. Each replica must be stably healthy, failed or stopped for good, and no
+/// live task may still need to be replaced or get other files.
 fn all_tasks_updated(queue: &RolloutQueue<'_>, decision: &mut Decision) -> bool {
     let all_slots_finished = progress_of_slots(queue, &Rollout::current(queue), decision).iter().all(|progress| {
         matches!(progress, SlotProgress::Settled { .. } | SlotProgress::Failed | SlotProgress::Stopped)
@@ -95,14 +98,15 @@ fn all_tasks_updated(queue: &RolloutQueue<'_>, decision: &mut Decision) -> bool 
     if !all_slots_finished {
         return false;
     }
-    // A failed slot may still run its previous task, which the update tries to replace again.
+    // A replica whose new task has failed may still be running its old task. The update is not finished then, because
+    // it tries to replace that task again.
     queue
         .live_tasks()
         .all(|task| !queue.needs_rollout_step(task) && queue.files_after_immediate_changes(task) == task.files)
 }
 
-/// Returns until when the update has to monitor a task whose files changed in place. The task may still fail, or may
-/// have to be replaced because its program does not read the new files.
+/// Returns until when the update has to watch a task whose secret files were changed while it ran. Until then the task
+/// may still fail, or may have to be replaced because its program does not read the new files.
 fn monitored_until_ms(queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> i64 {
     let until_ms = queue.files_monitored_until_ms(task, status.started_at_ms, settings.monitor_ms);
     match queue.read_deadline_ms(task) {
@@ -125,7 +129,8 @@ fn obstacle_to_rollback(state: &State, service: &Service) -> Option<String> {
     }
 }
 
-/// If a larger share of the slots has failed than the settings allow, returns the task with the newest failure.
+/// Checks whether the update has made a larger share of the replicas fail than `settings` allow. If so, returns the
+/// task that failed most recently.
 fn find_failure_over_limit<'a>(
     queue: &RolloutQueue<'a>,
     status: &UpdateStatus,
@@ -140,7 +145,7 @@ fn find_failure_over_limit<'a>(
         }
     }
 
-    // The limit is in parts per million. Both sides are multiplied by the number of slots, to avoid a division.
+    // Compare `failed / slots` with `max_failure_ppm / 1_000_000`. Both sides are cross-multiplied to avoid a division.
     let failed_share = u128::try_from(failure_per_slot.len()).unwrap_or(0) * 1_000_000;
     let allowed_share = u128::from(settings.max_failure_ppm) * u128::try_from(slots.len()).unwrap_or(0);
     if failed_share > allowed_share { newest_failure(failure_per_slot) } else { None }
@@ -154,7 +159,7 @@ fn newest_failure<'a>(failed_tasks: impl IntoIterator<Item = &'a Task>) -> Optio
 fn is_update_failure(queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> bool {
     let service = queue.service;
     if has_failed_version(queue.state, task) {
-        // A rotation caused this failure.
+        // The task has a secret version that was rolled back, so blame that rotation and not the update.
         return false;
     }
     if task.is_live() {
@@ -186,11 +191,11 @@ fn has_failed_delivery(queue: &RolloutQueue<'_>, status: &UpdateStatus, task: &T
     })
 }
 
-/// Whether a failed delivery of the file must not count against the update. This applies to two kinds of file that the
-/// previous spec already granted:
+/// Whether the update is not to blame if `file` cannot be delivered. That applies to two kinds of file, provided that
+/// the service already had them before the update:
 ///
-/// - A template that has lost a value, because a rollback would give the removed secret back to the service.
-/// - A file that a Docker Swarm refuses, because the Swarm would refuse it again after a rollback.
+/// - A template that refers to a value that is gone. Rolling back would give the removed secret back to the service.
+/// - A file that a Docker Swarm refuses. The Swarm would refuse it again after a rollback.
 fn is_expected_failure(queue: &RolloutQueue<'_>, task: &Task, file: &SecretFile) -> bool {
     let was_granted = queue.service.previous.as_ref().is_some_and(|previous| is_granted(previous, file));
     was_granted && (queue.state.is_failed_template(task, file) || queue.state.syncs_swarm(task))

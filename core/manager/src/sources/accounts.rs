@@ -18,7 +18,9 @@ use crate::sources::{identities, uses, withdrawals};
 use crate::wire;
 use crate::wire::error::Failure;
 
-/// Reads the value at `from`, or lets the source issue a new one if it is a source that issues values. `secret` is
+/// Gets the next value for a secret from `from`, which has the form `SOURCE:PATH`.
+///
+/// A secret store is simply read. A source that creates values, such as a database, is asked for a new one. `secret` is
 /// `None` for the first value of a new secret.
 pub(crate) async fn next_value(
     context: &Context,
@@ -35,7 +37,8 @@ pub(crate) async fn next_value(
     if let Some(id) = secret
         && let Some(problem) = context.replica.read(|state| why_previous_account_is_enabled(state, id))
     {
-        // If the database is unreachable, report that instead. It is the real cause, and has its own exit code.
+        // Test the connection first. If the database is unreachable, that is the real reason why the account is still
+        // enabled, and the error has its own exit code.
         source.request_and_record_status(context, SourceOperation::Read).await?;
         return Err(Failure::precondition(problem));
     }
@@ -57,13 +60,15 @@ pub(crate) async fn check_first_value(context: &Context, from: &str, max_age_ms:
     if context.hooks.generates_values(&source.definition) {
         check_may_issue(context, &source, from, None, max_age_ms)?;
     }
-    // The result does not go into the source's status, because the operator may still be typing the path.
+    // Do not record the result in the source's status. This is only a preview, and the operator may still be typing the
+    // path.
     source.request(context, SourceOperation::Read).await?;
     Ok(())
 }
 
-/// Checks that a secret could get its next value from the source that it follows, without changing anything there.
-/// Returns the warnings for the operator, which only a source that issues values can have.
+/// Checks that a secret could get its next value from its external source, without changing anything there.
+///
+/// Returns warnings for the operator. There can be some only if the source creates values, as a database does.
 pub(crate) async fn check_next_value(context: &Context, id: &SecretId) -> Result<Vec<String>, Failure> {
     let schedule = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
@@ -91,7 +96,8 @@ pub(crate) async fn check_next_value(context: &Context, id: &SecretId) -> Result
     Ok(warnings)
 }
 
-/// Waits a few seconds for the secret's previous account to be disabled, before an operator's rotation.
+/// Waits a few seconds for the database account of the secret's previous version to be disabled. Call it before an
+/// operator's rotation, which needs that account for the next value.
 ///
 /// The account is disabled shortly after its rotation has ended, so a script that rotates twice in a row would
 /// otherwise be refused. If `retry_failed` is set and an earlier attempt has failed, the leader first tries again.
@@ -105,25 +111,27 @@ pub(crate) async fn wait_for_previous_account(context: &Context, reference: &str
     withdrawals::wait_briefly_until(context, |state| !is_about_to_be_disabled(state, id)).await;
 }
 
-/// Whether the secret has a previous account that the leader will disable within seconds, without anybody's help.
+/// Whether the database account of the secret's previous version is still enabled, but the leader will disable it
+/// within seconds without an operator's help.
 fn is_about_to_be_disabled(state: &State, id: &SecretId) -> bool {
     let Some(account) = previous_account(state, id) else { return false };
     state.running_rotation(id).is_none() && account.failure.is_none() && account.uses.iter().all(Use::is_transient)
 }
 
-/// Whether the last attempt to disable the secret's previous account has failed.
+/// Whether the last attempt to disable the database account of the secret's previous version has failed.
 fn has_failed_to_disable(state: &State, id: &SecretId) -> bool {
     previous_account(state, id).is_some_and(|account| account.failure.is_some())
 }
 
-/// The secret's newest account that is not the current one, and can still log in.
+/// Finds the newest database account that belongs to an old version of the secret, and can still log in.
 fn previous_account<'a>(state: &'a State, id: &SecretId) -> Option<&'a Credential> {
     let (_, account) =
         state.old_credentials(id).rfind(|(key, credential)| key.kind == Kind::Account && credential.works())?;
     Some(account)
 }
 
-/// Explains why the secret's previous account can still log in, or returns `None` if there is no such account.
+/// Explains why the database account of the secret's previous version can still log in. Returns `None` if no old
+/// account can.
 fn why_previous_account_is_enabled(state: &State, id: &SecretId) -> Option<String> {
     let credential = previous_account(state, id)?;
     let accounts = credential.identity.issued_accounts().join(" and ");
@@ -158,19 +166,21 @@ fn check_may_issue(
     })
 }
 
-/// Refuses to give the previous account a new password while anything may still use its old one.
+/// Checks that nothing may still use the database account of an old version of the secret. The next rotation gives that
+/// account a new password, which would lock out any such user.
 fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i64) -> Result<(), Failure> {
     for version in secret.versions.values().rev().filter(|version| Some(version.number) != secret.current) {
         let may_have_users = match state.credential_of(&secret.id, version.number, Kind::Account) {
             Some(credential) => uses::must_wait_for_users(credential),
-            // Without a record, a version counts if it still has its value, or if the cluster cannot store records yet.
+            // This version is not tracked as an account, so it is unknown whether it still works. Assume that it does
+            // if it still has its value, or if the cluster's format is too old to track accounts.
             None => version.encrypted.is_some() || !identities::supports_credential_records(state),
         };
         if !may_have_users {
             continue;
         }
 
-        // Prefer to report a use that does not end by itself.
+        // Of all the uses, report one that needs the operator's action in preference to one that ends by itself.
         let uses = uses::uses_of_version(state, secret, version.number, Kind::Account, now_ms);
         let Some(reason) = uses.iter().min_by_key(|reason| reason.is_transient()) else { continue };
         let description = wire::credentials::describe_use(reason, &secret.name, version.number, Kind::Account);
@@ -183,8 +193,10 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
     Ok(())
 }
 
-/// Checks that no secret other than `except` follows the database role `from`, or still has a working account of it.
-/// Two secrets with the same role would replace or disable each other's accounts.
+/// Checks that the database role `from` is not in use by another secret than `except`.
+///
+/// A secret uses the role if it takes its values from it, or still has a working account of it. Two secrets with the
+/// same role would replace or disable each other's accounts.
 fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> Result<(), Failure> {
     let role = from.split('#').next().unwrap_or_default();
     for secret in state.scheduled_secrets().filter(|secret| Some(&secret.id) != except) {
@@ -207,8 +219,10 @@ fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> R
     Ok(())
 }
 
-/// Checks that an existing secret may start to follow `from`. If that is a database role, no other secret may use the
-/// role, and the secret's current value must be one of its two accounts.
+/// Checks that an existing secret may start to take its values from the source path `from`.
+///
+/// If that is a database role, no other secret may use the role, and the secret's current value must be one of the
+/// role's two accounts.
 pub(crate) fn check_may_follow(context: &Context, id: &SecretId, from: &str) -> Result<(), Failure> {
     let Some([first, second]) = identities::account_names(context, from) else { return Ok(()) };
     context.replica.read(|state| check_role_is_free(state, from, Some(id)))?;
@@ -224,10 +238,13 @@ pub(crate) fn check_may_follow(context: &Context, id: &SecretId, from: &str) -> 
     Ok(())
 }
 
-/// Issues a new value for a restored secret if the database refuses its current one, which happens if the old cluster
-/// rotated it after the backup. Returns `None` if the current value still works.
+/// After a restore from a backup, tests whether the database still accepts the secret's current value, and creates a
+/// new value if not. Returns `None` if the current value still works.
 ///
-/// This runs while an admin confirms that the old cluster is gone, so it does not wait for that confirmation.
+/// The value stops working if the original cluster rotated the secret after the backup was made.
+///
+/// A restored cluster normally changes no credentials until an admin confirms that the original cluster is gone. This
+/// function runs as part of that confirmation, so it skips that check.
 pub(crate) async fn replace_if_refused(context: &Context, secret: &Secret) -> Result<Option<SourceReply>, Failure> {
     let (Some(from), Some(value)) = (issuing_path(secret), current_value(context, &secret.id)?) else {
         return Ok(None);
@@ -239,14 +256,17 @@ pub(crate) async fn replace_if_refused(context: &Context, secret: &Secret) -> Re
     }
 
     let current = current_value(context, &secret.id)?;
-    // A derived seed would give a password that the old cluster has already issued.
+    // Use a random seed. The usual seed is derived from the state, and would give a password that the original cluster
+    // has already issued.
     let seed = random_seed(context);
     let operation = SourceOperation::Generate { current, entropy: &seed, max_age_ms: secret.max_age_ms };
     SourcePath::resolve(context, from)?.request_unchecked(context, operation).await.map(Some)
 }
 
-/// Withdraws both accounts of a revoked or removed secret directly, in a cluster that cannot store credential records
-/// yet. Nothing retries this. `done` says what has happened to the secret, and begins the error message.
+/// Disables both database accounts of a revoked or removed secret, and ends their sessions.
+///
+/// This is for a cluster whose format is too old to track accounts, so the leader does not retry it after a failure.
+/// `done` is the start of the error message, and says what has already happened to the secret.
 pub(crate) async fn close_without_record(context: &Context, from: &str, done: &str) -> Result<(), Failure> {
     let Some([first, second]) = identities::account_names(context, from) else { return Ok(()) };
     let accounts = [first.as_str(), second.as_str()];
@@ -261,13 +281,16 @@ pub(crate) async fn close_without_record(context: &Context, from: &str, done: &s
     Err(Failure::precondition(format!("{done}, but {first} and {second} may still have access: {problem}")))
 }
 
-/// Returns the secret's `SOURCE:ROLE` if it follows a database, and the cluster cannot store credential records yet.
-/// The caller then has to withdraw the accounts with [`close_without_record`].
+/// Returns the secret's database role (`SOURCE:ROLE`) if the cluster's format is too old to track its accounts. Returns
+/// `None` for a newer format, or if the secret does not come from a database.
+///
+/// The leader does not disable untracked accounts, so the caller has to do that with [`close_without_record`].
 pub(crate) fn database_without_records(state: &State, secret: &Secret) -> Option<String> {
     if identities::supports_credential_records(state) { None } else { database_path(state, secret).map(str::to_owned) }
 }
 
-/// The command that makes the leader retry the secret's failed withdrawals immediately.
+/// Builds the command that makes the leader try again at once to disable the secret's old accounts or keys, where that
+/// has failed before.
 pub(crate) fn retry_command(id: &SecretId) -> Command {
     Command::Credential(CredentialChange::Retry { secret: id.clone() })
 }
@@ -287,7 +310,8 @@ fn derived_seed(context: &Context, id: &SecretId, current_value: &SecretBytes) -
     let subject = context.replica.read(|state| {
         let newest_version = state.secrets().get(id).and_then(|secret| secret.versions.keys().next_back().copied());
         let subject = format!("{id} after v{}", newest_version.unwrap_or(0));
-        // A restored cluster must derive other passwords than the old one, which continued from the same state.
+        // After a restore from a backup, the original cluster has continued from the same state. Mix in the time of the
+        // restore, so that this cluster does not derive the same passwords.
         match state.restore_confirmed_at_ms() {
             0 => subject,
             at_ms => format!("{subject}, restored at {at_ms}"),

@@ -15,8 +15,10 @@ const RETRY_MS: u64 = 60_000;
 /// When this leader last requested a value for each secret, in Unix milliseconds.
 pub(crate) type LastRequests = BTreeMap<SecretId, i64>;
 
-/// When the secret is due, in Unix milliseconds, or `None` if only a change of the state can make it due. A revoked
-/// secret is never due, because an operator has to rotate it.
+/// Returns when the leader should get a new value for the secret, in Unix milliseconds.
+///
+/// Returns `None` if waiting alone never makes it due, for example because it has no schedule or is being rotated. A
+/// revoked secret is never due, because an operator has to rotate it.
 pub(crate) fn due_at(state: &State, secret: &Secret, last_requests: &LastRequests, now_ms: i64) -> Option<i64> {
     let schedule = secret.schedule.as_deref()?;
     let waits_for_old_cluster = state.schedule_suspended_since_ms(schedule).is_some();

@@ -1,4 +1,5 @@
-//! Tracks values as credentials: records which database account, or which key for a retire hook, each version is.
+//! Records which external credential each version of a secret is, so that it can be withdrawn later. A credential is a
+//! database account, or a key that a hook program (the retire hook) revokes at its provider.
 //!
 //! The state machine cannot decrypt values, so the manager adds this information to the change that stores a value. The
 //! leader later tracks the versions that were stored without it.
@@ -16,7 +17,7 @@ use crate::context::Context;
 use crate::secret_values;
 use crate::sources::requests::{SourcePath, database_path, issuing_path};
 
-/// Whether the state's format can store credential records.
+/// Whether the cluster's format is new enough to record which database account or key each version of a secret is.
 pub(crate) fn supports_credential_records(state: &State) -> bool {
     u32::from(state.format()) >= wardroom_api::CREDENTIALS_FORMAT
 }
@@ -28,8 +29,11 @@ pub(crate) struct NewValue<'a> {
     pub(crate) bytes: &'a SecretBytes,
 }
 
-/// Returns the commands that track a new value: as a key if the secret has a retire hook, and as an account if `from`
-/// is a database role. They must follow the command that stores the value.
+/// Returns the commands that record which external credential a new value is, so that it can be withdrawn later. They
+/// must come after the command that stores the value.
+///
+/// The value is recorded as a key if the secret has a retire hook (`has_hook`), and as an account if `from` is a
+/// database role.
 pub(crate) fn track_new_value(
     context: &Context,
     new: &NewValue<'_>,
@@ -52,8 +56,10 @@ pub(crate) fn track_new_value(
     commands
 }
 
-/// Surrounds a `rotation` command with the commands that keep the credential records correct. They track the stored
-/// versions, refuse the new value if it is a key that was already retired, and then track the new value.
+/// Returns the `rotation` command together with the commands that keep track of the secret's external credentials.
+///
+/// Before the rotation, they record older versions that are not tracked yet, and refuse the new value if it is a key
+/// that was already revoked at its provider. After it, they record the new value.
 pub(crate) fn rotation_with_tracking(context: &Context, new: &NewValue<'_>, rotation: Command) -> Vec<Command> {
     let (from, has_hook, has_keys) = context.replica.read(|state| {
         let from = state.secrets().get(new.secret).and_then(issuing_path).map(str::to_owned);
@@ -74,8 +80,10 @@ pub(crate) fn rotation_with_tracking(context: &Context, new: &NewValue<'_>, rota
     commands
 }
 
-/// Returns the fingerprints of the exact value, and of the trimmed value with no line ending, with `\n` and with
-/// `\r\n`. These can be compared even with a destroyed version, of which only the fingerprint remains.
+/// Returns four fingerprints for recognizing `value` regardless of its line ending. The first is of the exact value.
+/// The others are of the trimmed value with no line ending, with `\n` and with `\r\n`.
+///
+/// Comparing fingerprints works even for a destroyed version, whose value is gone.
 pub(crate) fn fingerprint_variants(context: &Context, id: &SecretId, value: &SecretBytes) -> [[u8; 32]; 4] {
     let master_key = context.keyring.master_key();
     let cluster = &context.config.cluster_id;
@@ -113,13 +121,14 @@ fn link_to_same_value(context: &Context, new: &NewValue<'_>) -> Option<Command> 
     }))
 }
 
-/// Whether the secret has a version that may be a credential, but has no credential record.
+/// Whether the secret has a version that may be a database account or a revocable key, but is not recorded as one yet.
 pub(super) fn has_untracked_versions(state: &State, secret: &Secret) -> bool {
     supports_credential_records(state)
         && (untracked_keys(state, secret).next().is_some() || untracked_account(state, secret).is_some())
 }
 
-/// The versions that the secret's retire hook has to retire at some point, and that have no credential record yet.
+/// The versions that the secret's retire hook will have to revoke at their provider some day, but that are not recorded
+/// as keys yet.
 pub(super) fn untracked_keys<'a>(state: &'a State, secret: &'a Secret) -> impl Iterator<Item = &'a Version> {
     let hook = state.retire_hooks().get(&secret.id);
     secret.versions.values().filter(move |version| {
@@ -130,7 +139,7 @@ pub(super) fn untracked_keys<'a>(state: &'a State, secret: &'a Secret) -> impl I
     })
 }
 
-/// The current version, if the secret follows a database and that version has no credential record yet.
+/// Returns the secret's current version if it comes from a database, and it is not recorded yet which account it is.
 fn untracked_account<'a>(state: &State, secret: &'a Secret) -> Option<&'a Version> {
     database_path(state, secret)?;
     let current_version = secret.versions.get(&secret.current?)?;
@@ -142,12 +151,14 @@ fn has_credentials(state: &State, id: &SecretId, kind: Kind) -> bool {
     state.credentials_of(id).any(|(key, _)| key.kind == kind)
 }
 
-/// The versions of a secret that may be accounts of a database role, and have no credential record yet.
+/// The versions of a secret that come from a database role, and for which it is not recorded yet which of the role's
+/// two accounts they are.
 struct UntrackedAccounts {
     /// The role, as `SOURCE:ROLE`.
     from: String,
     current: Version,
-    /// The newest other version, if no account of the secret has been tracked so far.
+    /// The newest version other than `current`. It is set only if none of the secret's versions is recorded as an
+    /// account yet.
     previous: Option<Version>,
 }
 
@@ -163,8 +174,10 @@ impl UntrackedAccounts {
         Some(Self { from, current, previous })
     }
 
-    /// Returns the commands that track the current version, and the previous one if it is the role's other account.
-    /// Returns none if the current version is not an account of the role.
+    /// Returns the commands that record which database account the current version is. The previous version is recorded
+    /// too, if it is the role's other account.
+    ///
+    /// The result is empty if the current version is neither of the role's accounts.
     fn track(&self, context: &Context, id: &SecretId) -> Vec<Command> {
         let Some(current_account) = self.identify(context, id, &self.current) else { return Vec::new() };
         let mut commands = vec![track_command(id, &self.current.id, current_account.clone())];
@@ -173,7 +186,8 @@ impl UntrackedAccounts {
             && let Identity::Account { from, names, others } = current_account
         {
             let other_account = Identity::Account { from, names: others, others: names };
-            // A destroyed version cannot be decrypted. The accounts take turns, so it is taken to be the other one.
+            // A destroyed version cannot be decrypted to see which account it is. Rotations alternate between the two
+            // accounts, so assume that it is the other one.
             let is_destroyed = previous.encrypted.is_none();
             if is_destroyed || self.identify(context, id, previous).as_ref() == Some(&other_account) {
                 commands.push(track_command(id, &previous.id, other_account));
@@ -189,8 +203,11 @@ impl UntrackedAccounts {
     }
 }
 
-/// Returns the commands that track the versions that have no credential record, because an earlier release stored them,
-/// or because the secret got its retire hook or its source later.
+/// Returns the commands that record the secret's existing versions as keys or database accounts, where that has not
+/// been done yet.
+///
+/// A version lacks this record if an earlier release stored it, or if the secret got its retire hook or its source
+/// afterwards.
 pub(crate) fn track_stored_versions(context: &Context, id: &SecretId) -> Vec<Command> {
     let (keys, accounts) = context.replica.read(|state| match state.secrets().get(id) {
         Some(secret) if has_untracked_versions(state, secret) => {
@@ -211,10 +228,11 @@ pub(crate) fn track_stored_versions(context: &Context, id: &SecretId) -> Vec<Com
     commands
 }
 
-/// Returns the commands that track all credentials of a secret, before the whole secret is revoked or removed.
+/// Returns the commands that record all keys and database accounts of a secret. Call it before the whole secret is
+/// revoked or removed, so that the leader can then withdraw them.
 ///
-/// If an earlier release has already revoked a database secret, no value is left to identify, and either account may
-/// still work. Both accounts are then tracked under the last version.
+/// If an earlier release has already revoked a secret from a database, no value is left to show which account it used,
+/// and either may still work. Both accounts are then recorded under the last version.
 pub(crate) fn track_before_revoke(context: &Context, id: &SecretId) -> Vec<Command> {
     let revoked_untracked = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
@@ -246,12 +264,14 @@ fn decrypt_version(context: &Context, id: &SecretId, version: &Version) -> Optio
     secret_values::decrypt(context, id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
-/// The fingerprint by which a key is identified. It is the same for values that differ only in what `--trim` removes.
+/// The fingerprint by which a key, such as an API key, is recognized in other versions of the secret. Values that
+/// differ only in what `--trim` removes, such as a trailing newline, have the same fingerprint.
 pub(crate) fn key_fingerprint(context: &Context, id: &SecretId, value: &SecretBytes) -> [u8; 32] {
     context.keyring.master_key().fingerprint(&context.config.cluster_id, id.as_str(), &trim_value(value))
 }
 
-/// Returns the value without anything that `--trim` would remove.
+/// Returns the value as the `--trim` option would store it: normalized to UTF-8 text where that applies, and without
+/// trailing line endings.
 fn trim_value(value: &SecretBytes) -> SecretBytes {
     let text = normalize_to_utf8(value.expose());
     let mut bytes = text.as_ref().unwrap_or(value).expose();

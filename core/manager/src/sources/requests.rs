@@ -26,7 +26,8 @@ const DEFAULT_POLL_INTERVAL_MS: u64 = 300_000;
 /// How long to wait before the next attempt, if a source's credentials could not be renewed.
 const RENEWAL_RETRY: Duration = Duration::from_secs(10);
 
-/// A path at a source, with everything that is needed to send a request there.
+/// A path in an external source, such as a secret store or a database, together with the settings that are needed to
+/// send a request there.
 pub(crate) struct SourcePath<'a> {
     pub(crate) source: &'a str,
     pub(crate) path: &'a str,
@@ -62,14 +63,18 @@ impl<'a> SourcePath<'a> {
         let error = match &result {
             Ok(_) | Err(Failure::Source { kind: ErrorKind::NotFound, .. }) => String::new(),
             Err(Failure::Source { text, .. }) => text.clone(),
-            // The request was refused before it was sent, which says nothing about the source.
+            // This manager refused the request before sending it, so the error says nothing about the health of the
+            // source.
             Err(_) => return result,
         };
         context.tables.source_statuses.record_check(source, SourceCheck { at_ms: context.clock.now_ms(), error });
         result
     }
 
-    /// Sends a request to the source. Refuses to create or withdraw credentials while an old cluster may use them.
+    /// Sends a request to the source.
+    ///
+    /// After a restore or a forced new cluster, requests that create or withdraw credentials are refused until an admin
+    /// confirms that the original cluster is gone.
     pub(crate) async fn request(
         self,
         context: &Context,
@@ -81,7 +86,8 @@ impl<'a> SourcePath<'a> {
         self.request_unchecked(context, operation).await
     }
 
-    /// Sends a request to the source, even if it changes credentials that an old cluster may still use.
+    /// Sends a request to the source without the check of `request`. So it changes credentials even while the original
+    /// of a restored cluster may still use them.
     pub(super) async fn request_unchecked(
         self,
         context: &Context,
@@ -97,16 +103,21 @@ pub(super) fn source_name(from: &str) -> &str {
     from.split(':').next().unwrap_or(from)
 }
 
-/// Whether this manager has forced a new cluster or restored a backup, and the state does not record that yet. Until it
-/// does, the state cannot show that changes at external systems have to wait.
+/// Whether this manager has just forced a new cluster or restored a backup, and has not committed that fact to the
+/// cluster state yet.
+///
+/// Changes to external systems have to wait after such a recovery, but in this short window the state does not say so
+/// yet.
 pub(crate) fn is_taking_over(context: &Context) -> bool {
     context.new_cluster_marker.is_set()
         && context.replica.read(|state| state.managers().any(|node| node.id.as_str() != context.config.node_id))
 }
 
-/// Refuses to create or withdraw credentials at a source while an old cluster may still use them.
+/// Checks that credentials may be created or withdrawn at the source `from`. After a restore or a forced new cluster
+/// they may not, because the original cluster may still use them, until an admin confirms that it is gone.
 pub(crate) fn check_may_change_credentials(context: &Context, from: &str) -> Result<(), Failure> {
-    // The state decides by schedule, so use the schedule of a secret that gets its credentials from this source.
+    // `schedule_suspended_since_ms` takes a schedule and not a source. So make up the schedule of a secret that gets
+    // its credentials from this source, which is what an interval of 0 means.
     let schedule = Schedule::Follow { from: from.to_owned(), every_ms: 0 };
     let must_wait =
         is_taking_over(context) || context.replica.read(|state| state.schedule_suspended_since_ms(&schedule)).is_some();
@@ -137,8 +148,8 @@ pub(super) fn issues_certificates(state: &State, source: &str) -> bool {
     definition.labels.get(KIND_LABEL).is_some_and(|kind| kind == "certificate")
 }
 
-/// Renews the credentials of all sources, which could otherwise expire between two reads. Returns how long to wait
-/// until the first of them has to be renewed again.
+/// Renews the credentials with which this manager logs in to each source, which could otherwise expire between two
+/// requests. Returns the time until the next renewal is due, or `None` if none is needed.
 pub(crate) async fn renew_all_credentials(context: &Context) -> Option<Duration> {
     let sources: Vec<String> = context.replica.read(|state| {
         let names =
@@ -170,8 +181,8 @@ async fn renew_credentials(context: &Context, source: &str) -> Option<Duration> 
     }
 }
 
-/// The secret's `SOURCE:PATH`, if that source issues a new value for each rotation: a database account or a
-/// certificate. Such a source is not polled, so the interval of the schedule is 0.
+/// Returns the secret's `SOURCE:PATH` if that source creates a new value for each rotation, such as a database account
+/// or a certificate. Such a source is not polled, so it is recognized by a polling interval of 0.
 pub(crate) fn issuing_path(secret: &Secret) -> Option<&str> {
     match secret.schedule.as_deref() {
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from),
@@ -185,8 +196,10 @@ pub(crate) fn database_path<'a>(state: &State, secret: &'a Secret) -> Option<&'a
     if issues_certificates(state, source_name(from)) { None } else { Some(from) }
 }
 
-/// Sets the default polling interval in a schedule that follows a source and has none. For a source that issues values,
-/// sets the interval to 0, because the secret's age decides when the next value is requested.
+/// Fills in how often the source of `schedule` is polled for a new value.
+///
+/// A secret store gets the default interval, unless the schedule has one. A source that creates values gets 0, which
+/// means no polling, because the secret's age decides when the next value is requested.
 pub(crate) fn set_polling_interval(context: &Context, schedule: &mut Schedule) -> Result<(), Failure> {
     let Schedule::Follow { from, every_ms } = schedule else { return Ok(()) };
     let issues_values = context.hooks.generates_values(&SourcePath::resolve(context, from)?.definition);

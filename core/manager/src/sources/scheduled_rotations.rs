@@ -33,16 +33,17 @@ use crate::wire::hours::{Hours, HoursError};
 use crate::wire::value_origin::ValueOrigin;
 use crate::worklist::{Scope, Timetable, earliest, wait_until};
 
-/// The maximum number of concurrent jobs for one hook or source. Each has its own limit, so that one that hangs does
-/// not block the others.
+/// The maximum number of concurrent jobs that call the same hook or source. The limit is separate for each, so that a
+/// hook or source that hangs does not block the others.
 const JOBS_PER_PROVIDER_MAX: usize = 4;
-/// How long to start no new jobs after a proposal was not confirmed.
+/// How long to wait before starting further jobs after a job could not commit its result.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The shortest and the longest wait between two renewals of the sources' credentials.
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Runs while this manager leads. The caller drops the future when it stops leading, which kills any running hook.
+/// Runs scheduled rotations, withdraws old credentials and renews the logins to sources, for as long as this manager
+/// leads. The caller drops the future when the leadership ends, which kills any running hook.
 pub(crate) async fn lead(context: Context) {
     tokio::select! {
         biased;
@@ -71,16 +72,16 @@ fn is_source(context: &Context, key: &ObjectKey) -> bool {
         .read(|state| state.secrets().get(id).is_some_and(|secret| secret.name.starts_with(validate::SOURCE_PREFIX)))
 }
 
-/// One piece of work for a secret. Each secret has only one job at a time, so that an account is never disabled while
-/// the next one is being issued.
+/// One piece of background work for a secret. Only one job runs for a secret at a time, so that a database account is
+/// never disabled while it is being given a new password.
 enum Job {
     /// Gets a new value, and proposes its rotation.
     Rotate(SecretId),
-    /// Records which credentials the secret's stored versions are.
+    /// Records which database account or key each existing version of the secret is, so that it can be withdrawn later.
     Track(SecretId),
-    /// Records what still uses an old credential.
+    /// Records what still uses an old database account or key, so that operators can see why it is not withdrawn yet.
     RecordUses(CredentialKey, Vec<Use>),
-    /// Withdraws an old credential that nothing uses.
+    /// Disables an old database account, or revokes an old key, that nothing uses any more.
     Withdraw(CredentialKey),
 }
 
@@ -110,8 +111,8 @@ impl Job {
         }
     }
 
-    /// The name of the source or hook that the job calls, by which concurrent jobs are limited. The name is empty if
-    /// the leader does the job alone.
+    /// The name of the source or hook that the job calls. The number of concurrent jobs is limited for each such name.
+    /// It is empty if the job calls nothing external.
     fn provider(&self, state: &State) -> String {
         match self {
             Self::Rotate(id) => match state.secrets().get(id).and_then(|secret| secret.schedule.as_deref()) {
@@ -130,10 +131,10 @@ impl Job {
 struct Scheduler {
     /// When each secret is due for a new value.
     rotation_times: Timetable<SecretId>,
-    /// The secrets with stored versions that have no credential record yet.
+    /// The secrets that have versions which still need to be recorded as a database account or a key.
     untracked: BTreeSet<SecretId>,
-    /// The secrets with old credentials. Every round examines all of them, because they are few, and almost any change
-    /// may end their wait.
+    /// The secrets with old accounts or keys that are not withdrawn yet. Every round examines all of them, because
+    /// there are few, and almost any change may end the last use of one.
     with_old_credentials: BTreeSet<SecretId>,
     last_requests: LastRequests,
 }
@@ -147,11 +148,13 @@ impl Scheduler {
         let mut scope = Scope::default();
         scope.add(state, changes);
         if changes.touches(|key| matches!(key, ObjectKey::Cluster)) {
-            // The cluster's time may have been set back. A request in the future would delay the next one until then.
+            // The cluster's time may have been set back, which would leave these timestamps in the future and delay the
+            // next poll. Limit them to the current time.
             for requested_at_ms in self.last_requests.values_mut() {
                 *requested_at_ms = now_ms.min(*requested_at_ms);
             }
-            // A new leader also has to find the credentials of secrets without a schedule, which `Scope` omits.
+            // `Scope` includes only secrets with a schedule or an erasing rotation. Other secrets can have keys or
+            // accounts to withdraw too, and a new leader has to find those.
             scope.secrets.extend(state.retire_hooks().keys().cloned());
             let open_credentials = state.credentials().filter(|(_, credential)| credential.is_open());
             scope.secrets.extend(open_credentials.map(|(key, _)| key.secret.clone()));
@@ -208,7 +211,7 @@ impl Scheduler {
 
 /// The jobs that are due in one state.
 struct Round {
-    /// Each job, after the name of its provider.
+    /// The jobs, each with the name of the source or hook that it calls (see `Job::provider`).
     jobs: Vec<(String, Job)>,
     /// When the next job is due.
     wake_at_ms: Option<i64>,
@@ -224,12 +227,13 @@ async fn run_jobs(context: &Context) {
     // After a job could not record its result, no job starts before this time.
     let mut resume_at = Instant::now();
     let mut running_jobs = FuturesUnordered::new();
-    // The provider of each secret's running job.
+    // The secrets that have a running job, each with the name of the source or hook that the job calls.
     let mut busy_secrets: BTreeMap<SecretId, String> = BTreeMap::new();
 
     loop {
         if requests::is_taking_over(context) {
-            // Start nothing until the state records the takeover, and then examine everything.
+            // This manager has just been restored or forced into a new cluster. Start no job until that is recorded in
+            // the cluster state, which then says which jobs must wait. Afterwards examine every secret.
             if !Changes::default().wait_for_any(&mut applied).await {
                 return;
             }
@@ -261,8 +265,9 @@ async fn run_jobs(context: &Context) {
             biased;
             Some((is_done, job)) = running_jobs.next() => {
                 busy_secrets.remove(job.secret());
-                // Examine the secret again even if the state has not changed, because its next job depends on this one.
-                // A finished `Track` job is the exception: it would repeat forever for a value that is no credential.
+                // Examine the secret again even if the state has not changed, because another job may have been waiting
+                // for this one. Skip that after a successful `Track` job: for a value that turns out to be no
+                // credential, the job would be planned again forever.
                 if !is_done || !matches!(job, Job::Track(_)) {
                     changes.keys.insert(ObjectKey::Secret(job.secret().clone()));
                 }
@@ -277,8 +282,10 @@ async fn run_jobs(context: &Context) {
     }
 }
 
-/// Gets a new value and proposes its rotation, or records why that failed. Returns `false` if the proposal has to be
-/// repeated.
+/// Performs a scheduled rotation: gets the secret's next value and proposes it. If no value can be had, the reason is
+/// recorded for operators.
+///
+/// Returns `false` if the result could not be committed, so that the job has to be repeated.
 async fn rotate(context: &Context, id: &SecretId) -> bool {
     let Some(secret) = context.replica.read(|state| secret_if_still_due(context, state, id)) else { return true };
 
@@ -293,7 +300,8 @@ async fn rotate(context: &Context, id: &SecretId) -> bool {
         Err(error) => error.to_string(),
     };
 
-    // A source is polled often, so the result of a poll is recorded only if it differs from the previous one.
+    // A source is polled often. To save log entries, record the result of a poll only if it differs from the recorded
+    // one.
     let recorded_failure = match secret.schedule_failure.as_deref() {
         Some((_, reason)) => reason.as_str(),
         None => "",
@@ -309,8 +317,10 @@ async fn rotate(context: &Context, id: &SecretId) -> bool {
     propose(context, &secret, command).await
 }
 
-/// Returns a copy of the secret, unless it is no longer due. Its rotation hours may have ended while its job was
-/// waiting to start. A secret that copies a source has no such hours.
+/// Returns a copy of the secret if it is still due for a new value.
+///
+/// The hours in which it may be rotated can have ended while the job was waiting to start. Such hours do not apply to a
+/// secret that copies its value from a source.
 fn secret_if_still_due(context: &Context, state: &State, id: &SecretId) -> Option<Secret> {
     let secret = state.secrets().get(id)?;
     let now_ms = context.time.now_ms(state);
@@ -342,7 +352,7 @@ enum NewValueError {
     Placeholder { refusal: String },
     #[error("the new value is the same as the current value")]
     Unchanged,
-    /// The source still has the current value, but has sent a warning.
+    /// The value at the source has not changed, but the source has sent a warning that operators should see.
     #[error("{remark}")]
     Warning { remark: String },
     #[error(
@@ -405,7 +415,8 @@ fn accept_polled_value(
     fingerprint: [u8; 32],
 ) -> Result<Option<SourceReply>, NewValueError> {
     let Some(same_version) = secret.versions.values().rfind(|version| version.fingerprint == fingerprint) else {
-        // A warning that comes with a new value does not delay the rotation. The next poll reports it.
+        // The value is new. If the source has sent a warning with it, rotate anyway, and let the next poll report the
+        // warning.
         return Ok(Some(reply));
     };
     if same_version.state == VersionState::Current {
@@ -422,8 +433,10 @@ fn accept_polled_value(
     Ok(Some(reply))
 }
 
-/// Fails if this leader cannot interpret the secret's rotation hours, for example because it does not know their time
-/// zone. A value that is about to expire is rotated regardless of the hours.
+/// Checks that this leader can parse the hours in which the secret may be rotated. That can fail, for example, if this
+/// machine does not know their time zone.
+///
+/// The check is skipped for a value that is about to expire, which is rotated regardless of the hours.
 fn check_rotation_hours(context: &Context, secret: &Secret) -> Result<(), NewValueError> {
     context.replica.read(|state| {
         let is_urgent = state.renewal_urgent_ms(secret).is_some_and(|at_ms| at_ms <= context.time.now_ms(state));
@@ -459,8 +472,8 @@ async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
     }
 }
 
-/// Encrypts a value from the secret's schedule. Returns the commands that rotate the secret to it, track it as a
-/// credential, and record its expiry date.
+/// Encrypts a new value that was obtained according to the secret's schedule. Returns the commands that rotate the
+/// secret to it, record which account or key it is, and store its expiry date.
 pub(crate) fn rotation_commands(
     context: &Context,
     secret: &Secret,

@@ -2,7 +2,7 @@
 //!
 //! If it is unknown whether a program has a value, the value counts as in use until that program restarts. If the
 //! cluster cannot observe the end of a use, only an operator can end it: by revoking the version, by removing a node by
-//! force, or by writing off a copy.
+//! force, or by declaring that a copy no longer needs to be tracked.
 
 use std::collections::BTreeSet;
 
@@ -20,16 +20,20 @@ use wardroom_state::model::service::{Executor, Reload, ServiceSpec};
 use wardroom_state::model::task::{Task, TaskState};
 use wardroom_state::model::unconfirmed_copy::{Holder, UnconfirmedCopy};
 
-/// Extra time after a rotation, for a program that has just read the old value and is about to use it.
+/// The old value counts as in use for this long after a rotation has ended, because a program may have just read it and
+/// be about to use it.
 const GRACE_MS: i64 = 1_000;
-/// How long a program that was not restarted may use its old account, in other processes or in a pool of connections.
-/// `MariaDB` ends idle connections after 8 hours, and the program then has to log in again.
+/// How long a program may keep using its old database account after it has read the new one, unless it is restarted.
+///
+/// The old account can live on in child processes or in a connection pool. `MariaDB` closes idle connections after 8
+/// hours, and the program then has to log in again.
 pub(crate) const CONNECTIONS_MS: i64 = 12 * 3_600_000;
-/// The maximum number of uses that are recorded for one credential.
+/// At most this many of the things that still use an old credential are recorded and shown to operators.
 const RECORDED_USES_MAX: usize = 5;
 
-/// Lists the uses that keep a credential from being withdrawn. The credential may be withdrawn only if the list is
-/// empty. Uses of other versions with the same key or account count, too.
+/// Lists what may still use an old database account or key. It may be withdrawn only if the list is empty.
+///
+/// Several versions of a secret can hold the same account or key, so the uses of all those versions count.
 pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> Vec<Use> {
     if state.outside_held_since_ms().is_some() {
         return vec![Use::OldCluster];
@@ -39,14 +43,15 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
     };
 
     let mut uses = BTreeSet::new();
-    // This loop includes the credential itself.
+    // Collect the uses of every version that has the same key or account. That includes the version of `key` itself.
     for (other_key, other) in state.credentials_of(&key.secret) {
         if must_wait_for_users(other) && other.identity.overlaps(&credential.identity) {
             uses.extend(uses_of_version(state, secret, other_key.version, key.kind, now_ms));
         }
     }
     for version in unmanaged_versions_with_same_value(state, secret, key) {
-        // A revoked credential waits only for versions that still have their value, which the operator can revoke too.
+        // If an operator has revoked this credential, wait only for versions that still have their value. The operator
+        // can end that wait by revoking those versions too.
         if !credential.is_revoked || version.encrypted.is_some() {
             uses.extend(uses_of_version(state, secret, version.number, key.kind, now_ms));
         }
@@ -54,15 +59,18 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
     most_important_uses(uses)
 }
 
-/// Whether the programs that use the credential have to be waited for. They do not if the credential no longer works,
-/// if an operator has revoked it, or if its withdrawal has already started.
+/// Whether withdrawing this credential has to wait until no program uses it.
+///
+/// There is no need to wait if it has already stopped working, if an operator has revoked it, or if its withdrawal has
+/// already started.
 pub(super) fn must_wait_for_users(credential: &Credential) -> bool {
     credential.works() && !credential.is_revoked && !credential.is_running
 }
 
 /// Selects the uses that are recorded and shown to operators. Uses that end by themselves within seconds come last.
 fn most_important_uses(uses: BTreeSet<Use>) -> Vec<Use> {
-    // `Use::Current` sorts first, and makes all other uses irrelevant.
+    // If the value is the secret's current one, no other use is worth showing. `Use::Current` sorts first, so it is
+    // enough to look there.
     if let Some(current @ Use::Current { .. }) = uses.first() {
         return vec![current.clone()];
     }
@@ -72,8 +80,10 @@ fn most_important_uses(uses: BTreeSet<Use>) -> Vec<Use> {
     uses
 }
 
-/// The versions that have the same value as the credential, but that wardroom will not withdraw: those that have no
-/// record, for example because they are older than the retire hook, and those that were written off.
+/// Finds the versions that have the same value as the credential `key`, but that wardroom will never withdraw itself.
+///
+/// These are versions that are not tracked as credentials, for example because they are older than the retire hook, and
+/// versions whose withdrawal an operator has given up on.
 fn unmanaged_versions_with_same_value<'a>(state: &State, secret: &'a Secret, key: &CredentialKey) -> Vec<&'a Version> {
     let Some(credential_version) = secret.versions.get(&key.version) else { return Vec::new() };
     let value = state.value_identity(&secret.id, credential_version);
@@ -101,8 +111,8 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
         uses.insert(Use::Rotation);
     }
 
-    // Without a successful rotation, the old key may be the only one that works. This does not apply to accounts,
-    // because a new account is tested before its rotation starts.
+    // Keep an old key if the last rotation has failed or the secret has no current version, because it may be the only
+    // key that works. Database accounts do not need this, because a new account is tested before its rotation starts.
     let last_rotation = state.rotations_of(&secret.id).max_by_key(|rotation| rotation.to);
     let last_rotation_failed = last_rotation.is_some_and(|rotation| rotation.phase == RotationPhase::Failed);
     if kind == Kind::Key && (secret.current.is_none() || last_rotation_failed) {
@@ -111,7 +121,8 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
     uses
 }
 
-/// The next time at which one of the secret's `uses` ends merely because time passes.
+/// Returns the next time at which one of the secret's `uses` times out, such as the grace period after a rotation.
+/// Returns `None` if none of them will.
 pub(crate) fn next_timeout_ms(state: &State, id: &SecretId, uses: &[Use], now_ms: i64) -> Option<i64> {
     let grace_ends_ms = grace_ends_ms(state, id);
     let mut timeout_ms = if grace_ends_ms > now_ms { Some(grace_ends_ms) } else { None };
@@ -131,7 +142,8 @@ fn grace_ends_ms(state: &State, id: &SecretId) -> i64 {
     end_times.max().unwrap_or(0)
 }
 
-/// Lists the services, tasks, programs and copies that may have the version. Rotations are not considered.
+/// Lists the services, tasks, programs and other places that may still hold this version of the secret. Unlike
+/// `uses_of_version`, it does not count a rotation that could go back to the version.
 pub(crate) fn holders_of_version(state: &State, id: &SecretId, version: u32, kind: Kind, now_ms: i64) -> BTreeSet<Use> {
     let mut uses = BTreeSet::new();
     for service in state.services_with(id) {
@@ -142,7 +154,7 @@ pub(crate) fn holders_of_version(state: &State, id: &SecretId, version: u32, kin
         }
     }
 
-    // A task without a node has no file records yet, so the loop below would miss it.
+    // A task that is not assigned to a node yet has no file records, so the loop over file records below would miss it.
     for task in state.tasks_without_node() {
         if task.files.iter().any(|file| file.secret == *id && file.version == version) {
             uses.insert(Use::Task { service: service_name(state, task) });
@@ -165,7 +177,8 @@ fn pins_version(spec: &ServiceSpec, secret: &SecretId, version: u32) -> bool {
     spec.grants.iter().any(|grant| grant.secret == *secret && grant.pinned == Some(version))
 }
 
-/// Lists what may use a copy whose erasure no worker will confirm. Removed nodes and lost runners do not count.
+/// Lists what may still use a copy of a value outside the workers' control, such as a rendered file or a Docker Swarm's
+/// secret. Copies on removed nodes and lost runners do not count as uses.
 fn uses_of_unconfirmed_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
     match &copy.holder {
         // `Others` stands for the copies that are too many to list, which may include rendered files.
@@ -189,8 +202,10 @@ struct TaskFile<'a> {
     record: &'a FileRecord,
 }
 
-/// Returns how the file's value may still be in use: as the file itself, or in the memory of a program. If the file's
-/// node is down, that is reported instead, because the use cannot end until the node returns.
+/// Returns how the value of `file` may still be in use, or `None` if it is not. Either the file still exists, or a
+/// program has the value in memory.
+///
+/// If the file's node is down, the result says so instead, because the use cannot end until the node returns.
 fn use_of_file(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
     let TaskFile { state, task, key, record } = *file;
     let reason = if record.is_live() {
@@ -201,7 +216,8 @@ fn use_of_file(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
 
     match state.nodes().get(&key.node) {
         Some(node) if node.state == NodeState::Down => Some(Use::NodeDown { hostname: node.hostname.clone() }),
-        // The programs of a removed node are not waited for.
+        // The node was removed from the cluster. Do not wait for its programs, because nothing will ever be reported
+        // about them.
         None if !record.is_live() => None,
         _ => Some(reason),
     }
@@ -215,8 +231,9 @@ fn use_in_memory(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
         return None;
     }
 
-    // The host's programs are restarted by the reload hook, which each new task runs. Without a hook they outlive the
-    // task, so the reads of all tasks of the service on that node count.
+    // A service that only writes files serves programs that the host starts. If it has a reload hook, each new task
+    // restarts them. If not, they keep running from one task to the next, so consider the reads of all the service's
+    // tasks on that node.
     let outlives_task = spec.is_some_and(|spec| serves_host_programs(spec) && spec.run.reload.is_none());
     let tasks: Vec<&Task> = if outlives_task {
         state.tasks_on(&key.node).filter(|other| other.service == task.service).collect()
@@ -230,12 +247,15 @@ fn use_in_memory(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
     let last_read = find_last_read(state, &tasks, &key.target);
     let reason = use_by_running_program(file, program, last_read.as_ref(), kind, now_ms)?;
 
-    // If the task is already stopping, the use ends without anybody's help.
+    // If the task is already stopping, report just the task and not its program. That use ends by itself, so the
+    // operator need not act.
     if running_task.is_live() { Some(reason) } else { Some(Use::Task { service: service_name(state, task) }) }
 }
 
-/// Decides from the reported reads whether a running program may still use the value of an erased file. `last_read` is
-/// the program's most recent read of any version at the file's target.
+/// Decides whether a running program may still use the value of a file that has been erased, based on the reads that
+/// its worker has reported. Returns `None` if it does not.
+///
+/// `last_read` is the program's most recent read of that file name, in any version.
 fn use_by_running_program(
     file: &TaskFile<'_>,
     program: Program,
@@ -248,15 +268,16 @@ fn use_by_running_program(
     match state.reading(key) {
         // The program has read this version, and no other version since.
         Some(Reading::Read(_)) if last_read.is_some_and(|read| read.key == key) => return Some(Use::Read(program)),
-        // The worker does not know whether the program read this version, and no later read has replaced it.
+        // The worker could not tell whether the program read this version, and the program has not read a later one.
+        // Assume that it uses this version.
         None if !last_read.is_some_and(|read| read.supersedes(key, record)) => return Some(Use::MaybeRead(program)),
         // The worker watched the file, and the task's own program never read it.
         Some(Reading::Watched) if !spec.is_some_and(serves_host_programs) => return None,
         _ => {}
     }
 
-    // The program has switched to another version. Only an account can still be in use, by open connections, and only
-    // if the program was not restarted.
+    // The program has switched to another version. An old key is unused from then on. An old database account may still
+    // be used by open connections, unless the program is restarted on each change.
     let restarts_on_change = spec.is_some_and(|spec| spec.labels.contains_key(RESTARTS_LABEL));
     if kind == Kind::Key || restarts_on_change {
         return None;
@@ -274,8 +295,10 @@ fn serves_host_programs(spec: &ServiceSpec) -> bool {
     spec.run.executor == Executor::Files && !spec.one_off
 }
 
-/// Whether the task's program may still be running. Nobody has seen an orphaned task end, so it counts as running until
-/// its worker has confirmed that its files are erased.
+/// Whether the task's program may still be running.
+///
+/// An orphaned task was given up because its node was down, so nobody has seen it end. It counts as running until its
+/// worker confirms that its files are erased.
 fn may_be_running(state: &State, task: &Task) -> bool {
     match task.status.state {
         TaskState::Orphaned => state.file_records_of_task(&task.id).any(|(_, record)| record.is_live()),
@@ -283,14 +306,15 @@ fn may_be_running(state: &State, task: &Task) -> bool {
     }
 }
 
-/// Whether the service's reload hook restarts a systemd unit. Such a unit is stopped before a file is erased, so it
-/// keeps nothing that it has read before.
+/// Whether the service's reload hook restarts a systemd unit. Such a unit is stopped before an old file is erased, so
+/// it cannot still have the old value in memory.
 fn restarts_systemd_unit(spec: &ServiceSpec) -> bool {
     let Some(Reload::Command(args)) = &spec.run.reload else { return false };
     args.split_last().is_some_and(|(_unit, command)| command == RESTART_UNIT_COMMAND)
 }
 
-/// A program's read of a file. Reads are ordered by time, and then a file that still exists counts as read later.
+/// A program's read of a secret file. The derived order sorts reads by time. If two have the same time, the read of a
+/// file that still exists counts as the later one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct LastRead<'a> {
     at_ms: i64,
@@ -299,7 +323,8 @@ struct LastRead<'a> {
 }
 
 impl LastRead<'_> {
-    /// Whether this read has replaced whatever the program may have read from the erased file.
+    /// Whether this read shows that the program has moved on from the erased file, and so no longer uses that file's
+    /// value.
     ///
     /// Comparing the times is not enough: an erasure is recorded only when its receipt arrives, which can be after the
     /// program has read the next version.

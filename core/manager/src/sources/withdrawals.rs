@@ -1,5 +1,5 @@
 //! Withdraws a secret's old credentials: disables an account and ends its sessions, or runs the retire hook for a key.
-//! The delay after a failed attempt is computed from the state, so a new leader keeps to it.
+//! The delay after a failed attempt is computed from the cluster state, so it also holds after a change of leader.
 
 use std::time::Duration;
 
@@ -18,10 +18,11 @@ use crate::wire::error::Failure;
 use crate::worklist::earliest;
 use crate::{secret_values, wire};
 
-/// How long an operator's call waits for a withdrawal. The call has to answer before its client times out.
+/// How long an operator's API request waits for an old account or key to be withdrawn. The request has to be answered
+/// before the client times out.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// What the leader does next with the old credentials of one secret.
+/// What the leader does next about the old database accounts or keys of one secret.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NextStep {
     /// Record what still uses the credential, so that clients can show why it is not withdrawn yet.
@@ -33,7 +34,8 @@ pub(super) enum NextStep {
 
 /// Examines the secret's old credentials, newest first, and returns the first step that is due.
 pub(super) fn next_step(state: &State, id: &SecretId, now_ms: i64) -> NextStep {
-    // Wait until all keys are tracked, because an untracked version could have the key that is about to be retired.
+    // First wait until every version is recorded as a key. An unrecorded version could hold the same key as the one
+    // that is about to be revoked, and still be in use.
     if state.secrets().get(id).is_some_and(|secret| identities::untracked_keys(state, secret).next().is_some()) {
         return NextStep::Idle(None);
     }
@@ -41,7 +43,8 @@ pub(super) fn next_step(state: &State, id: &SecretId, now_ms: i64) -> NextStep {
     let mut wake_at_ms = None;
     let mut newer_identities: Vec<&Identity> = Vec::new();
     for (key, credential) in state.old_credentials(id).rev() {
-        // If a newer version has the same key or accounts, its withdrawal closes this credential too.
+        // Skip a credential if a newer version has the same key or accounts. Withdrawing the newer one takes care of
+        // both.
         if newer_identities.iter().any(|newer| newer.covers(&credential.identity)) {
             continue;
         }
@@ -62,7 +65,8 @@ pub(super) fn next_step(state: &State, id: &SecretId, now_ms: i64) -> NextStep {
     NextStep::Idle(wake_at_ms)
 }
 
-/// When the delay after an unused credential's failed withdrawal ends, or `None` if no delay applies.
+/// Returns when the withdrawal of a credential may be tried again after a failure. `None` means right away, for example
+/// because there was no failure.
 fn retry_at_ms(state: &State, credential: &Credential) -> Option<i64> {
     let failure = credential.failure.as_ref()?;
     let was_interrupted = credential.is_running;
@@ -71,7 +75,7 @@ fn retry_at_ms(state: &State, credential: &Credential) -> Option<i64> {
     if was_interrupted || was_in_use_until_now || time_was_set_back { None } else { credential.retry_at_ms() }
 }
 
-/// Proposes a change to a credential record. Returns whether it was committed.
+/// Commits a change to what the cluster state records about a database account or key. Returns whether that succeeded.
 pub(super) async fn record(context: &Context, change: CredentialChange) -> bool {
     match context.proposer.propose_as_system(Command::Credential(change)).await {
         Ok(_) => true,
@@ -82,9 +86,12 @@ pub(super) async fn record(context: &Context, change: CredentialChange) -> bool 
     }
 }
 
-/// Makes one attempt to withdraw the credential. The start of the attempt is committed before the other system is
-/// contacted, so that nothing begins to use the value in between. Returns `false` if the start or the result could not
-/// be recorded.
+/// Makes one attempt to withdraw an old credential, by disabling its database account or running the retire hook for
+/// its key.
+///
+/// The start of the attempt is committed before the external system is contacted, so that nothing begins to use the
+/// value in between. Returns `false` if the start or the result could not be committed. A failed attempt whose result
+/// was committed gives `true`.
 pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     if !record(context, CredentialChange::Begin { key: key.clone() }).await {
         return false;
@@ -97,7 +104,8 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
 
     let result = match credential.identity.source_path() {
         Some(from) if is_enabled => close_accounts(context, from, &credential.identity.accounts()).await,
-        // An account is never disabled twice, because it may have been issued again since the first time.
+        // The account is already disabled, so only end its sessions. Disabling it again would be wrong, because a
+        // rotation may have given it a new password since.
         Some(from) => end_sessions(context, from, &credential.identity.accounts()).await,
         None => match run_retire_hook(context, key, &credential).await {
             Ok(()) => StepResult::Closed { sessions: 0 },
@@ -116,16 +124,18 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     record(context, CredentialChange::End { key: key.clone(), result }).await
 }
 
-/// Whether any of the secret's credentials that `identity` covers is still accepted by the other system.
+/// Whether the key or accounts in `identity` are still accepted by the external system, according to the records of any
+/// version of the secret.
 fn still_works(state: &State, secret: &SecretId, identity: &Identity) -> bool {
     state.credentials_of(secret).any(|(_, credential)| credential.works() && identity.covers(&credential.identity))
 }
 
-/// Decrypts the old key, and passes it to the secret's retire hook. The error is a message for operators.
+/// Decrypts an old key, and passes it to the secret's retire hook, the program that revokes it at its provider. The
+/// error is a message for operators.
 async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Credential) -> Result<(), String> {
     let hook_and_value = context.replica.read(|state| {
         let hook = state.retire_hooks().get(&key.secret)?.name.clone();
-        // The value of a revoked version exists only in its credential record.
+        // Revoking a version destroys its value, so the credential's record keeps a copy for this purpose.
         if let Some(revoked_value) = &credential.retained_value {
             return Some((hook, revoked_value.version.clone(), revoked_value.encrypted.clone()));
         }
@@ -164,8 +174,8 @@ async fn end_sessions(context: &Context, from: &str, accounts: &[&str]) -> StepR
     }
 }
 
-/// Runs the step for all accounts concurrently, even if it fails for one. Returns how many sessions were ended, or the
-/// first error.
+/// Disables the database accounts or ends their sessions, depending on `step`. All accounts are handled concurrently,
+/// even if one fails. Returns how many sessions were ended, or the first error.
 async fn run_account_step(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Result<u32, Failure> {
     let requests = accounts.iter().map(|account| async move {
         SourcePath::resolve(context, from)?.request(context, SourceOperation::Withdraw(step, account)).await
@@ -177,7 +187,7 @@ async fn run_account_step(context: &Context, from: &str, accounts: &[&str], step
     Ok(sessions_ended)
 }
 
-/// For each account, the SQL statement with which an admin can do the step by hand.
+/// For each database account, the SQL statement with which an admin can perform `step` by hand.
 fn manual_statements(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Statements {
     let Ok(source) = SourcePath::resolve(context, from) else { return Statements::new() };
     accounts
@@ -186,8 +196,8 @@ fn manual_statements(context: &Context, from: &str, accounts: &[&str], step: Acc
         .collect()
 }
 
-/// Waits until the state satisfies `condition`, but for at most [`CALL_TIMEOUT`]. The caller has to read the state
-/// afterwards to find out which of the two happened.
+/// Waits until the cluster state satisfies `condition`, but for at most [`CALL_TIMEOUT`]. The caller has to check the
+/// state afterwards to find out whether the wait timed out.
 pub(super) async fn wait_briefly_until(context: &Context, condition: impl Fn(&State) -> bool) {
     let mut applied = context.replica.subscribe();
     let waiting = async {
@@ -200,8 +210,11 @@ pub(super) async fn wait_briefly_until(context: &Context, condition: impl Fn(&St
     let _ = tokio::time::timeout(CALL_TIMEOUT, waiting).await;
 }
 
-/// Waits a few seconds until the revoked credentials of a version, or of the whole secret, are closed. If one remains
-/// open, fails with the reason and the next steps. `done` says what has happened to the secret, and begins that error.
+/// After a revocation, waits a few seconds until the affected database accounts or keys have been withdrawn. `version`
+/// limits this to one version of the secret.
+///
+/// If one is still not withdrawn, this fails with the reason and the next steps. `done` is the start of that error
+/// message, and says what has already happened to the secret.
 pub(crate) async fn await_closed(
     context: &Context,
     id: &SecretId,
@@ -223,15 +236,16 @@ pub(crate) async fn await_closed(
     Err(Failure::precondition(format!("{done}, but {problem}; {next_steps}")))
 }
 
-/// The secret's newest old credential that is not closed yet. If `version` is set, only that version counts.
+/// The secret's newest old account or key that has not been completely withdrawn yet. If `version` is set, only that
+/// version counts.
 fn newest_open_credential(state: &State, id: &SecretId, version: Option<u32>) -> Option<v1::Credential> {
     let (key, credential) =
         state.old_credentials(id).rfind(|(key, _)| version.is_none_or(|number| number == key.version))?;
     Some(wire::credentials::credential_to_proto(state, key, credential))
 }
 
-/// Whether an old credential of the secret is about to be withdrawn. The next value should wait for that, because a
-/// database role has only two accounts, and many providers allow only two keys.
+/// Whether an old database account or key of the secret is about to be withdrawn. The next rotation should wait for
+/// that, because a database role has only two accounts, and many providers allow only two keys.
 pub(super) fn is_imminent(state: &State, id: &SecretId) -> bool {
     state.old_credentials(id).any(|(_, credential)| {
         let only_waits_for_rotation = credential.uses == [Use::Rotation];

@@ -11,7 +11,8 @@ use wardroom_state::validate::SOURCE_PREFIX;
 
 use crate::replica::Changes;
 
-/// The services and secrets that have to be examined after some changes.
+/// The services and secrets that a loop on the leader has to examine after some changes to the cluster state.
+/// Everything else is unaffected, and can be skipped.
 #[derive(Debug, Default)]
 pub(crate) struct Scope {
     /// Services whose tasks may have to change. This includes removed services that still have tasks.
@@ -21,7 +22,8 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    /// All services, and all secrets that have a schedule or a rotation that erases the previous value.
+    /// Returns the scope for a full round. It has all services, and every secret that may need work, which is one with
+    /// a schedule or with a rotation that was told to erase the old value.
     pub(crate) fn everything(state: &State) -> Self {
         let services = state.services().keys().chain(state.tasks().values().map(|task| &task.service));
         let mut scope = Self { services: services.cloned().collect(), secrets: BTreeSet::new() };
@@ -53,7 +55,8 @@ impl Scope {
                 for task in state.tasks_of(id) {
                     self.add_secrets_of_task(task);
                 }
-                // The change may have removed a pin that kept an old version from being destroyed.
+                // The service may have been pinned to an old version of a secret, which kept that version from being
+                // destroyed. The pin may be gone now, so look at those secrets again.
                 self.add_secrets_with_erasing_rotations(state);
             }
             ObjectKey::Task(id) => {
@@ -96,8 +99,9 @@ impl Scope {
         self.services.extend(state.services_with(id).map(|service| service.id.clone()));
         self.services.extend(state.tasks_with(id).map(|task| task.service.clone()));
 
-        // After a restore, the kind of a source decides whether the secrets that follow it have to wait. A source is
-        // stored as a secret, and a secret that no longer exists may have been one.
+        // After a restore from a backup, scheduled rotations are suspended or not depending on the kind of their
+        // source. So a change to a source can affect every scheduled secret. Sources are stored as secrets, and a
+        // secret that no longer exists may have been one.
         let may_be_source = state.secrets().get(id).is_none_or(|secret| secret.name.starts_with(SOURCE_PREFIX));
         if may_be_source && state.outside_held_since_ms().is_some() {
             self.add_scheduled_secrets(state);

@@ -16,7 +16,8 @@ use crate::net::channel_pool::ChannelPool;
 use crate::raft::Consensus;
 use crate::raft::transport::wire;
 
-/// While this is on, the leader sends neither heartbeats nor entries. Cheap to clone; all clones share one flag.
+/// A flag that stops the leader from sending heartbeats and log entries. It is set while the leader cannot reach a
+/// quorum, so that the other managers can elect a new one. Cheap to clone; all clones share the flag.
 #[derive(Clone, Default)]
 pub(crate) struct ReplicationPause(Arc<AtomicBool>);
 
@@ -40,8 +41,8 @@ impl ReplicationPause {
     }
 }
 
-/// Runs the quorum check, and restarts it whenever this manager's role, vote or membership changes. Returns only if
-/// Raft has stopped.
+/// Pauses this leader's replication whenever it cannot reach a quorum. The check starts over each time this manager's
+/// role, vote or membership changes. Returns only if Raft has stopped.
 pub(crate) async fn run(consensus: Consensus, channels: ChannelPool) {
     let mut server_metrics = consensus.raft.server_metrics();
     loop {
@@ -62,7 +63,8 @@ async fn pause_while_without_quorum(consensus: &Consensus, channels: &ChannelPoo
         return std::future::pending().await;
     }
     loop {
-        // Sleep until the last confirmation expires. A new leader has none yet, and gets one election timeout for it.
+        // Sleep until the last acknowledgement from a quorum is too old to count. A new leader has no acknowledgement
+        // yet, and gets one election timeout to obtain one.
         let election_timeout = Duration::from_millis(consensus.timing.current().election_min_ms);
         sleep(confirmation_time_left(consensus).unwrap_or(election_timeout)).await;
 
@@ -78,8 +80,11 @@ fn confirmation_time_left(consensus: &Consensus) -> Option<Duration> {
     consensus.status().confirmation_time_left(consensus.timing.current())
 }
 
-/// Probes the other voters with a pre-vote. Returns `true` if a quorum answers, or if any manager has a later vote. In
-/// the second case, Raft needs the answer to a heartbeat to learn of that vote and step down.
+/// Decides whether a leader without a recent acknowledgement from a quorum should send heartbeats. It probes the other
+/// voters with a pre-vote, which changes nothing on them.
+///
+/// Returns `true` if a quorum answers. Also returns `true` if any voter has moved on to a later leader or term. Raft
+/// learns of that, and steps down, only through the answer to a heartbeat.
 async fn should_send_heartbeats(consensus: &Consensus, channels: &ChannelPool) -> bool {
     let own_vote = consensus.raft.server_metrics().borrow().vote;
     let time_limit = 2 * Duration::from_millis(consensus.timing.current().election_max_ms);
@@ -87,7 +92,7 @@ async fn should_send_heartbeats(consensus: &Consensus, channels: &ChannelPool) -
     let has_quorum_answered = consensus
         .collect_pre_votes(channels, time_limit, |response, _request| {
             has_seen_later_vote |= wire::decode_vote(response.vote).is_ok_and(|vote| vote > own_vote);
-            // Every answer counts, even a refusal.
+            // The question is only who is reachable, so count every answer, even one that refuses the pre-vote.
             true
         })
         .await;

@@ -1,5 +1,5 @@
-//! Starts an election when no leader is heard. This replaces openraft's own timer, whose timeouts are fixed at the
-//! start.
+//! Starts an election when no heartbeats arrive from a leader. This replaces openraft's own timer, whose timeouts
+//! cannot be changed after startup.
 //!
 //! This module also has the steps with which a leader hands over to another manager, which openraft does not support.
 //!
@@ -31,17 +31,20 @@ use crate::raft::transport::wire;
 use crate::raft::types::{LogId, Membership, Vote};
 use crate::status_table::ManagerStatuses;
 
-/// Greatest factor by which the pause between two unsuccessful pre-votes grows.
+/// The pause between two pre-votes grows with each failure, up to this multiple of its initial length.
 const PAUSE_FACTOR_MAX: u32 = 4;
 
 /// The state that the election timer shares with the rest of the Raft module. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Elections {
-    /// While this is set, this manager starts no election. It is handing over its leadership, or has lost entries.
+    /// While this is set, this manager starts no election. It is set while the manager hands over its leadership, and
+    /// after it has found that its log has lost entries.
     is_suspended: Arc<watch::Sender<bool>>,
-    /// The vote of a leader that has not been heard for too long, neither here nor by any manager that answers.
+    /// Identifies the leader, by its Raft vote, if that leader seems to be gone. That is the case when neither this
+    /// manager nor any voter that answered has had a recent heartbeat from it.
     lost_leader: Arc<watch::Sender<Option<Vote>>>,
-    /// The term of the last leader that this manager tried to replace, and when that leader was last heard.
+    /// The term of the last leader that this manager tried to replace, and when this manager last heard from that
+    /// leader.
     last_heard: Arc<watch::Sender<Option<(u64, Instant)>>>,
 }
 
@@ -63,7 +66,7 @@ impl Elections {
         self.is_suspended.send_replace(false);
     }
 
-    /// Whether the leader with this vote has not been heard for too long.
+    /// Whether the leader that `vote` identifies seems to be gone, because its heartbeats have stopped.
     pub(crate) fn is_leader_lost(&self, vote: &Vote) -> bool {
         self.lost_leader.borrow().as_ref() == Some(vote)
     }
@@ -72,7 +75,8 @@ impl Elections {
         self.lost_leader.subscribe()
     }
 
-    /// Records when the leader was last heard. Call it before this manager starts an election.
+    /// Remembers when this manager last heard from the old leader, so that its status can later report how long the
+    /// cluster had no leader. Call it before starting an election.
     fn note_last_heard(&self, contact: &Contact) {
         if let Some(heard_at) = Instant::now().checked_sub(contact.heard_ago)
             && contact.is_with_leader()
@@ -81,7 +85,7 @@ impl Elections {
         }
     }
 
-    /// Records the vote of the leader that is no longer heard, or `None` if a leader is heard again.
+    /// Marks the leader that `vote` identifies as gone. Pass `None` when heartbeats from a leader arrive again.
     pub(crate) fn set_lost_leader(&self, vote: Option<Vote>) {
         self.lost_leader.send_if_modified(|lost_leader| {
             let has_changed = *lost_leader != vote;
@@ -91,7 +95,8 @@ impl Elections {
     }
 }
 
-/// This manager's last contact with the leader or candidate for which it voted most recently.
+/// When this manager last heard from the manager that it currently supports. That is the leader or, during an election,
+/// the candidate that got this manager's vote.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Contact {
     pub(crate) vote: Vote,
@@ -107,13 +112,14 @@ impl Contact {
         self.vote.committed
     }
 
-    /// Whether this manager has heard its leader or candidate again, or changed its vote, since the earlier contact.
+    /// Whether anything has happened since the `earlier` reading: either a message from the leader or candidate has
+    /// arrived, or this manager has changed its vote.
     fn is_newer_than(&self, earlier: &Self) -> bool {
         self.vote != earlier.vote || self.heard_ago < earlier.heard_ago
     }
 }
 
-/// The answer to a pre-vote.
+/// The answer to a pre-vote, in which another manager asks "would you vote for me?" before it starts a real election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PreVoteAnswer {
     pub(crate) granted: bool,
@@ -130,7 +136,8 @@ pub(crate) fn decide_pre_vote(
     request: &VoteRequest<u64>,
     timing: Timing,
 ) -> PreVoteAnswer {
-    // A candidate that got this manager's vote is also supported for a while, so that it has time to become the leader.
+    // After voting for a candidate, keep refusing others for a while too, so that the candidate has time to become the
+    // leader.
     let support_ms = if contact.is_with_leader() { timing.election_max_ms } else { timing.election_min_ms };
     let is_contact_recent = contact.heard_ago <= Duration::from_millis(support_ms);
     let voted_for_other = contact.vote.leader_id.node_id != request.vote.leader_id.node_id;
@@ -145,9 +152,9 @@ pub(crate) fn decide_pre_vote(
 
 /// Returns how much longer this manager waits for its leader or candidate before it tries to start an election.
 ///
-/// The other voters refuse pre-votes for the longest election timeout after they last heard the leader, which may be up
-/// to `contact_skew` later than this manager did. `jitter` is a random number from 0 to 1, which keeps two managers
-/// from starting elections at the same time.
+/// The other voters refuse pre-votes for the longest election timeout after their last heartbeat. They may have
+/// received that heartbeat up to `contact_skew` later than this manager, so that is added to the wait. `jitter` is a
+/// random number from 0 to 1, which keeps two managers from starting elections at the same time.
 fn time_until_election(
     contact: &Contact,
     is_only_voter: bool,
@@ -172,7 +179,8 @@ fn random_fraction(random: &dyn Random) -> f64 {
     f64::from(top_bits) / f64::from(u16::MAX)
 }
 
-/// Keeps this manager from sending heartbeats and starting elections until it is dropped.
+/// While this guard exists, this manager sends no heartbeats and starts no elections, so that another manager can take
+/// over as leader.
 pub(crate) struct HandoverGuard {
     consensus: Consensus,
 }
@@ -184,18 +192,18 @@ impl Drop for HandoverGuard {
     }
 }
 
-/// The result of asking all voters for a pre-vote.
+/// The result of a pre-vote, in which this manager asks the other voters whether they would elect it.
 enum PreVoteResult {
     /// A quorum would vote for this manager.
     Granted,
-    /// No quorum would, and at least one voter still hears the leader.
+    /// No quorum would vote for this manager, and at least one voter still gets heartbeats from the leader.
     LeaderStillHeard,
-    /// No quorum would, and no voter that answered hears the leader.
+    /// No quorum would vote for this manager, and none of the voters that answered gets heartbeats from the leader.
     NoQuorum,
 }
 
-/// Starts an election whenever this manager has not heard a leader for too long, and a quorum would vote for it.
-/// Returns only if Raft has stopped.
+/// Runs the election timer. It starts an election whenever this manager has not heard from a leader for too long, and a
+/// quorum would vote for it. Returns only if Raft has stopped.
 pub(crate) async fn run(
     consensus: Consensus,
     managers: ManagerStatuses,
@@ -222,7 +230,8 @@ pub(crate) async fn run(
             continue;
         }
 
-        // Raft first handles the heartbeats that have already arrived, so none is overlooked after a slow write.
+        // `last_contact` lets Raft handle the queued heartbeats first. Otherwise a slow disk write on this manager
+        // could make a healthy leader look silent.
         let Ok(contact) = consensus.last_contact().await else { return };
         let timing = consensus.timing.current();
         let min_timeout = Duration::from_millis(timing.election_min_ms);
@@ -241,7 +250,8 @@ pub(crate) async fn run(
         }
 
         jitter = random_fraction(&*random);
-        // Allow more time after each failure, because the round trip to distant managers may not be measured yet.
+        // Give the pre-vote more time after each failure. The other managers may be far away, and the timeouts may not
+        // have adapted to that yet.
         let time_limit = min_timeout * (1 + failed_pre_votes);
         let result = consensus.hold_pre_vote(&contact.vote, &channels, time_limit).await;
         let Ok(latest_contact) = consensus.last_contact().await else { return };
@@ -274,8 +284,8 @@ impl Consensus {
         HandoverGuard { consensus: self.clone() }
     }
 
-    /// Returns how much longer this manager refuses to vote for others. It refuses for the duration of `lease` after it
-    /// last heard a leader, or was elected itself.
+    /// Returns how much longer this manager will refuse to vote for another one. Raft refuses for the duration `lease`
+    /// after the last heartbeat from a leader or, on the leader itself, after its election.
     pub(crate) async fn remaining_lease(&self, lease: Duration) -> Duration {
         match self.raft.with_raft_state(openraft::RaftState::vote_last_modified).await {
             Ok(Some(modified_at)) => lease.saturating_sub(modified_at.elapsed()),
@@ -290,7 +300,8 @@ impl Consensus {
         self.raft.trigger().elect().await.map_err(StopReason::from)
     }
 
-    /// Returns the term of the last leader that this manager tried to replace, and how long ago that leader was heard.
+    /// Returns the term of the last leader that this manager tried to replace, and how long ago this manager last heard
+    /// from that leader.
     pub(crate) fn previous_leader_last_heard(&self) -> Option<(u64, Duration)> {
         self.elections.last_heard.borrow().map(|(term, heard_at)| (term, heard_at.elapsed()))
     }
@@ -299,7 +310,8 @@ impl Consensus {
         self.raft.server_metrics().borrow().id
     }
 
-    /// Whether this manager may start an election if it hears no leader.
+    /// Whether this manager is allowed to start elections. It must be a voter, must not be the leader already, and must
+    /// not have its elections suspended.
     fn may_start_election(&self) -> bool {
         let server_metrics = self.raft.server_metrics();
         let server = server_metrics.borrow();
@@ -320,13 +332,14 @@ impl Consensus {
         contact.await.map_err(StopReason::from)
     }
 
-    /// Asks the other voters whether they would vote for this manager. `leader_vote` is the vote of the leader that
-    /// this manager no longer hears.
+    /// Asks the other voters whether they would vote for this manager. `leader_vote` identifies the leader whose
+    /// heartbeats have stopped arriving here.
     async fn hold_pre_vote(&self, leader_vote: &Vote, channels: &ChannelPool, time_limit: Duration) -> PreVoteResult {
         let mut is_leader_heard = false;
         let is_granted = self
             .collect_pre_votes(channels, time_limit, |response, request| {
-                // Only the same leader counts. A voter that hears another one may belong to a forced new cluster.
+                // Count the voter only if it hears from the same leader that this manager has lost. A voter with
+                // another leader may belong to a cluster that was split off by force.
                 is_leader_heard |= response.is_led && response.vote == Some(wire::encode_vote(leader_vote));
                 would_grant_vote(response, request)
             })
@@ -388,8 +401,9 @@ fn is_quorum(membership: &Membership, raft_ids: &BTreeSet<u64>) -> bool {
 
 /// Whether the response to a pre-vote means that the voter would vote for this manager.
 ///
-/// Managers of earlier versions refuse every pre-vote, and only they include their last entry in the response. Such a
-/// manager may grant a real vote unless its log is ahead of this manager's.
+/// Managers of earlier releases do not understand pre-votes and refuse them all. They can be recognized because they
+/// include their last log entry in the response. Assume that such a manager would grant a real vote, unless its log is
+/// ahead of this manager's.
 fn would_grant_vote(response: &v1::VoteResponse, request: &v1::VoteRequest) -> bool {
     if response.granted {
         return true;

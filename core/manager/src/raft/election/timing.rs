@@ -17,17 +17,24 @@ use crate::status_table::StatusTable;
 
 /// Number of recent measurements that are kept. Only their median is used, so that single stalls have no effect.
 const WINDOW: usize = 9;
-/// Number of consecutive writes until a new leader is heard: the candidate saves its vote twice, a voter saves its vote
-/// once, and the leader writes its first entry.
+/// How many disk writes happen one after another in an election. The shortest election timeout has to allow for all of
+/// them.
+///
+/// The candidate saves its vote twice, a voter saves its vote once, and the new leader writes its first entry.
 const WRITES_UNTIL_ELECTED: u32 = 4;
-/// Number of writes for which a leader may go without sending a heartbeat. After sending entries to a follower, the
-/// leader sends it no heartbeat until its own disk has written them too.
+/// How many disk writes' worth of time may pass between two heartbeats of a healthy leader. The longest election
+/// timeout has to allow for that.
+///
+/// Such gaps occur because a leader that has sent entries to a follower sends it no heartbeat until its own disk has
+/// written them too.
 const WRITES_BETWEEN_HEARTBEATS: u32 = 6;
-/// Maximum number of writes that a follower may need before it answers.
+/// How many disk writes' worth of time a follower is given to answer a message from the leader.
 const WRITES_PER_ANSWER: u32 = 5;
-/// Longest write time to which the timeouts adapt. A leader with an even slower disk should be replaced.
+/// The timeouts grow with the measured delay of disk and network, but only up to this delay. A leader with an even
+/// slower disk should be replaced.
 const DELAY_MAX: Duration = Duration::from_secs(1);
-/// In slow motion, the timeouts assume that a write takes this long, so an election begins after five to seven seconds.
+/// In a demo's slow motion, the timeouts are computed as if a disk write took this long. An election then begins five
+/// to seven seconds after the last heartbeat.
 const SLOW_MOTION_DELAY: Duration = Duration::from_millis(750);
 
 /// Raft's timeouts, and the measurements to which they adapt. Cheap to clone; all clones share the measurements.
@@ -46,11 +53,11 @@ struct Measurements {
     own_writes: RecentDurations,
     /// On the leader: how long the other managers took to answer its heartbeats.
     heartbeat_answers: RecentDurations,
-    /// The write time that the last known leader reported.
+    /// How long a disk write takes on the last known leader, according to its status.
     leader_write_time: Duration,
-    /// The time in which the other managers answered the last known leader's heartbeats.
+    /// How long the followers take to answer a heartbeat, according to the status of the last known leader.
     leader_answer_time: Duration,
-    /// The highest sum of write time and answer time among all managers.
+    /// The delay of the slowest manager: its time for a disk write plus its time for a heartbeat round trip.
     slowest_delay: Duration,
 }
 
@@ -79,7 +86,7 @@ impl AdaptiveTiming {
         }
     }
 
-    /// Returns how much later than this manager another manager may have last heard the leader.
+    /// Returns by how much the managers may differ in when they received the leader's last heartbeat.
     pub(crate) fn contact_skew(&self) -> Duration {
         Duration::from_millis(self.0.configured.election_min_ms).max(self.delay())
     }
@@ -88,7 +95,8 @@ impl AdaptiveTiming {
     fn delay(&self) -> Duration {
         let min_delay = if *self.0.is_slow_motion.borrow() { SLOW_MOTION_DELAY } else { Duration::ZERO };
         let measurements = self.0.measurements.lock();
-        // This manager's own writes also count, because no leader has reported any after a restart of the cluster.
+        // Consider this manager's own write time too. After a restart of the whole cluster, no leader has reported its
+        // write time yet.
         let write_time = measurements.leader_write_time.max(measurements.own_writes.median());
         (write_time + measurements.leader_answer_time).clamp(min_delay, DELAY_MAX)
     }
@@ -123,8 +131,11 @@ impl AdaptiveTiming {
         self.0.measurements.lock().heartbeat_answers.median()
     }
 
-    /// Whether the answer time is more than twice or less than half the published one, so that the other managers have
-    /// to adapt their timeouts. Times that are too short to affect any timeout all count as equal.
+    /// Whether the round-trip time of heartbeats has changed enough to publish a new status, from which the other
+    /// managers adapt their timeouts.
+    ///
+    /// That is the case if it is more than twice or less than half of `published_us`. Changes among times that are too
+    /// short to affect any timeout are ignored.
     pub(crate) fn has_answer_time_changed(&self, published_us: u64) -> bool {
         let shortest_relevant = Duration::from_millis(self.0.configured.election_min_ms) / WRITES_UNTIL_ELECTED;
         let current = self.answer_time().max(shortest_relevant);
@@ -132,8 +143,9 @@ impl AdaptiveTiming {
         current > published * 2 || published > current * 2
     }
 
-    /// Adopts the measurements in the managers' statuses. `leader_node_id` is empty if no leader is known. In that case
-    /// the measurements of the last leader stay in force.
+    /// Updates the timeouts from the disk and network delays that the managers report in their statuses.
+    ///
+    /// `leader_node_id` is empty if no leader is known. In that case the measurements of the last leader stay in force.
     pub(crate) fn adopt_measurements(&self, table: &StatusTable, leader_node_id: &str) {
         let mut measurements = self.0.measurements.lock();
         let mut slowest_delay = measurements.own_writes.median();

@@ -39,7 +39,7 @@ pub enum NewClusterSource {
 /// The position in the log from which the new cluster continues when [`crate::Manager::start`] is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewClusterPosition {
-    /// The last term in the store. The next leader's term is higher.
+    /// The highest Raft term on this manager's disk. The next leader's term is higher.
     pub term: u64,
     /// Raft index of the last entry.
     pub index: u64,
@@ -76,7 +76,8 @@ impl From<DecodeError> for ForceNewClusterError {
     }
 }
 
-/// Makes this manager its cluster's only voter, on its own disk. The manager must not run meanwhile.
+/// Rewrites this manager's data on disk so that it is the only voter of its cluster. This is for recovering from a lost
+/// quorum, or from a backup. The manager must not be running.
 ///
 /// A crash leaves either the old or the new state on the disk, and a repeated call finishes the work. Afterwards start
 /// the manager and, once it leads, propose `Command::ForceNewCluster` with its node.
@@ -177,7 +178,8 @@ impl Store {
             for stored_entry in reader.read(index..=index)? {
                 let entry = encode::decode_entry(stored_entry.term, stored_entry.index, &stored_entry.payload)?;
                 self.last_in_log = Some(entry.log_id);
-                // The log may still have memberships older than the one in a snapshot that a leader sent.
+                // Keep a membership only if it is newer than the one found so far. After a leader has sent a snapshot,
+                // the log can still have memberships that are older than the snapshot's.
                 if let EntryPayload::Membership(members) = entry.payload
                     && Some(entry.log_id) > *self.membership.log_id()
                 {
@@ -222,8 +224,10 @@ fn check_newest_snapshot(snapshots: &Snapshots) -> Result<Option<SnapshotMeta>, 
     Ok(Some(meta))
 }
 
-/// Makes a surviving manager the only voter. Keeps all entries, even if they may be uncommitted, because any of them
-/// may have been acknowledged.
+/// Makes a surviving manager the only voter, by appending a new membership to its log.
+///
+/// All existing entries are kept, even those that this manager does not know to be committed, because a client may have
+/// been told that they succeeded.
 pub(crate) fn make_only_voter(survivor: &Survivor) -> Result<NewClusterPosition, ForceNewClusterError> {
     let mut store = Store::open(survivor)?;
     let Some(last_entry) = store.last_entry() else {
@@ -236,7 +240,8 @@ pub(crate) fn make_only_voter(survivor: &Survivor) -> Result<NewClusterPosition,
     let vote = store.next_vote(survivor.config.raft_id);
     let mut batch = vec![Record::Vote(encode::vote(&vote))];
     if store.last_in_log < Some(last_entry) {
-        // The manager crashed after it saved a leader's snapshot, and before it purged its log up to that snapshot.
+        // The snapshot is ahead of the log. That happens if the manager crashed after saving a snapshot from the
+        // leader, and before purging its log. Do that purge now, so that the new entry can follow the snapshot.
         batch.push(purge_record(last_entry));
     }
 
@@ -261,7 +266,8 @@ pub(crate) fn write_restored_state(
     if is_log_used && is_already_restored(&store, survivor, state)? {
         return Ok(store.position());
     }
-    // An interrupted attempt may have left a snapshot, but only one in which this manager is the only member.
+    // An interrupted restore may have left a snapshot behind, which is fine to overwrite. In such a snapshot this
+    // manager is the only member. Any other snapshot is real data.
     let has_other_snapshot = match &store.snapshot_meta {
         Some(meta) => *meta.last_membership.membership() != survivor.sole_membership(),
         None => false,

@@ -72,7 +72,8 @@ pub(crate) fn mark_entries_lost(disk: &dyn Disk) -> io::Result<()> {
     write_file(disk, ENTRIES_LOST, b"")
 }
 
-/// Lets a manager that has lost entries start again, because a forced new cluster continues with what this disk has.
+/// Removes the marker file that keeps a manager with lost log entries from starting. Forcing a new cluster does this,
+/// because the new cluster continues with whatever this disk has.
 pub(crate) fn accept_loss(disk: &dyn Disk) -> io::Result<()> {
     if has_marker(disk, ENTRIES_LOST)? {
         disk.unlink(ENTRIES_LOST)?;

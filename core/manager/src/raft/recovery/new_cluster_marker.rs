@@ -1,4 +1,5 @@
-//! Marks a manager's disk after a forced new cluster, until the state has removed the old managers.
+//! Marks that this manager was forced to form a new cluster on its own. The mark stays until the former managers have
+//! been removed from the cluster state.
 //!
 //! While the state still lists the old managers, one that came back would be added to the cluster again. The marker
 //! prevents that. It is a file beside the log.
@@ -11,7 +12,8 @@ use wardroom_log::{Disk, write_file};
 
 const FILE: &str = "refounded";
 
-/// The marker on one manager's disk. All clones share it.
+/// A marker file which says that this manager was forced to form a new cluster, and that the former managers may still
+/// be listed in the cluster state. All clones share it.
 #[derive(Clone)]
 pub(crate) struct NewClusterMarker(Arc<Inner>);
 

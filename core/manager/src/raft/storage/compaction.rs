@@ -1,5 +1,7 @@
-//! Takes snapshots and removes the entries that they cover from the log: at the interval of the cluster's settings, on
-//! a full disk, and to move all data to another DEK.
+//! Takes snapshots, and removes the entries that they cover from the log.
+//!
+//! That happens at the interval given in the cluster's settings, when the disk is full, and when all data has to be
+//! encrypted with a new data encryption key (DEK).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +21,7 @@ use crate::replica::Replica;
 /// Pause before a snapshot is requested again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Why the log was not shortened, or not moved to another DEK.
+/// Why the log could not be compacted, or could not be switched to a new data encryption key (DEK).
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CompactionError {
     /// Raft did not accept the request for a snapshot.
@@ -33,8 +35,10 @@ pub(crate) enum CompactionError {
     Roll(#[source] LogError),
 }
 
-/// Takes a snapshot each time the number of entries given in the cluster's settings has been applied. openraft's own
-/// interval is not used, because it cannot be changed after the start. Returns when Raft has stopped.
+/// Takes a snapshot after every `snapshot_every` applied entries, which is a cluster setting. Returns when Raft has
+/// stopped.
+///
+/// openraft has its own snapshot interval, but that cannot be changed while it is running.
 pub(crate) async fn run(consensus: Consensus, replica: Replica) {
     let mut applied_index = replica.subscribe_index();
     loop {
@@ -89,15 +93,17 @@ impl Consensus {
         self.purge(last_index).await
     }
 
-    /// Continues the log under the keyring's current DEK, and removes segments without live entries. Returns the index
-    /// of the last entry that is still encrypted with another DEK, if there is one. It is safe to call this again.
+    /// Makes the log encrypt new entries with the keyring's current data encryption key (DEK), and deletes segment
+    /// files whose entries have all been purged. It is safe to call this again.
+    ///
+    /// Returns the index of the last entry that is still encrypted with an older DEK, or `None` if there is none.
     pub(crate) async fn start_segment_under_new_key(&self) -> Result<Option<u64>, CompactionError> {
         match self.log.writer().switch_to_new_key().await {
             Ok(rolled) => Ok(rolled.last_index_under_old_key),
             Err(cause) => {
                 let error = CompactionError::Roll(cause);
-                // Stop the manager if the log has failed. Raft notices only failures of its own writes, and until then
-                // the failed log would be mistaken for a full disk.
+                // If the log's writer has failed for good, stop the manager now. Raft would notice only at its own next
+                // write, and until then the failure would be mistaken for a full disk.
                 if self.log.reader().has_failed() {
                     self.failure.report(error.to_string());
                 }
@@ -126,8 +132,8 @@ impl Consensus {
     /// return.
     pub(crate) async fn purge(&self, index: u64) -> Result<(), CompactionError> {
         let mut changes = self.changes();
-        // Raft learns of a snapshot shortly after the file is written, and purges only entries that it knows to be
-        // covered.
+        // Wait until Raft knows of the snapshot, which is shortly after the file was written. Raft purges only entries
+        // that it knows to be in a snapshot.
         while self.status().snapshot_index < index {
             changes.next().await?;
         }

@@ -16,8 +16,10 @@ const METADATA_BYTES: u64 = 64 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskSpace {
     Enough,
-    /// The disk is full, except for this many bytes of the reserve. Only writes that must not be refused may use them.
-    /// An append that does not fit would stop this manager.
+    /// The disk is full, and only this many bytes of the space that was set aside are left.
+    ///
+    /// Only essential writes, such as elections and removals, may use them. An append that does not fit would stop this
+    /// manager.
     Remaining(u64),
 }
 
@@ -30,7 +32,8 @@ impl DiskSpace {
     }
 }
 
-/// The reserves on a manager's disk.
+/// Disk space that a manager sets aside, so that it can still write its log and a snapshot after the disk has filled
+/// up.
 pub(crate) struct DiskReserves {
     /// Space for the log's next segment.
     pub(crate) for_log: Arc<DiskReserve>,
@@ -49,8 +52,10 @@ pub(crate) struct DiskReserve {
 }
 
 impl DiskReserve {
-    /// Does not create the file, because a manager that has just started has more urgent work. [`Self::restore`] does
-    /// that later.
+    /// Creates a handle for the reserve file at `path`.
+    ///
+    /// The file itself is created later by [`Self::restore`], because a manager that has just started has more urgent
+    /// work.
     pub(crate) fn new(disk: &Arc<dyn Disk>, spawn: Spawn, path: &'static str) -> Arc<Self> {
         let disk = Arc::clone(disk);
         let exists = AtomicBool::new(true);
@@ -73,7 +78,8 @@ impl DiskReserve {
     pub(crate) fn restore(&self) {
         run_blocking(self.spawn, || {
             let _guard = self.file_lock.lock();
-            // A missing reserve makes the disk count as full, so errors other than a lack of space are ignored.
+            // Setting `exists` to `false` makes the disk count as full. So do that only if there really is no space,
+            // and ignore other errors.
             let is_disk_full = self.create_if_missing().is_err_and(|error| is_no_space(&error));
             self.exists.store(!is_disk_full, Ordering::Relaxed);
         });
@@ -98,8 +104,9 @@ impl DiskReserve {
     }
 }
 
-/// Runs file operations without blocking the runtime's other tasks. If the log has no thread of its own, the disk is
-/// simulated and takes no time, so `work` runs directly.
+/// Runs blocking file operations without holding up the runtime's other tasks.
+///
+/// Unless `spawn` is `Spawn::Thread`, the disk is simulated and takes no time, so `work` is simply called.
 pub(crate) fn run_blocking<R>(spawn: Spawn, work: impl FnOnce() -> R) -> R {
     if spawn == Spawn::Thread && is_on_multi_thread_runtime() {
         return tokio::task::block_in_place(work);

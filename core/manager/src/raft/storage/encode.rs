@@ -65,8 +65,8 @@ pub(crate) fn position(term: u64, node: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term, node), index)
 }
 
-/// Encodes an entry for the log: the version, the leader's Raft id, and the body. The term and the index are left out,
-/// because the log's own record has them.
+/// Encodes a Raft entry for the log on disk: the version, the leader's Raft id, and the body. The term and the index
+/// are left out, because the log stores them next to these bytes.
 pub(crate) fn entry(entry: &Entry) -> Vec<u8> {
     let mut out = vec![VERSION];
     out.extend(entry.log_id.leader_id.node_id.to_le_bytes());
@@ -85,7 +85,7 @@ pub(crate) fn decode_entry_id(term: u64, index: u64, bytes: &[u8]) -> Result<Log
     Ok(position(term, node, index))
 }
 
-/// Encodes an entry's payload for another manager: the version and the body.
+/// Encodes an entry's payload for sending to another manager: the version, followed by the body.
 pub(crate) fn payload(payload: &EntryPayload<TypeConfig>) -> Vec<u8> {
     let mut out = vec![VERSION];
     write_body(payload, &mut out);

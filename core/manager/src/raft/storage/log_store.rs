@@ -1,8 +1,9 @@
 //! Implements openraft's log storage on `wardroom_log`.
 //!
 //! Votes and entries share the log, so they reach the disk in the order in which Raft wrote them. The writer calls back
-//! in order, and only after its fdatasync. The commit mark only saves reading at the next start, so it is written with
-//! the next batch and costs no fsync of its own.
+//! in order, and only after its fdatasync. The log also stores a *commit mark*, the position of the last committed
+//! entry. The mark is only an optimization for the next start, so it is written with the next batch and costs no fsync
+//! of its own.
 //!
 //! openraft sends a leader's entries to the followers only after this store has reported them as durable, and waits for
 //! each report. A leader's store therefore reports entries *early*, before its disk has them. That lets one sync write
@@ -10,8 +11,9 @@
 //! ([`LogStore::wait_until_durable`]): the followers' acknowledgements before openraft counts them, the messages that
 //! tell the followers what is committed, and the state machine.
 //!
-//! A leader that crashes may lose entries that followers have. If it resumed its term, it would reuse their ids for
-//! other entries. So its vote is stored as that of a candidate, and as that of a leader only when the log is closed.
+//! A leader that crashes may lose entries that its followers already have. If it continued as leader of the same term,
+//! it would reuse their ids for different entries. So its vote is stored as if it were still a candidate. Only an
+//! orderly shutdown stores that it was the leader.
 
 use std::fmt::Debug;
 use std::io;
@@ -65,19 +67,21 @@ struct Inner {
     last_full_warning: Mutex<Option<Instant>>,
 }
 
-/// The vote and the positions in the log, including the writes that are submitted but not durable yet.
+/// The current vote, and the committed, purged and last positions of the log. These are kept in memory, and include
+/// writes that have not reached the disk yet.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Head {
     vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
-    /// Whether `committed` has advanced since the last commit mark was written to the log.
+    /// Whether `committed` has advanced since it was last written to the log.
     is_commit_mark_outdated: bool,
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
 }
 
 impl Head {
-    /// Reads the vote and the marks that are stored in the log. `last` is set as if the log had no entries.
+    /// Reads the vote and the committed and purged positions from the log on disk. `last` is set as if the log had no
+    /// entries, so the caller has to correct it.
     fn read(reader: &LogReader) -> Result<Self, encode::DecodeError> {
         let purged = reader.purged().map(|purged| encode::decode_log_id(&purged.id)).transpose()?;
         let vote = reader.vote().as_deref().map(encode::decode_vote).transpose()?;
@@ -86,14 +90,16 @@ impl Head {
     }
 }
 
-/// Tracks the leader's entries that were reported to openraft as durable before the disk had written them.
+/// Tracks the entries that a leader has reported to openraft as durable before they were really on disk. Reporting them
+/// "early" like this lets the followers write them at the same time.
 #[derive(Default)]
 struct EarlyEntries {
-    /// The last entry that was reported early.
+    /// The last entry that was reported to openraft as durable before it was on disk.
     last_reported: Option<LogId>,
     /// The last entry that the disk has really written.
     last_durable: Option<LogId>,
-    /// When the current wait for the disk began. It restarts with each finished write, and is `None` if no entry waits.
+    /// Since when entries have been waiting for the disk without any write finishing. It is used to detect a hanging
+    /// disk, and is `None` if no entry is waiting.
     waiting_since: Option<Instant>,
     /// The error of a failed write, after which the waiting entries will never be durable.
     failure: Option<String>,
@@ -107,10 +113,11 @@ impl EarlyEntries {
         }
     }
 
-    /// Records that the entries after `previous`, up to `last`, are reported early.
+    /// Records that the entries after `previous`, up to `last`, are being reported to openraft as durable although they
+    /// are not on disk yet.
     fn note_reported(&mut self, previous: Option<LogId>, last: Option<LogId>) {
         if self.waiting_since.is_none() {
-            // No early entry is waiting, and Raft has waited for the disk with all other entries.
+            // No earlier entry is still waiting for the disk, so everything up to `previous` is durable.
             self.last_durable = previous;
             self.waiting_since = Some(Instant::now());
         }
@@ -138,8 +145,8 @@ pub(crate) struct LogIndexes {
 }
 
 impl LogStore {
-    /// Takes over a log that was just opened. The store purges entries only once `coverage` says that a snapshot has
-    /// them.
+    /// Wraps a log that was just opened, and starts its writer. `coverage` tells the store which entries a snapshot
+    /// contains, and only those are ever purged.
     pub(crate) fn new(
         mut log: Log,
         own_raft_id: u64,
@@ -152,8 +159,9 @@ impl LogStore {
         let records_at_start = reader.epoch_usage().iter().map(|usage| usage.records).sum();
         let mut head = Head::read(&reader).map_err(|error| StorageIoError::read_logs(AnyError::new(&error)))?;
 
-        // A leader resumes its term after an orderly stop, but must not after its next crash. So it first stores its
-        // vote as that of a candidate. If that fails, for example on a full disk, it does not resume the term.
+        // The stored vote says that this manager was the leader when it was shut down, so it may continue in that term.
+        // After a crash it must not, because it may have lost entries. So overwrite the stored vote with a candidate's
+        // vote now. If that fails, for example on a full disk, do not continue as leader.
         if let Some(vote) = &mut head.vote
             && is_led_by(vote, own_raft_id)
         {
@@ -216,8 +224,11 @@ impl LogStore {
         }
     }
 
-    /// Whether Raft would not write this entry from the leader with `vote`, because the log or a snapshot already has
-    /// it. This is `false` until that vote is saved here, because an earlier leader may still remove the entry.
+    /// Whether this manager already has the entry `id`, in its log or in a snapshot, so that receiving it again takes
+    /// no disk space.
+    ///
+    /// `vote` identifies the leader that sends the entry. The result is `false` until this manager has accepted that
+    /// leader, because an earlier leader could still remove the entry.
     pub(crate) fn already_has(&self, vote: Vote, id: LogId) -> bool {
         let head = self.head();
         if head.vote != Some(vote) {
@@ -249,8 +260,10 @@ impl LogStore {
         }
     }
 
-    /// Returns how much may still be written to the disk. Call it before writing `bytes`. A full disk is checked again
-    /// from time to time, so that the manager resumes once there is free space.
+    /// Returns how much may still be written to the disk. Call it before writing `bytes` bytes to the log.
+    ///
+    /// As a side effect, this preallocates the next segment file if the write needs it. If the disk is full, it also
+    /// checks at intervals whether space has been freed, so that the manager can resume.
     pub(crate) async fn check_space(&self, bytes: usize) -> DiskSpace {
         let needs_new_segment = self.can_create_segment() && bytes as u64 > self.reader().preallocated_space();
         if needs_new_segment {
@@ -277,8 +290,10 @@ impl LogStore {
         space
     }
 
-    /// Tries to create the log's next segment. If the disk has space again, this also restores the reserves. Otherwise
-    /// it releases the log's reserve, and creates the segment in that space.
+    /// Checks a full disk again, by trying to create the log's next segment file.
+    ///
+    /// If that works, the disk has space again, and the reserve files are recreated. If not, the log's reserve file is
+    /// deleted, and the segment is created in the space that this frees.
     async fn recheck_full_disk(&self) {
         self.0.writer.probe_disk_space().await;
         if self.can_create_segment() {
@@ -298,7 +313,8 @@ impl LogStore {
         if self.is_full() { DiskSpace::Remaining(self.reader().preallocated_space()) } else { DiskSpace::Enough }
     }
 
-    /// Whether the disk is full, or a reserve is in use.
+    /// Whether the disk counts as full. That is the case if the log cannot create another segment, or if one of the
+    /// reserve files has been given up to make room.
     pub(crate) fn is_full(&self) -> bool {
         let reserves = &self.0.reserves;
         !self.can_create_segment() || !reserves.for_log.exists() || !reserves.for_snapshot.exists()
@@ -309,7 +325,7 @@ impl LogStore {
         self.0.is_full.subscribe()
     }
 
-    /// Creates the missing reserves.
+    /// Recreates the files that reserve disk space for emergencies, if they are missing and there is room.
     pub(crate) fn restore_reserves(&self) {
         self.0.reserves.for_log.restore();
         self.0.reserves.for_snapshot.restore();
@@ -326,7 +342,8 @@ impl LogStore {
         }
     }
 
-    /// Waits until the disk has really written all entries up to `id` that were reported to openraft as durable.
+    /// Waits until the entries up to `id` are really on disk. This matters on a leader, which reports entries to
+    /// openraft as durable before they are written.
     pub(crate) async fn wait_until_durable(&self, id: Option<LogId>) -> Result<(), AnyError> {
         self.wait_for_disk(|early| {
             let last_needed = id.min(early.last_reported);
@@ -335,7 +352,8 @@ impl LogStore {
         .await
     }
 
-    /// Waits while the disk hangs, which means that it has entries to write but has finished no write within `limit`.
+    /// Returns at once unless the disk hangs, and otherwise waits until it recovers. The disk hangs if it has entries
+    /// to write, but has finished no write for `limit`.
     pub(crate) async fn wait_until_responsive(&self, limit: Duration) -> Result<(), AnyError> {
         self.wait_for_disk(|early| early.waiting_since.is_none_or(|since| since.elapsed() < limit)).await
     }
@@ -349,8 +367,8 @@ impl LogStore {
 
     /// Closes the log. Call this once Raft has stopped.
     ///
-    /// It first writes the latest commit mark and, if this manager leads, its vote as the leader. The next start then
-    /// does not have to learn them from the other managers.
+    /// It first saves the latest commit position and, if this manager leads, the fact that it is the leader. After the
+    /// next start, the manager then does not have to learn these from the other managers.
     pub(crate) async fn close(&self) {
         let head = self.head();
         let mut records = Vec::new();
@@ -360,7 +378,7 @@ impl LogStore {
             records.push(Record::Vote(encode::vote(vote)));
         }
 
-        // Every write includes the latest commit mark, even a write without records.
+        // `write` adds the latest commit position by itself, so it is worth calling even if `records` is empty.
         let must_write = head.is_commit_mark_outdated || !records.is_empty();
         if must_write && self.write(records).await.is_err() {
             tracing::warn!(
@@ -375,8 +393,8 @@ impl LogStore {
         self.0.writer.shutdown().await;
     }
 
-    /// Passes records to the writer, together with the commit mark if it has advanced. `on_written` is called once they
-    /// are durable, or the write has failed.
+    /// Queues records for writing, and adds the commit position if that has advanced. `on_written` is called once the
+    /// records are on disk, or the write has failed.
     fn submit(&self, mut records: Vec<Record>, on_written: impl FnOnce(Result<(), io::Error>) + Send + 'static) {
         let mut head = self.0.head.lock();
         if head.is_commit_mark_outdated
@@ -392,12 +410,15 @@ impl LogStore {
             timing.note_write(started_at.elapsed());
             on_written(result.map_err(io::Error::other));
         });
-        // Submit under the lock, so that the records are in the order of the changes to `head`.
+        // Submit while still holding the lock on `head`, so that records reach the log in the same order in which
+        // `head` was changed.
         self.0.writer.submit(records, callback);
     }
 
-    /// Submits a leader's entries, which the caller reports to openraft without waiting for the disk. `previous` is the
-    /// entry before them, and `last` is the last of them.
+    /// Queues a leader's new entries for writing, and tracks them until they are on disk. The caller tells openraft at
+    /// once that they are durable.
+    ///
+    /// `previous` is the entry before the new ones, and `last` is the last of the new ones.
     fn submit_early(&self, records: Vec<Record>, previous: Option<LogId>, last: Option<LogId>) {
         self.0.early_entries.send_modify(|early| early.note_reported(previous, last));
 
@@ -425,7 +446,8 @@ impl LogStore {
 
     /// Reads the entries in `range`, as many as fit into `bytes_max`.
     fn read_entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
-        // A leader whose disk has failed must not send entries that it has lost. This error stops it.
+        // After a failed write, openraft still believes that those entries are in the log. Return the error, which
+        // stops Raft, so that this leader does not replicate entries that its own disk has lost.
         self.0.early_entries.borrow().check_no_failure().map_err(StorageIoError::write_logs)?;
 
         let stored_entries = self
@@ -451,8 +473,10 @@ fn is_led_by(vote: &Vote, raft_id: u64) -> bool {
     vote.committed && vote.leader_id.node_id == raft_id
 }
 
-/// Returns the vote to store while this manager runs. If this manager leads, that is the vote of a candidate, so that
-/// it does not resume its term after a crash.
+/// Returns the form in which `vote` is written to disk while this manager runs.
+///
+/// If this manager is the leader, the vote is stored as if it were still a candidate. After a crash it then has to win
+/// a new election, and cannot continue its term with entries missing.
 fn vote_to_store(vote: &Vote, own_raft_id: u64) -> Vote {
     if is_led_by(vote, own_raft_id) { Vote { committed: false, ..*vote } } else { *vote }
 }
@@ -526,7 +550,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             records.push(Record::Entry { term: entry.log_id.leader_id.term, index: entry.log_id.index, payload });
         }
 
-        // Only a leader reports entries early, and only proposals. Raft's own entries are rare, and wait for the disk.
+        // A leader reports proposals as durable right away, so that openraft sends them to the followers while the disk
+        // writes them. Followers, and Raft's own rare entries, wait for the disk as usual.
         let is_leader = head.vote.is_some_and(|vote| is_led_by(&vote, self.0.own_raft_id));
         if is_leader && are_all_proposals {
             self.submit_early(records, head.last, last);
@@ -543,8 +568,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate(&mut self, since: LogId) -> Result<(), StorageError> {
         let Head { purged, last, .. } = self.head();
-        // This deserves a warning: the commit mark on the disk lags behind, so this manager cannot rule out that some
-        // of these entries were committed.
+        // Dropping entries is normal in Raft, but log a warning anyway. The stored commit position lags behind, so this
+        // manager cannot rule out that some of these entries were committed.
         tracing::warn!(
             from = since.index,
             to = last.map(|id| id.index),
@@ -562,11 +587,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.write(vec![record]).await.map_err(|error| StorageIoError::write_logs(error).into())
     }
 
-    /// Purges entries once a durable snapshot covers them. openraft calls this as soon as it has *handed* a received
-    /// snapshot to the state machine. If the purge became durable first, a crash would leave the manager with neither.
+    /// Removes the entries up to `upto` from the log, after waiting until a snapshot on disk contains them.
     ///
-    /// The wait always ends: the state machine runs in its own task, which waits for nothing in Raft, and abandons its
-    /// snapshots when it ends.
+    /// The wait is needed because openraft calls this as soon as it has *handed* a received snapshot to the state
+    /// machine. If the purge reached the disk before the snapshot, a crash would leave the manager with neither.
+    ///
+    /// The wait cannot deadlock. The state machine saves the snapshot in its own task, which waits for nothing in Raft.
+    /// If that task ends, the wait fails with an error.
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError> {
         self.0.coverage.wait_until_covers(upto).await.map_err(StorageIoError::write_logs)?;
         {

@@ -21,11 +21,12 @@ pub(crate) struct SnapshotStore {
     clock: Arc<dyn Clock>,
     spawn: Spawn,
     newest: watch::Sender<NewestSnapshot>,
-    /// Space for a snapshot on a full disk. Only a snapshot lets the log free the space of removed data.
+    /// Disk space that is set aside for writing a snapshot on a full disk. Without a snapshot the log cannot be purged,
+    /// so no space could ever be freed.
     reserve: Arc<DiskReserve>,
 }
 
-/// A function that encodes a snapshot's data, and passes it piece by piece to its argument.
+/// A function that serializes a snapshot. It calls the function that it is given with each chunk of the output.
 type Encode<'a> = &'a (dyn Fn(&mut dyn FnMut(&[u8])) + Sync);
 
 /// The result of saving a snapshot.
@@ -56,15 +57,17 @@ struct NewestSnapshot {
     last_covered: Option<LogId>,
     bytes: u64,
     at_ms: i64,
-    /// The epoch of the DEK that encrypts the snapshot. If an older file could not be removed, the epoch of that file.
+    /// The epoch (sequence number) of the data encryption key that encrypts the snapshot. If an older snapshot file
+    /// could not be removed, it is that file's epoch instead.
     epoch: Option<u32>,
-    /// Counts the snapshot found at the start and every saved one, even if it covers no more than the previous one.
+    /// How many snapshots have been saved, counting the one found at startup. Waiters watch this number, because a new
+    /// snapshot may cover the same entries as the previous one.
     saved_count: u64,
     /// The size of the last snapshot if the disk had no space for it, otherwise 0.
     unsaved_bytes: u64,
     /// Counts the snapshots for which the disk had no space.
     unsaved_count: u64,
-    /// Why no more snapshots will be saved, once that is the case.
+    /// Set once no more snapshots will ever be saved, with the reason.
     abandon_reason: Option<NoSnapshot>,
 }
 
@@ -73,7 +76,8 @@ impl SnapshotStore {
         Self { files: Mutex::new(files), clock, spawn, newest: watch::Sender::default(), reserve }
     }
 
-    /// Makes a snapshot durable unless a newer one exists. Only then may the entries that it covers be purged.
+    /// Writes a snapshot to disk, unless a newer one is already there. The log entries that it covers may be purged
+    /// only after this has returned `Saved::Durable`.
     pub(crate) fn save(&self, meta: &SnapshotMeta, encode: Encode<'_>) -> Result<Saved, StorageError> {
         self.run_blocking(|| {
             let files = self.files.lock();
@@ -105,7 +109,8 @@ impl SnapshotStore {
 
         let second_attempt = files.save(header, encode);
         if matches!(second_attempt, Err(SnapshotError::NoSpace)) {
-            // Take back only a reserve that was released here. Any other free space goes to the log first.
+            // The snapshot did not fit even with the reserved space, so reserve that space again. This is done only for
+            // a reserve that was just released, because any other free space should go to the log first.
             self.reserve.restore();
         }
         second_attempt
@@ -121,8 +126,8 @@ impl SnapshotStore {
             let (meta, at_ms) =
                 decode_snapshot_header(&reader.meta).map_err(|error| snapshot_read_error(None, &error))?;
 
-            // Record only the snapshot found at the start. Recording a snapshot again would make those who wait for the
-            // next one take it for new.
+            // Call `note_saved` only for the snapshot that is found at startup. Calling it again for a known snapshot
+            // would make the tasks that wait for a new one think that it has arrived.
             if self.newest.borrow().saved_count == 0 {
                 self.note_saved(&files, &meta, reader.bytes, at_ms)?;
             }
@@ -146,7 +151,8 @@ impl SnapshotStore {
         self.newest.borrow().unsaved_bytes
     }
 
-    /// Returns whether the disk has space for a snapshot of that size. Releases the reserve if that makes enough space.
+    /// Returns whether the disk has room for a snapshot of `bytes` bytes. If deleting the reserve file makes enough
+    /// room, it is deleted. If there is no room, the size is recorded for this manager's status.
     pub(crate) fn make_space(&self, bytes: u64) -> bool {
         self.run_blocking(|| {
             if self.has_space(bytes) {
@@ -159,7 +165,8 @@ impl SnapshotStore {
                 self.reserve.restore();
             }
 
-            // Report the size in this manager's status, because the manager falls behind until there is space.
+            // Report the size in this manager's status, so that an operator frees enough space. Until then the manager
+            // cannot receive the snapshot, and falls behind.
             self.newest.send_modify(|newest| newest.unsaved_bytes = bytes);
             false
         })
@@ -169,7 +176,8 @@ impl SnapshotStore {
         self.files.lock().has_space_for(bytes)
     }
 
-    /// Ends all waits for a snapshot, because no more will be saved. Only the first reason is kept.
+    /// Declares that no more snapshots will be saved, which makes every wait for a snapshot fail with `reason`. If it
+    /// is called again, the first reason is kept.
     pub(crate) fn abandon(&self, reason: NoSnapshot) {
         self.newest.send_modify(|newest| {
             newest.abandon_reason.get_or_insert(reason);

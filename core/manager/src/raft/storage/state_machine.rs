@@ -37,7 +37,8 @@ pub(crate) struct StateMachine {
 }
 
 impl StateMachine {
-    /// Starts from the newest durable snapshot; the committed log after it is applied by openraft.
+    /// Creates the state machine, and loads the newest snapshot from disk into `replica`. openraft then applies the
+    /// committed entries that follow the snapshot.
     pub(crate) fn recover(
         replica: Replica,
         snapshots: Arc<SnapshotStore>,
@@ -183,7 +184,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut outcomes = Vec::new();
         for entry in entries {
-            // A leader that is the only voter commits entries before its disk has them.
+            // A leader reports entries as durable before they are on disk, so if it is the only voter, they are
+            // committed that early too. Do not apply an entry that a crash could still lose.
             self.log.wait_until_durable(Some(entry.log_id)).await.map_err(StorageIoError::write_logs)?;
             outcomes.push(self.apply_entry(&entry)?);
         }
@@ -238,8 +240,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         if saved == Saved::NoSpace {
             tracing::warn!("no space left on the device for a snapshot; free up space on the manager's disk");
             tokio::time::sleep(SNAPSHOT_RETRY).await;
-            // An error would stop openraft permanently. An empty snapshot is older than any other, so openraft ignores
-            // it and does not purge the log.
+            // Returning an error would stop openraft permanently. Return an empty snapshot instead. It is older than
+            // any other, so openraft ignores it and does not purge the log.
             return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: placeholder_data() });
         }
         Ok(Snapshot { meta: self.meta.clone(), snapshot: placeholder_data() })

@@ -13,8 +13,8 @@ use crate::raft::types::{LogId, Vote};
 pub(crate) struct Acknowledgements(watch::Sender<BTreeMap<u64, Acknowledgement>>);
 
 pub(crate) struct Acknowledgement {
-    /// The vote with which this manager led at the time. The acknowledgement counts only for that vote, because a later
-    /// leader may legitimately have removed the entries.
+    /// Identifies the term in which this manager, as leader, received the acknowledgement. It counts only for that
+    /// term, because a later leader may legitimately have removed the entries from the follower.
     vote: Vote,
     last_entry: LogId,
     has_lost_entries: bool,
@@ -32,12 +32,13 @@ impl Acknowledgements {
                 return false;
             }
             let previous = table.insert(raft_id, Acknowledgement { vote, last_entry, has_lost_entries: false });
-            // Wake the subscribers only if this ends a reported loss of entries.
+            // Subscribers care only about which followers have lost entries. So notify them only if this follower was
+            // marked as having lost entries, and no longer is.
             previous.is_some_and(|previous| previous.has_lost_entries)
         });
     }
 
-    /// Whether a manager has acknowledged `entry` while this manager led with `vote`.
+    /// Whether the manager `raft_id` has acknowledged `entry` during the leadership that `vote` identifies.
     pub(crate) fn has_acknowledged(&self, raft_id: u64, vote: Vote, entry: Option<LogId>) -> bool {
         let table = self.0.borrow();
         let (Some(recorded), Some(entry)) = (table.get(&raft_id), entry) else {

@@ -34,13 +34,14 @@ use crate::raft::types::{LogId, SnapshotData, SnapshotMeta, StorageError, Storag
 use crate::status_table::ManagerStatuses;
 
 /// How long the transfer of a snapshot may make no progress before it is given up. The deadline for the whole snapshot
-/// is far longer, and a peer whose connection drops all packets would receive nothing until then.
+/// is far longer, and waiting for it on a dead connection would delay the retry.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a voter may take to answer. The candidate does not wait for it, and a late vote still counts.
+/// How long a voter may take to answer a request for its vote. This can be generous, because the candidate goes on
+/// without waiting for slow voters, and a late vote still counts.
 const VOTE_DEADLINE: Duration = Duration::from_secs(2);
-/// For how long after an answered message the commit notices to a peer may be skipped. This must be much shorter than
-/// all timeouts, because openraft counts a skipped notice as an answer from the peer.
+/// Messages that only announce a new commit position may be skipped for this long after the last message that the peer
+/// answered. It must be much shorter than all timeouts, because openraft takes a skipped message for an answered one.
 const SKIP_NOTICES_FOR: Duration = Duration::from_millis(10);
 /// The deadline of an append doubles each time the peer misses it, but at most this many times.
 const DEADLINE_DOUBLINGS_MAX: u32 = 2;
@@ -48,7 +49,8 @@ const DEADLINE_DOUBLINGS_MAX: u32 = 2;
 type RpcError = RPCError<u64, Peer, RaftError<u64>>;
 type SnapshotError = StreamingError<TypeConfig, Fatal<u64>>;
 
-/// Creates a client for each peer. This is cheap, because the channels are pooled.
+/// openraft's network factory, which creates a client for each other manager. That is cheap, because the connections
+/// are pooled.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) own_raft_id: u64,
@@ -88,18 +90,22 @@ pub(crate) struct PeerClient {
     commit_notices: CommitNotices,
 }
 
-/// Decides when a commit notice may be skipped. That is a message without entries, which only tells a peer that more
-/// entries are committed. If no caller on the peer waits for the commit, the next entry or heartbeat is early enough.
+/// Decides when a commit notice to a follower may be skipped, to save a round trip.
+///
+/// A commit notice is a message without entries, which only says that more entries are committed. If no request on the
+/// follower is waiting for a commit, the follower can just as well learn of it with the next entry or heartbeat.
 #[derive(Default)]
 struct CommitNotices {
     /// The commit position in the last message that openraft wanted to send to the peer.
     last_committed: Option<LogId>,
-    /// When the last message was sent, if the peer answered it and said that no caller there waits for a commit.
+    /// When the last message was sent to the follower. It is `None` unless the follower answered that none of its
+    /// requests is waiting for a commit.
     may_wait_since: Option<Instant>,
 }
 
 impl CommitNotices {
-    /// Records the commit position of the next message, and returns whether the peer can wait to learn of it.
+    /// Remembers `committed` as the commit position of the next message. Returns `true` if that position is new, but
+    /// the follower does not need to hear of it right away.
     fn can_wait(&mut self, committed: Option<LogId>) -> bool {
         let has_advanced = committed > self.last_committed;
         self.last_committed = committed;
@@ -127,7 +133,8 @@ impl PeerClient {
         self.network.timing.answer_deadline() * 2_u32.pow(doublings)
     }
 
-    /// Records what an answered append says about the peer: whether a caller there waits, and whether its disk is full.
+    /// Records what the peer's response to an append says: whether a request on the peer is waiting for a commit, and
+    /// whether its disk is full. Also resets the count of timeouts.
     fn note_response(&mut self, response: &v1::AppendResponse, sent_at: Instant) {
         self.missed_deadlines = 0;
         self.commit_notices.may_wait_since = if response.commit_can_wait { Some(sent_at) } else { None };
@@ -156,7 +163,8 @@ impl PeerClient {
         };
         self.network.acknowledgements.note(self.peer_raft_id, request.vote, last_entry);
 
-        // A heartbeat counts as progress only if the peer already has the whole log.
+        // An accepted heartbeat counts as progress only if the peer already has the whole log. Otherwise a peer that is
+        // behind and accepts no entries would look healthy.
         if !request.entries.is_empty() || request.prev_log_id == self.network.log.head().last {
             self.network.managers.record_progress(&self.peer.node_id);
         }
@@ -178,7 +186,8 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             return Ok(AppendEntriesResponse::Success);
         }
 
-        // A leader that is the only voter commits entries before its disk has them. Learners must not be told so early.
+        // A leader that is the only voter commits entries before they are on its disk. Wait for the disk, so that
+        // learners are not told of a commit that a crash could undo.
         self.network.log.wait_until_durable(request.leader_commit).await.map_err(|error| network_error(&error))?;
         if is_heartbeat {
             // Hold back heartbeats while this leader's disk hangs, so that another manager takes over.
@@ -205,8 +214,8 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             self.network.timing.note_answer(sent_at.elapsed());
         }
 
-        // openraft already counts the leader as having these entries. Hold back the peer's response until that is true,
-        // or openraft could commit entries that no quorum has on disk.
+        // This leader has told openraft that these entries are on its own disk, which may not be true yet. Hold back
+        // the peer's acknowledgement until it is. Otherwise openraft could commit entries that no quorum has on disk.
         let last_entry = request.entries.last().map(|entry| entry.log_id);
         self.network.log.wait_until_durable(last_entry).await.map_err(|error| network_error(&error))?;
 
@@ -323,7 +332,7 @@ fn snapshot_chunks(
     let data_chunks = iter::from_fn(move || match snapshots.run_blocking(|| reader.next())? {
         Ok(data) => Some(v1::SnapshotChunk { header: None, data }),
         Err(error) => {
-            // This is the first error, because the reader ends after it.
+            // The reader ends after an error, so `read_error` cannot be set already.
             let _ = read_error.set(AnyError::new(&error));
             None
         }

@@ -42,8 +42,8 @@ pub(crate) struct RaftHandler {
 }
 
 impl RaftHandler {
-    /// Whether the entries fit on this manager's disk. Entries that do not fit must not reach openraft, because it
-    /// stops permanently when an append fails.
+    /// Whether the entries from the leader fit on this manager's disk. Entries that do not fit must not be passed to
+    /// openraft, because it stops permanently when a write to the log fails.
     async fn has_space_for(&self, vote: Vote, entries: &[v1::Entry]) -> bool {
         if entries.is_empty() {
             return true;
@@ -78,13 +78,15 @@ impl RaftHandler {
         let mut request = wire::decode_append_request(message).map_err(malformed_status)?;
 
         if replaces_committed_entry(&request, self.consensus.log.head().committed) {
-            // Raft would assume that it already has these entries, so this manager's state would silently diverge.
+            // The leader contradicts an entry that is committed here. Raft would skip the leader's version as already
+            // known, and this manager's state would silently diverge. Stop the manager instead.
             self.consensus.failure.report(LostEntries::ByLeader.to_string());
             return Err(Status::unavailable(LostEntries::ByLeader.to_string()));
         }
         if !has_space {
-            // Pass the request on as a heartbeat. A leader with entries to send sends no other heartbeats, so this
-            // manager would otherwise keep starting elections. The leader sends the entries again later.
+            // The entries do not fit, so pass the request on without them, as a heartbeat. A leader with entries to
+            // send sends no separate heartbeats, so simply refusing would make this manager keep starting elections.
+            // The leader sends the entries again later.
             request.entries.clear();
         }
 
@@ -102,8 +104,10 @@ impl RaftHandler {
         Ok(self.append_response(&response))
     }
 
-    /// Takes this manager out of Raft at once, because it has lost entries that it had acknowledged. A separate task
-    /// records the loss on the disk and stops the manager, because the leader may cancel the current call.
+    /// Takes this manager out of Raft at once, because its log is missing entries that it had acknowledged.
+    ///
+    /// It also writes a marker to disk and stops the manager. That runs in a separate task, so that it finishes even if
+    /// the leader cancels the current gRPC call.
     fn stop_for_lost_entries(&self) {
         let is_already_stopping = self.has_lost_entries.swap(true, Ordering::Relaxed);
         if is_already_stopping {
@@ -119,8 +123,8 @@ impl RaftHandler {
         });
     }
 
-    /// Encodes Raft's response to an append. It also tells the leader whether this manager's disk is full, and whether
-    /// a caller here is waiting for a commit.
+    /// Encodes Raft's response to an append. The response also tells the leader whether this manager's disk is full,
+    /// and whether a request on this manager is waiting for a commit.
     fn append_response(&self, response: &AppendEntriesResponse<u64>) -> v1::AppendResponse {
         let disk_left = match self.consensus.log.last_known_space() {
             DiskSpace::Enough => None,
@@ -162,8 +166,10 @@ impl RaftHandler {
         Ok(())
     }
 
-    /// Refuses to follow or elect another manager while this one is the only voter. After a forced new cluster, the old
-    /// managers may still be running, and their leader would undo the changes of the new cluster.
+    /// Returns an error if this manager is the only voter, and so must not follow or vote for another manager.
+    ///
+    /// After this manager was forced to form a new cluster, the former managers may still be running. Following their
+    /// leader would undo the changes of the new cluster.
     fn check_may_follow(&self) -> Result<(), Status> {
         if self.consensus.status().is_only_voter() {
             return Err(Status::failed_precondition(
@@ -186,21 +192,25 @@ fn replaces_committed_entry(request: &AppendEntriesRequest<TypeConfig>, committe
     };
     let sent_entries = request.entries.iter().map(|entry| entry.log_id);
     let mut leader_entries = request.prev_log_id.into_iter().chain(sent_entries);
-    // Log ids are ordered by leader first, and then by index.
+    // Log ids compare by term and leader first, and only then by index. So an id that is greater than `committed`
+    // without having a greater index must come from a later leader.
     leader_entries.any(|id| id.index <= committed.index && id > committed)
 }
 
 /// Returns the node id of the manager that sent a request, and refuses all other callers.
 fn calling_manager(extensions: &Extensions) -> Result<&str, Status> {
     match extensions.get::<Caller>() {
-        // A call forwarded for another manager does not prove that manager's identity.
+        // Refuse forwarded calls. They only name the original caller in a header, which does not prove that it is that
+        // manager.
         Some(Caller { identity: Identity::Manager(node_id), forwarded: false, .. }) => Ok(node_id),
         _ => Err(Status::permission_denied("only managers may send Raft messages")),
     }
 }
 
-/// Whether the membership assigns `raft_id` to a node other than `node_id`. A Raft id never moves to another node. An
-/// id that the membership does not have is accepted, because the membership may be outdated.
+/// Whether the Raft membership assigns `raft_id` to a node other than `node_id`, which means that the caller is
+/// impersonating that node.
+///
+/// Returns `false` for an id that the membership does not have, because this manager's membership may be outdated.
 fn belongs_to_other_node(membership: &Membership, raft_id: u64, node_id: &str) -> bool {
     membership.get_node(&raft_id).is_some_and(|peer| peer.node_id != node_id)
 }
