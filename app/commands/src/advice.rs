@@ -13,16 +13,18 @@ const WITHOUT_CLUSTER: [&str; 5] = ["context", "daemon", "demo", "help", "settin
 const LOCAL: [&str; 7] =
     ["backup restore", "swarm info", "swarm init", "swarm join ", "swarm leave", "swarm lock", "swarm unlock"];
 
-/// Completes suggested command lines with the options that selected the cluster. There are no such options if an
-/// environment variable or the current context selected it, because those also apply to the next command.
+/// Adds the options that selected the cluster, such as `--context prod`, to the command lines that a hint suggests.
 ///
-/// The options are inserted into finished text, because managers send hints too, and a manager does not know how the
-/// client has reached it.
+/// If an environment variable or the current context selected the cluster, nothing needs to be added, because that
+/// selection also applies to the user's next command.
+///
+/// We insert the options into the finished text of a hint. Some hints are written by a manager, which doesn't know how
+/// the client connected to it.
 #[derive(Clone, Debug, Default)]
 pub struct Advice {
     /// The options as they are typed in a shell, such as `--context prod`.
     options: String,
-    /// Whether the options only work with the caller's own bundle.
+    /// Whether the options only work with this user's bundle, the file that holds their client certificate and key.
     needs_bundle: bool,
     /// Whether the options name the socket of a manager on this machine.
     is_socket: bool,
@@ -89,7 +91,7 @@ impl Advice {
     }
 }
 
-/// Whether the program's name starts a command line when it directly follows `text`.
+/// Whether the word `wardroom` can be the start of a command line if it directly follows `text`.
 fn can_precede_command(text: &str) -> bool {
     let ends_at_word_boundary = text.chars().next_back().is_none_or(|last| " \n`(\"".contains(last));
     // Errors quote the first line of a bundle, which is a comment that starts with the program's name.

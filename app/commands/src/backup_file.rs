@@ -41,7 +41,8 @@ pub struct BackupSummary {
     pub bytes: u64,
 }
 
-/// A new file for a backup. It gets its name when the backup is complete; until then, it is deleted on drop.
+/// A backup file that is being written. It starts as a temporary file, and is renamed to `path` once the backup is
+/// complete. Dropping this value before then deletes the temporary file.
 pub struct BackupFile<'a> {
     path: &'a Path,
     file: NamedTempFile,
@@ -66,7 +67,8 @@ impl<'a> BackupFile<'a> {
         Ok(Self { path, file })
     }
 
-    /// Requests a backup and writes it. `on_progress` receives the number of written bytes.
+    /// Asks a manager for a backup, writes it to this file, and adds it to the cluster's list of backups. `on_progress`
+    /// is called with the number of bytes written so far.
     pub async fn write(
         self,
         client: &Client,
@@ -98,7 +100,8 @@ impl<'a> BackupFile<'a> {
     }
 }
 
-/// Adds a complete backup to the cluster's list of backups. `file` is empty if it was written to standard output.
+/// Adds a finished backup to the cluster's list of backups. `file` is the backup's path, or empty if the backup went to
+/// standard output.
 pub async fn record_backup(client: &Client, summary: &BackupSummary, file: &str) {
     let backup = v1::BackupRecord {
         index: summary.index,
@@ -173,8 +176,10 @@ fn cannot_write(path: &Path, error: &io::Error) -> Report {
     Report::failure(format!("cannot write {name}: {error}")).hint("check the directory's permissions and free space")
 }
 
-/// Refuses a passphrase with invisible characters, which the user would leave out when typing it. Otherwise the mistake
-/// would be noticed only when the backup has to be restored.
+/// Checks that a passphrase for a new backup has no invisible characters, such as a tab or a trailing space.
+///
+/// A user who later types the passphrase would leave those characters out, and would only discover the problem when the
+/// backup is needed for a restore.
 pub fn check_new_passphrase(passphrase: &[u8]) -> Result<(), Report> {
     let Ok(text) = std::str::from_utf8(passphrase) else {
         return Err(Report::usage("the passphrase is not UTF-8 text").hint("save it as UTF-8"));

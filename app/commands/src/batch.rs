@@ -34,8 +34,10 @@ pub async fn inspect(
     outcome
 }
 
-/// Calls `change` for each reference, and prints the references of the changed objects. `change` returns the object's
-/// id, which is added to the JSON output, or `None` if it has only shown a plan.
+/// Calls `change` for each reference (a name, id or id prefix), and prints the reference of each changed object.
+///
+/// `change` returns the id of the object that it changed, which goes into the JSON output. It returns `None` if it only
+/// showed a plan and changed nothing.
 pub async fn change(
     references: &[String],
     session: &mut Session,
@@ -67,8 +69,10 @@ pub async fn for_each(
     combine_errors(errors)
 }
 
-/// Adds the error of `outcome` to `errors`, so that the command can continue with the next object. Only an
-/// interruption or a closed output is returned instead, because it ends the command immediately.
+/// Adds the error in `outcome`, if any, to `errors`, so that the command can go on to the next object.
+///
+/// Two errors are returned instead, because they should end the command at once: the user pressed Ctrl-C, or the output
+/// was closed.
 pub fn collect_error(errors: &mut Vec<Report>, outcome: Result<(), Report>) -> Result<(), Report> {
     let Err(error) = outcome else { return Ok(()) };
     if error.exit == Exit::Interrupted || error.quiet {

@@ -1,6 +1,7 @@
-//! Defines the row that describes a command: its help text, alias and console key, and how its change is confirmed.
+//! Defines an entry in the table of commands: a command's help text, its alias, its key in the console, and how the
+//! user confirms its change.
 
-/// One command: a noun and a verb, as in Docker.
+/// Describes one command. As in Docker, a command is named by a noun and a verb, such as `secret create`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command {
     /// Empty for commands without a noun (`demo`, `status`).
@@ -8,13 +9,15 @@ pub struct Command {
     pub verb: &'static str,
     /// Another name for the verb, such as `list` for `ls`, or empty for none.
     pub alias: &'static str,
-    /// One sentence that starts with a verb, without a full stop, in at most 72 characters.
+    /// The command's summary in the help. It is one sentence of at most 72 characters that starts with a verb and has
+    /// no full stop.
     pub help: &'static str,
     /// The keys that open the command in the console. If empty, the command must be typed after `:`.
     pub key: &'static str,
     pub changes: Changes,
     pub review: Review,
-    /// Whether the command destroys something permanently. If so, the console asks for the object's name.
+    /// Whether the command destroys something permanently. If so, the console makes the user confirm by typing the
+    /// object's name.
     pub destroys: bool,
 }
 
@@ -98,7 +101,8 @@ pub struct NounHelp {
     pub page: &'static str,
 }
 
-/// Returns the row of a read-only command without an alias or a console key. The methods of [`Command`] change that.
+/// Describes a read-only command that has no alias and no console key. Chain the builder methods of [`Command`] to
+/// change these defaults.
 #[must_use]
 pub const fn command(noun: &'static str, verb: &'static str, help: &'static str) -> Command {
     Command { noun, verb, alias: "", help, key: "", changes: Changes::Never, review: Review::None, destroys: false }

@@ -1,5 +1,7 @@
-//! Records a digest of each file that a command reads. The console runs a command once for its plan and once for its
-//! change, and must not send a file that was edited in between.
+//! Records a digest of each file that a command reads, in order to notice when a file changes.
+//!
+//! The console runs a command twice: once to show its plan, and again to make the change. If a file was edited between
+//! the two runs, the second run must not send content that the user hasn't reviewed.
 //!
 //! The record is thread-local, so that it covers every read without being passed around. The console starts a new
 //! thread for each run.
@@ -11,14 +13,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// The key of the digests. It is random, so that a digest does not help to guess a secret value.
+/// The key with which file contents are hashed. It is random, so that nobody can use a digest to test guesses of a
+/// secret value.
 static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 thread_local! {
     static RECORD: RefCell<Option<FilesRead>> = const { RefCell::new(None) };
 }
 
-/// The digest of each file's content.
+/// The files that a command has read, each with a digest of its content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FilesRead(BTreeMap<PathBuf, u64>);
 

@@ -1,5 +1,5 @@
-//! Parses `--filter` options, and selects the rows that match. As in Docker, several values of one key are
-//! alternatives.
+//! Parses `--filter` options, and selects the rows that match. As in Docker, if a key such as `name` is given several
+//! times, a row only has to match one of its values.
 
 use std::collections::BTreeMap;
 

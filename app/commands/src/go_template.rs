@@ -8,11 +8,12 @@ use serde_json::Value as Json;
 use wardroom_report::Report;
 use wardroom_template::{Budget, LimitedTemplate, VALUE_BYTES, binary};
 
-/// Renders the template once for each document. All documents share one resource budget, which grows with each of them.
+/// Renders the template once for each document. To stop a runaway template, all documents share one budget of
+/// resources, and each document adds a little to that budget.
 pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item = D>) -> Result<Vec<String>, Report> {
     let mut documents = documents.into_iter().peekable();
     let Some(first) = documents.peek() else { return Ok(Vec::new()) };
-    // A shell passes `\t` and `\n` on as two characters each.
+    // When a user types `\t` or `\n` in a shell, we get a backslash and a letter. Turn them into a real tab or newline.
     let source = source.replace("\\t", "\t").replace("\\n", "\n");
     let budget = Budget::default();
     let template = LimitedTemplate::parse(engine_with_docker_functions(&budget), source.as_bytes(), &budget);
@@ -26,6 +27,7 @@ pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item =
     Ok(texts)
 }
 
+/// Renders the template for one document, after adding that document's share to the budget.
 fn expand(template: &LimitedTemplate, document: &Json, budget: &Budget) -> Result<String, TemplateError> {
     let row = gotmpl::to_value(document)?;
     budget.add_for_row(&row);
@@ -44,7 +46,8 @@ fn template_error(error: &TemplateError, document: &Json) -> Report {
         .hint(format!("available fields: {}", fields.join(" ")))
 }
 
-/// Splits a text into a template list, after checking that the budget allows a list of that size.
+/// Splits `text` at each `separator` into a list for use in a template. Fails if so long a list would exceed the
+/// template's resource budget.
 pub fn split(text: &str, separator: &str, budget: &Budget) -> Result<Value, TemplateError> {
     budget.check_can_afford(text.matches(separator).count(), VALUE_BYTES)?;
     Ok(Value::List(text.split(separator).map(ToValue::to_value).collect()))

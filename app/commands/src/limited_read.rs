@@ -8,12 +8,14 @@ use zeroize::Zeroizing;
 
 use crate::files_read;
 
-/// Reads a file, or standard input for `-`. Reads at most `limit + 1` bytes, so that the caller can detect an excess.
+/// Reads a file, or standard input for `-`. Reads at most `limit + 1` bytes, so that the caller can tell when the input
+/// is longer than `limit`.
 pub fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     if path.as_os_str() == "-" {
         return read_from(io::stdin().lock(), limit);
     }
     let bytes = read_from(File::open(path)?, limit)?;
+    // Remember the file's digest, so that the console notices an edit between the plan and the change.
     files_read::record_read(path, &bytes)?;
     Ok(bytes)
 }

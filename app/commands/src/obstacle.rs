@@ -1,5 +1,5 @@
-//! Builds the hint for an object that exists already, is missing or is in use. A hint never suggests a command that
-//! destroys more than the refused command would have.
+//! Builds the hint for a command that failed because an object already exists, is missing or is in use. We call such a
+//! cause an obstacle. A hint never suggests a command that destroys more than the failed command would have.
 
 use wardroom_api::{Condition, ObjectKind, Obstacle};
 use wardroom_report::Report;
@@ -7,17 +7,20 @@ use wardroom_spec::did_you_mean;
 
 use crate::advice::quoted;
 
-/// A hint for an object in use shows a command line for at most this many of its users.
+/// When an object is in use, the hint shows one command line for each service or other object that uses it, up to this
+/// many.
 const USERS_MAX: usize = 3;
 
 /// Optional information about the cluster and the refused command, which makes a hint more specific.
 #[derive(Debug, Default)]
 pub struct HintContext {
-    /// The names of the objects of the obstacle's kind.
+    /// The names of all existing objects of the kind in question, from which a similar name can be suggested.
     pub names: Vec<String>,
-    /// The kind of another object that has the missing name.
+    /// If the missing name belongs to an object of another kind, that kind. For example, the user asked for a secret
+    /// `web`, but `web` is a service.
     pub namesake: Option<ObjectKind>,
-    /// The arguments with which the refused command has given its value, such as `--generate 32`.
+    /// The arguments that supplied the value in the failed command, such as `--generate 32`. The suggested command
+    /// repeats them.
     pub value: Option<String>,
 }
 
@@ -43,8 +46,8 @@ pub fn next_step(obstacle: &Obstacle, context: &HintContext) -> String {
     }
 }
 
-/// Adds a general hint to an error about an obstacle, unless it has one. This is for callers that cannot list objects
-/// to find a better hint, such as a runner.
+/// Adds a generic hint to an error about an object that exists, is missing or is in use, unless the error already has a
+/// hint. This is for callers that can't list the cluster's objects to find a more specific hint.
 pub fn with_default_hint(report: Report) -> Report {
     match report.message.lines().find_map(Obstacle::parse) {
         Some(obstacle) if report.hint.is_none() => report.hint(next_step(&obstacle, &HintContext::default())),
@@ -108,8 +111,10 @@ fn missing_hint(Obstacle { kind, name, .. }: &Obstacle, context: &HintContext) -
     }
 }
 
-/// Returns the hint for a name with a version suffix, such as `db:1` or `db_v1`. Suggesting the most similar name would
-/// be dangerous here: `secret revoke db:1` must not lead the user to revoke all of `db`.
+/// Returns a hint if `name` looks like an attempt to name a version, such as `db:1` or `db_v1`, and `None` otherwise.
+///
+/// Simply suggesting the most similar name would be dangerous here: `secret revoke db:1` must not lead the user to
+/// revoke all versions of `db`.
 fn version_suffix_hint(kind: ObjectKind, name: &str, names: &[String]) -> Option<String> {
     let (base_name, version) = match name.split_once(['@', ':', '#']) {
         Some(parts) => parts,
@@ -125,7 +130,8 @@ fn version_suffix_hint(kind: ObjectKind, name: &str, names: &[String]) -> Option
     Some(format!("did you mean {suggestion}@{number}? {}", list_versions_hint(kind, suggestion)))
 }
 
-/// Returns the name that the user has probably mistyped, or typed without the prefix of its stack or environment.
+/// Returns the existing name that the user probably meant by `typed`. It is either spelled similarly, or has a stack or
+/// environment prefix that the user left out, such as `shop_db` for `db`.
 fn similar_name<'a>(typed: &str, names: &'a [String]) -> Option<&'a str> {
     let mut candidates = names.iter().map(String::as_str).filter(|name| *name != typed);
     if let Some(name) = did_you_mean::suggest(typed, candidates.clone()) {
@@ -164,7 +170,7 @@ fn list_versions_hint(kind: ObjectKind, name: &str) -> String {
     format!("`wardroom secret versions {prefix}{name}` lists the versions")
 }
 
-/// Lists the commands after which `users` no longer use the object.
+/// Returns a hint with the commands that make `users`, such as services, stop using the object `name`.
 fn in_use_hint(kind: ObjectKind, name: &str, users: &[String]) -> String {
     let commands: Vec<String> = users.iter().take(USERS_MAX).map(|user| release_command(kind, name, user)).collect();
     let others = if users.len() > USERS_MAX { ", and the same for the others" } else { "" };
@@ -175,7 +181,8 @@ fn in_use_hint(kind: ObjectKind, name: &str, users: &[String]) -> String {
 fn release_command(kind: ObjectKind, name: &str, user: &str) -> String {
     match kind {
         ObjectKind::Source => format!("`wardroom secret update --rotate-off {user}`"),
-        // A member is moved to another team, because an operator without a team can access all secrets.
+        // Suggest moving the member to another team, not just removing it from this one. An operator without a team can
+        // access all secrets.
         ObjectKind::Team => format!("`wardroom operator update {user} --team TEAM`"),
         _ => format!("`wardroom service update --{}-rm {name} {user}`", kind.label()),
     }

@@ -37,7 +37,8 @@ fn check_size(bytes: &[u8], origin: &str) -> Result<(), Report> {
     Ok(())
 }
 
-/// Something that Windows or an editor adds to a text. It makes a password fail, and is removed only with `--trim`.
+/// Something invisible that Windows or an editor adds to a text file. In a password, it would make the login fail. We
+/// only remove it if the user passes `--trim`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Addition {
     ByteOrderMark,
@@ -88,7 +89,8 @@ pub fn certificate_warnings(value: &[u8], now_ms: i64) -> Vec<String> {
     ForeignCertificate::problems(value, now_ms).iter().map(|problem| format!("the value {problem}")).collect()
 }
 
-/// Returns a note if the expiry date that the managers read from a certificate is not the one that the user may expect.
+/// The managers take a secret's expiry date from the certificate in its value. This returns a note for the cases in
+/// which that date may surprise the user: an encrypted PKCS #12 file, a CA bundle, or an issuer that expires first.
 pub fn expiry_note(value: &[u8]) -> Option<String> {
     // A PKCS #12 file starts with an ASN.1 sequence, its length, and the version number 3.
     let is_pkcs12 = matches!(value, [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..]);
@@ -108,7 +110,8 @@ pub fn expiry_note(value: &[u8]) -> Option<String> {
     }
 }
 
-/// Describes a value without showing it: `certificate for shop.example with its key, 28 lines, expires in 2 days`.
+/// Describes a secret value without revealing it. For example,
+/// `certificate for shop.example with its key, 28 lines, expires in 2 days`.
 pub fn describe(value: &[u8], now_ms: i64) -> String {
     let has_key = value.windows(PRIVATE_KEY.len()).any(|window| window == PRIVATE_KEY);
     let lines = value.split_inclusive(|byte| *byte == b'\n').count();
@@ -129,5 +132,5 @@ pub fn describe(value: &[u8], now_ms: i64) -> String {
     }
 }
 
-/// The text with which the BEGIN and END lines of any private key in PEM format end.
+/// The common ending of the BEGIN and END lines of all kinds of private keys in PEM format.
 const PRIVATE_KEY: &[u8] = b"PRIVATE KEY-----";

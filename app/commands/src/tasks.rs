@@ -1,5 +1,5 @@
-//! Prints the tasks of a service or node as `docker service ps` does: sorted by name, and in each slot with the newest
-//! first.
+//! Prints the tasks of a service or node as `docker service ps` does. Tasks are sorted by name, and tasks with the same
+//! name (successive runs of one replica) are listed newest first.
 
 use serde_json::Value;
 use wardroom_api::ClusterView;
@@ -68,7 +68,8 @@ impl TaskContext {
         Ok(Self { view, connected_node_id: session.status().await?.answered_by })
     }
 
-    /// Returns the run spec of a task. For a task of an earlier generation, that is the service's previous spec.
+    /// Returns the settings that a task was started with. If the service has been updated since then, they are taken
+    /// from the service's previous spec.
     fn run_spec(&self, task: &v1::Task) -> Option<&v1::RunSpec> {
         let service = self.view.services.get(&task.service_id)?;
         let spec = match &service.previous_spec {
@@ -117,7 +118,7 @@ fn table(tasks: &[v1::Task], context: &TaskContext, listing: &TaskListing, now_m
     let mut table = Table::new(&["ID", "NAME", "IMAGE", "NODE", "DESIRED STATE", "CURRENT STATE", "ERROR", "PORTS"]);
     let mut previous_name = "";
     for task in tasks {
-        // An earlier task of the same slot is indented below the newest one.
+        // As in Docker, older tasks of the same replica are indented below the newest one.
         let name = if task.name == previous_name { format!(" \\_ {}", task.name) } else { task.name.clone() };
         previous_name = &task.name;
 

@@ -72,7 +72,8 @@ fn parse_without_zone(text: &str) -> Option<DateTime> {
     }
 }
 
-/// Milliseconds since 1970 on this machine's clock. Use them only to display ages, never for decisions.
+/// Returns the current time on this machine's clock, in milliseconds since 1970. It may differ from the managers'
+/// clocks.
 pub fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
 }
@@ -108,8 +109,9 @@ pub fn validity(not_after_ms: i64, now_ms: i64) -> String {
     }
 }
 
-/// Formats a duration with a single unit, in Docker's wording. A negative duration, which clocks that differ can cause,
-/// counts as 0.
+/// Formats a duration with a single unit, in Docker's wording, such as `About an hour`.
+///
+/// A negative duration counts as zero. It can occur when the clocks of two machines differ.
 pub fn duration(span_ms: i64) -> String {
     let seconds = span_ms.max(0) / 1000;
     match seconds {

@@ -1,5 +1,7 @@
-//! Detects wardroom's options among the arguments that a command passes on to a program. Users of kubectl put `--plan`
-//! or `--dry-run` last, where the program would get the option and wardroom would make the change.
+//! Detects wardroom's own options among the arguments that a command passes on to a program.
+//!
+//! Users of kubectl are used to putting `--plan` or `--dry-run` last. In that position, the option would go to the
+//! program, and wardroom would really make the change.
 
 use wardroom_report::{Report, sanitize};
 
@@ -26,8 +28,10 @@ pub fn misplaced_option_warning(args: &[String]) -> Option<String> {
     ))
 }
 
-/// Fails with `hint` if the program's arguments end in `--plan` or `--dry-run`, unless they also contain `--`. The
-/// parser drops a `--` before the arguments, so the caller must skip this check in that case.
+/// Fails with `hint` if the program's arguments end in `--plan` or `--dry-run`, unless they also contain `--`.
+///
+/// A `--` shows that the user means the option for the program. If the `--` comes before all of the arguments, clap
+/// removes it and we can't see it here, so the caller must skip this check in that case.
 pub fn check(args: &[String], hint: &str) -> Result<(), Report> {
     let Some(option) = plan_option(args) else { return Ok(()) };
     if args.iter().any(|arg| arg == "--") {

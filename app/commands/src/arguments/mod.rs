@@ -125,7 +125,8 @@ pub fn choice<T: Copy + Send + Sync + 'static>(choices: &'static [Choice<T>]) ->
     })
 }
 
-/// A placeholder in usage lines, which the parser replaces with the noun of the command, such as SECRET.
+/// A placeholder in the usage lines of shared arguments. It is replaced with the kind of object that the command works
+/// on, such as `SECRET`.
 pub const NOUN: &str = "NOUN";
 
 /// One or more ids, names or unique id prefixes.

@@ -16,7 +16,7 @@ fn signal_number(name: &str) -> Option<i32> {
     if FORWARDED_SIGNALS.contains(&number) { Some(number) } else { None }
 }
 
-/// How the program is notified of a new version.
+/// How the program that `run` has started is told that one of its secrets has a new version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnChange {
     Restart,

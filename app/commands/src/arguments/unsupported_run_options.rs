@@ -1,6 +1,7 @@
 //! Lists the options of `docker run` and similar commands that `wardroom run` does not have, and what to do instead.
 //!
-//! The parser knows them as hidden options. Otherwise it would suggest an unrelated option with a similar name.
+//! These options are registered with clap as hidden options. Otherwise clap would answer with a "did you mean" for some
+//! unrelated option that has a similar name.
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use wardroom_report::Report;
@@ -15,7 +16,7 @@ enum Alternative {
     Service,
     /// `service create` has an equivalent option with this name.
     ServiceAs(&'static str),
-    /// Only `docker run` itself can do it.
+    /// wardroom has no equivalent option, so the user has to call `docker run` directly.
     Docker,
 }
 
@@ -100,7 +101,8 @@ impl Args for ForeignOption {
     fn augment_args(command: Command) -> Command {
         command.args(unsupported_options().map(|(option, _)| {
             let hidden = Arg::new(option).hide(true).action(ArgAction::Append);
-            // Each option may have a value or not. That need not be exact, because the command is refused anyway.
+            // We accept every option both with and without a value. There's no need to match Docker exactly, because
+            // the command is refused as soon as one of these options is present.
             let hidden = hidden.num_args(0..=1).allow_negative_numbers(true);
             match option.strip_prefix("--") {
                 Some(long) => hidden.long(long),

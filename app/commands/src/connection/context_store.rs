@@ -1,8 +1,9 @@
-//! Stores contexts in `contexts.json`; refuses a file that other users can write.
+//! Stores contexts in `contexts.json`. As in Docker, a context is a named connection to a cluster.
 //!
-//! The file has mode 0600, and is stored with the bundles in the configuration directory, which has mode 0700. It
-//! determines which certificates are trusted, so other users must not be able to write it. Each change replaces the
-//! whole file, and preserves fields that this version does not know.
+//! The file has mode 0600. It lives in the configuration directory (mode 0700), next to the bundles, which are the
+//! files that hold the user's client certificates and keys. The file determines which certificates are trusted, so we
+//! refuse it if other users can write to it. Each change replaces the whole file, and preserves fields that this
+//! version of wardroom doesn't know.
 
 use std::ffi::OsString;
 use std::fs::{DirBuilder, File};
@@ -29,7 +30,8 @@ const FORMAT: u64 = 1;
 pub struct Context {
     pub name: String,
     pub host: Host,
-    /// Absolute path of the bundle. Only set for managers on other machines.
+    /// The absolute path of the bundle, the file with the user's client certificate and key. A bundle is only needed to
+    /// reach managers on other machines.
     pub bundle: Option<PathBuf>,
 }
 
@@ -50,7 +52,8 @@ struct Document {
 pub struct Contexts {
     dir: PathBuf,
     document: Document,
-    /// Bundles of removed contexts. They are deleted after the file is written.
+    /// The bundle files of contexts that have been removed. These files are deleted once `contexts.json` has been
+    /// saved.
     orphans: Vec<PathBuf>,
 }
 

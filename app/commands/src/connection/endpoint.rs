@@ -1,9 +1,14 @@
 //! Chooses the cluster that a command talks to, from options, environment, contexts and local sockets.
 //!
 //! The first of these that is set applies: `--host`, `--context`, `WARDROOM_HOST`, `WARDROOM_CONTEXT`, the current
-//! context. If none is set, wardroom uses the daemon of this machine if this user may use its socket, and otherwise the
-//! user's embedded cluster. A daemon that is down is still chosen, unless the embedded cluster is running. A running
-//! demo is never chosen, only mentioned in the error, so that nobody stores a real secret in it by accident.
+//! context.
+//!
+//! If none is set, we use this machine's daemon, provided that the user may open its socket. Otherwise we use the
+//! embedded cluster, which is the user's own cluster that runs inside a `wardroom` process. If the machine has a daemon
+//! that is down, we still choose the daemon, unless the embedded cluster is running.
+//!
+//! A running demo is never chosen automatically, so that nobody stores a real secret in it by accident. The error only
+//! mentions the demo.
 
 use std::ffi::OsString;
 use std::fs::{self, DirEntry};
@@ -46,9 +51,10 @@ pub struct ClusterEndpoint {
 pub enum EndpointKind {
     /// A socket on this machine.
     Socket(PathBuf),
-    /// Managers on other machines, and the operator bundle that authenticates this user.
+    /// Managers on other machines. `bundle` is the file with the certificate and key that authenticate this user.
     Managers { addresses: Vec<String>, bundle: PathBuf },
-    /// The embedded cluster of this user in this directory. It may not be running.
+    /// The user's embedded cluster, which runs inside a `wardroom` process and keeps its state in this directory. The
+    /// cluster isn't necessarily running.
     Embedded(PathBuf),
     /// A Docker Swarm, reached through the engine of one of its managers.
     Swarm(EngineHost),
@@ -76,7 +82,8 @@ impl ClusterEndpoint {
         Self::choose_with_daemon(selection, variable, Path::new(DAEMON_SOCKET), Path::new(DAEMON_STATE))
     }
 
-    /// Like [`Self::choose`], for a daemon with this socket and this state directory.
+    /// Like [`Self::choose`], but takes the paths of the daemon's socket and state directory instead of using the
+    /// defaults.
     fn choose_with_daemon(
         selection: &Selection,
         variable: EnvLookup<'_>,
@@ -100,7 +107,8 @@ impl ClusterEndpoint {
         Ok(Self::at(EndpointKind::Embedded(embedded_dir?)))
     }
 
-    /// Chooses the daemon for a command that only the daemon of a machine can execute.
+    /// Chooses the endpoint for a command that must run on a machine's daemon. Uses the daemon's default socket if
+    /// nothing is selected, and fails if the selected endpoint isn't a local socket.
     pub fn daemon(selection: &Selection, variable: EnvLookup<'_>) -> Result<Self, Report> {
         let Some(target) = Self::selected(selection, variable)? else {
             return Ok(Self::at(EndpointKind::Socket(PathBuf::from(DAEMON_SOCKET))));
@@ -130,7 +138,7 @@ impl ClusterEndpoint {
         }
     }
 
-    /// Returns a client that connects on first use. Must be called within a runtime.
+    /// Returns a client that connects on first use. Must be called within a Tokio runtime.
     pub fn client(&self) -> Result<Client, Report> {
         match &self.kind {
             EndpointKind::Socket(path)
@@ -145,6 +153,7 @@ impl ClusterEndpoint {
             EndpointKind::Managers { addresses, bundle } => remote::client(addresses, bundle),
             EndpointKind::Swarm(_) => {
                 let engine = self.engine()?;
+                // Docker doesn't speak our API, so we run an adapter in this process that translates the calls.
                 let (client, incoming) = Client::in_memory(self.to_string());
                 tokio::spawn(wardroom_docker::serve(engine, incoming));
                 Ok(client.with_deadline(wardroom_docker::CALL_TIMEOUT))
@@ -192,8 +201,10 @@ impl ClusterEndpoint {
         }
     }
 
-    /// Returns the operator's id and role from the certificate in the bundle. Returns `None` if the endpoint needs no
-    /// bundle, or if the bundle cannot be read, which [`Self::client`] reports.
+    /// Returns the user's operator id and role, as stated by the client certificate in their bundle.
+    ///
+    /// Returns `None` if the endpoint needs no bundle, or if the bundle can't be read. [`Self::client`] reports that
+    /// error.
     pub fn operator(&self) -> Option<(String, Role)> {
         let EndpointKind::Managers { bundle, .. } = &self.kind else {
             return None;
@@ -322,7 +333,8 @@ pub fn running_demos(temp_dir: &Path) -> Vec<PathBuf> {
     sockets
 }
 
-/// Checks the owner as well as the name, because any user can create a directory that is named like a demo's.
+/// Whether the entry is the directory of a demo that this user started. We check the owner as well as the name, because
+/// any user can create a directory with such a name.
 fn is_demo_of_this_user(entry: &DirEntry) -> bool {
     entry.file_name().to_string_lossy().starts_with("wardroom-")
         && entry.metadata().is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw())
@@ -342,8 +354,11 @@ fn is_listening(socket: &Path) -> bool {
     UnixStream::connect(socket).is_ok()
 }
 
-/// Whether this machine has a daemon that is not running, as shown by a dead socket or by a membership file in the
-/// state directory. In that case, wardroom must not start a new cluster instead.
+/// Whether this machine has a daemon that isn't running right now.
+///
+/// We can tell in two ways: the socket exists but nobody listens on it, or the socket is missing but the state
+/// directory says that the machine belongs to a cluster. The caller then reports that the daemon is down, instead of
+/// starting a new cluster.
 fn is_daemon_down(socket: &Path, state_dir: &Path) -> bool {
     match UnixStream::connect(socket) {
         Ok(_) => false,

@@ -17,13 +17,16 @@ use wardroom_report::Report;
 
 use crate::time;
 
-/// The time after which the next manager is tried in parallel.
+/// How long we wait for one manager to answer before we also start connecting to the next one.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(700);
-/// The time limit for all connection attempts together. A call waits slightly longer for its connection, so that its
-/// error can report the failure of every manager.
+/// The time limit for all connection attempts together.
+///
+/// It is slightly shorter than the time that an API call waits for a connection. That way the attempts time out first,
+/// and the call's error can say why each manager failed.
 const DEADLINE: Duration = Duration::from_millis(4500);
 
-/// Returns a client of the first manager that answers. Connects on first use; must be called within a runtime.
+/// Returns a client that talks to whichever of the managers answers first. It connects on first use. Must be called
+/// within a Tokio runtime.
 pub fn client(managers: &[String], bundle: &Path) -> Result<Client, Report> {
     let tls = tls_identity(&read_bundle(bundle)?, bundle)?;
     let managers: Arc<[String]> = managers.into();
@@ -40,7 +43,7 @@ pub fn client(managers: &[String], bundle: &Path) -> Result<Client, Report> {
     }))
 }
 
-/// Reads a bundle from a file that only its owner can read.
+/// Reads a bundle, the file that holds an operator's certificate and key. Fails if other users can read the file.
 pub fn read_bundle(path: &Path) -> Result<Bundle, Report> {
     Bundle::read(path).map_err(|error| {
         let message = match std::error::Error::source(&error) {
@@ -72,6 +75,8 @@ async fn connect_to_any(tls: &NodeTls, managers: &[String]) -> Result<BufReader<
     let mut attempts = FuturesUnordered::new();
     let mut failures = Vec::new();
     let deadline = Instant::now() + DEADLINE;
+    // Each round starts one more attempt, if a manager is left. The loop ends when an attempt succeeds or all have
+    // failed.
     loop {
         if let Some(manager) = untried_managers.next() {
             attempts.push(async move {
@@ -93,6 +98,7 @@ async fn connect_to_any(tls: &NodeTls, managers: &[String]) -> Result<BufReader<
     }
 }
 
+/// Opens a TLS connection to one manager, and waits until the manager has accepted our certificate.
 async fn connect(tls: &NodeTls, manager: &str) -> Result<BufReader<BoxStream>, HandshakeError> {
     let stream = TcpNet.connect(manager).await?;
     let stream: BoxStream = Box::new(tls.connect(stream, ExpectPeer::AnyManager).await?);
@@ -158,7 +164,8 @@ fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
             cause: format!("your certificate expired at {}", time::rfc3339(not_after_ms)),
             hint: EXPIRED,
         },
-        // TLS uses the same alert for "expired" and "not valid yet". By this machine's clock it has not expired.
+        // TLS uses the same alert for "expired" and "not valid yet", so we can't tell which the manager means. By this
+        // machine's clock the certificate hasn't expired, so one of the two clocks may be wrong.
         HandshakeError::RefusedAsExpired => Diagnosis {
             stage: Stage::Validity,
             cause: "according to the manager's clock, your certificate is not valid yet or has expired".to_owned(),

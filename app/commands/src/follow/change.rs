@@ -15,13 +15,14 @@ use crate::verdict::{self, State, Verdict, VerdictInputs};
 /// The state of the cluster at the end of a wait.
 pub struct FinalState {
     pub view: Box<ClusterView>,
-    /// The audit records if the verdict needs them, or the reason why they cannot be read.
+    /// The audit records, or the reason why they couldn't be read. The list is empty if the records aren't needed to
+    /// judge the change.
     records: Result<Vec<AuditRecord>, String>,
     has_stalled: bool,
 }
 
 impl FinalState {
-    /// Calls `judge` with this state, in the form that the functions of [`verdict`] take.
+    /// Wraps this state in the `VerdictInputs` that the functions in [`verdict`] take, and calls `judge` with them.
     pub fn with_inputs<T>(&self, judge: impl FnOnce(&VerdictInputs<'_>) -> T) -> T {
         let record_refs: Vec<&AuditRecord> = self.records.as_deref().unwrap_or_default().iter().collect();
         let records = match &self.records {
@@ -32,8 +33,11 @@ impl FinalState {
     }
 }
 
-/// Shows the progress of a change until it has finished or stalled, and returns the verdict on it. `index` is the Raft
-/// index of the change. Fails only if the user interrupts; the error then suggests `command` to follow the change.
+/// Shows the progress of a change until it has finished or stalled. Returns how it ended, and the cluster's state at
+/// that point.
+///
+/// `index` is the Raft index of the change. This only fails if the user presses Ctrl-C, in which case the error
+/// suggests running `command` to see the progress.
 pub async fn wait(
     change: &Change,
     index: u64,
@@ -47,7 +51,8 @@ pub async fn wait(
         let Verdict { state: State::UnderWay { patience }, text, notes } = Verdict::of(change, index, &inputs) else {
             return Observation::Done(Box::new(view.clone()));
         };
-        // Only a new text counts as progress, because a task that keeps failing moves the counts back and forth.
+        // A task that keeps failing makes the counts in the progress text go back and forth. That must not reset the
+        // timeout forever, so only a text that we haven't seen before counts as progress.
         if !seen_texts.contains(&text) {
             seen_texts.push(text);
             if !output.is_live() {

@@ -1,5 +1,5 @@
-//! Waits until all managers have applied a key change, and names those that have not. Managers that are down are named,
-//! but not waited for.
+//! Waits until all managers have switched to a new encryption key, and names the managers that haven't. We don't wait
+//! for managers that are down.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Kind;
@@ -11,8 +11,10 @@ use crate::verdict::keys::{KeyProgress, KeyTarget, incomplete_error, key_progres
 
 const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node];
 
-/// Waits until every manager has finished, only managers that are down are left, or there is no more progress. The
-/// change continues in any case. Unless `quiet` is set, each manager that finishes is reported on its own line.
+/// Waits for the managers to apply a key change, and returns how far each of them got.
+///
+/// The wait ends when every manager that is up has finished, or when progress stalls. The change itself continues in
+/// the cluster either way. Unless `quiet` is set, a line is printed for each manager that finishes.
 pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyProgress {
     // The managers of a Docker Swarm apply the change immediately, and report no progress.
     if !session.target.capabilities().reports_disk_keys {
@@ -45,7 +47,8 @@ pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyP
     final_progress
 }
 
-/// Reports the managers that have finished since the last view, and on a terminal the progress of the others.
+/// Prints a line for each manager that has finished between `before` and `now`. On a terminal, also updates the
+/// progress line.
 fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Session) {
     for manager in now.done() {
         let was_done = before.done().any(|earlier| earlier.node_id == manager.node_id);

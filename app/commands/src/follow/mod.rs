@@ -1,7 +1,7 @@
 //! Waits for the result of a change that the cluster has accepted.
 //!
-//! [`wait`] watches the cluster until a condition holds. What counts as the result is decided in
-//! [`crate::verdict`].
+//! [`wait`] watches the cluster until a condition holds. [`crate::verdict`] decides whether a change has finished, and
+//! whether it has succeeded.
 
 pub mod change;
 pub mod keys;

@@ -16,24 +16,27 @@ use crate::{time, verdict};
 
 const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node, Kind::Rotation];
 
-/// A change of a service that was accepted.
+/// A change to a service that the cluster has accepted, but may not have rolled out yet.
 #[derive(Clone, Debug)]
 pub struct ServiceChange {
     pub service_id: String,
-    /// Raft index of the change. 0 if nothing was changed; then the current state of the service is checked.
+    /// The Raft index of the change, or 0 if nothing was changed. With 0, the wait checks the service as it is now.
     pub index: u64,
-    /// The status of the previous update, so that its completion is not mistaken for the completion of this one.
+    /// The service's update status from before this change. We need it so that we don't mistake an earlier, completed
+    /// update for the completion of this change.
     pub before: Option<v1::UpdateStatus>,
 }
 
-/// The state that one command shares between its waits for services, so that the manager sends each object only once.
+/// A view of the cluster that a command reuses when it waits for several services in turn. Without it, the manager
+/// would have to send all objects again for each service.
 #[derive(Default)]
 pub struct ServiceWatch {
     clock: ClusterClock,
     view: Option<LiveView>,
 }
 
-/// Waits until the status of the changed service is final. Fails unless it has converged or is a job that is done.
+/// Waits until the changed service has reached a final status. Succeeds if the service has converged, or if it is a job
+/// that has completed, and fails otherwise.
 pub async fn wait(
     change: &ServiceChange,
     watch: &mut ServiceWatch,
@@ -42,7 +45,8 @@ pub async fn wait(
 ) -> Result<(), Report> {
     let ServiceWatch { clock, view } = watch;
     let view = view.get_or_insert_with(|| LiveView::new(&session.client, WATCHED));
-    // If nothing was changed, there may be no recent event to take the managers' time from.
+    // The clock normally takes its time from the service's latest event. If nothing was changed, that event may be long
+    // past, so we start from this machine's time instead.
     let mut local_clock = ClusterClock::starting_at(time::now_ms());
     let clock = if change.index == 0 { &mut local_clock } else { clock };
     let output = &session.output;
@@ -116,7 +120,8 @@ async fn wait_for_final_status(
         match service_status::evaluate(view, service, &tasks, change.before.as_ref(), now_ms) {
             ServiceStatus::Waiting(wait) => {
                 let remaining_ms = u64::try_from(wait.until_ms.saturating_sub(now_ms)).unwrap_or(0);
-                // Wait one millisecond longer, because both times are rounded down.
+                // `until_ms` and `now_ms` are both rounded down to milliseconds. Wait one more, so that we don't wake
+                // up just before the deadline.
                 let timeout = Duration::from_millis(remaining_ms.saturating_add(1)).min(CHECK_INTERVAL_MAX);
                 Observation::Pending { progress: wait, timeout }
             }
@@ -132,8 +137,10 @@ async fn wait_for_final_status(
 /// The longest time between two checks of a service.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Estimates the managers' time as the time of their newest event plus the time that has passed since. The estimate can
-/// be late but never early, so that no service counts as stable too soon, even if this machine's clock is wrong.
+/// Estimates the current time on the managers' clock, without trusting this machine's clock.
+///
+/// The estimate is the timestamp of the newest event, plus the time that has passed since we saw that event. It can lag
+/// behind the managers' clock but doesn't run ahead of it, so a service isn't declared stable too soon.
 #[derive(Default)]
 struct ClusterClock {
     /// A time on the managers' clock, and the instant at which this process learned it.
@@ -145,7 +152,8 @@ impl ClusterClock {
         Self { reference: Some((now_ms, Instant::now())) }
     }
 
-    /// Returns the estimated time. If the newest event is later than the estimate, the clock is first set to it.
+    /// Returns the estimated time. If `newest_event_ms` is later than the estimate, the clock first jumps forward to
+    /// that time.
     fn now_ms(&mut self, newest_event_ms: i64) -> i64 {
         if let Some((reference_ms, received_at)) = self.reference {
             let elapsed_ms = i64::try_from(received_at.elapsed().as_millis()).unwrap_or(i64::MAX);

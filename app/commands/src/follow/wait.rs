@@ -1,5 +1,7 @@
-//! Waits until a condition holds in the cluster, or until there is no more progress. Views that are older than the
-//! change are ignored.
+//! Waits until a condition holds in the cluster, or until progress stalls.
+//!
+//! The condition is checked on a view, which is the client's copy of the cluster's state. A view that doesn't include
+//! the change yet is skipped.
 
 use std::time::Duration;
 
@@ -10,15 +12,15 @@ use wardroom_report::{Exit, Report};
 
 use crate::output::Output;
 
-/// How long a command waits for the workers' answers.
+/// How long a command waits, by default, for workers to report progress on a change.
 pub const DEADLINE: Duration = crate::verdict::PATIENCE;
 /// How long a lost connection may take to return, for example while a manager restarts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// After a lost connection is restored, missed events arrive within this time.
+/// The time that we allow, after a reconnect, for the events that we missed to arrive.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
-/// Calls `done` with each new view from the Raft index `index` on, until it returns a value. After [`DEADLINE`], fails
-/// with the last view.
+/// Calls `done` on each new view of the cluster until it returns a value. Views older than the Raft index `index` are
+/// skipped. If [`DEADLINE`] passes first, the last view is returned as the error.
 pub async fn until<T>(
     client: &Client,
     kinds: &[Kind],
@@ -51,7 +53,7 @@ pub async fn unless_interrupted<T>(command: &str, waiting: impl Future<Output = 
 /// What a caller concludes from one view of the cluster while it waits for a change.
 pub enum Observation<P, T> {
     Done(T),
-    /// The current progress, and how long to wait for more.
+    /// The change is still under way. The wait gives up if `progress` stays the same for `timeout`.
     Pending {
         progress: P,
         timeout: Duration,
@@ -71,7 +73,8 @@ pub async fn until_stalled<P: PartialEq, T>(
     live.until_stalled(index, observe, on_progress).await.ok_or(live.view)
 }
 
-/// A view that follows the cluster. Several waits can share one, so that the manager sends each object only once.
+/// A copy of the cluster's state that is kept up to date from the manager's event stream. Several waits can share one
+/// `LiveView`, so that the manager sends each object only once.
 pub struct LiveView {
     feed: WatchFeed,
     view: Box<ClusterView>,
@@ -87,11 +90,13 @@ impl LiveView {
         Self { feed, view: Box::default(), has_objects: false, is_current: false }
     }
 
-    /// Checks each new view with `observe` until the change is over. Returns `None` if there is no more progress, or if
-    /// the connection is lost. `on_progress` receives each new progress.
+    /// Calls `observe` on each new view until it returns `Done`, and returns that result.
     ///
-    /// `index` is the Raft index of the change; older views are ignored. The view is checked once more when the timeout
-    /// expires, because a change can also finish through the passing of time alone.
+    /// Returns `None` if progress stalls, or if the connection is lost and doesn't come back in time. `on_progress` is
+    /// called whenever the progress changes. `index` is the Raft index of the change, and older views are skipped.
+    ///
+    /// `observe` is called once more when the timeout expires, because a change can finish without any new event. For
+    /// example, a service only has to keep running for long enough.
     pub async fn until_stalled<P: PartialEq, T>(
         &mut self,
         index: u64,
@@ -127,7 +132,8 @@ impl LiveView {
                 continue;
             }
 
-            // Read the clock before `observe` does, so that it has seen the expired timeout before the wait gives up.
+            // Read the clock before calling `observe`. If we read it afterwards, the timeout could expire in between,
+            // and we would give up although `observe` has never run after the deadline.
             let is_overdue = Instant::now() >= stalled_at;
             match observe(view) {
                 Observation::Done(result) => return Some(result),

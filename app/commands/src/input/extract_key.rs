@@ -1,10 +1,12 @@
-//! Finds unlock keys, shares and join tokens in pasted text. Pasted keys are often surrounded by text, wrapped,
-//! numbered or in quotes. Each kind has a fixed prefix and length, so the keys can be found anyway.
+//! Finds unlock keys, shares (the parts of a split unlock key) and join tokens in pasted text.
+//!
+//! A pasted key is often wrapped, numbered, quoted or surrounded by other text. We can find it anyway, because each
+//! kind has a fixed prefix and a fixed length.
 
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-/// The format of one kind of code: an unlock key, a share or a join token.
+/// The format of one kind of code. "Code" is our collective term for unlock keys, their shares, and join tokens.
 pub struct Code {
     prefix: &'static [u8],
     /// The number of characters after the prefix.
@@ -18,7 +20,7 @@ pub const JOIN_TOKEN: &[Code] = &[Code { prefix: b"SWMTKN-1-", body_length: 76 }
 #[derive(Default)]
 pub struct Extracted {
     pub codes: Vec<SecretBytes>,
-    /// The start of the last code, if the text ends in the middle of it.
+    /// If the text ends in the middle of a code, the byte offset at which that code starts.
     pub unfinished_at: Option<usize>,
 }
 
@@ -55,7 +57,7 @@ enum Match {
 }
 
 impl Match {
-    /// Ranks the matches of several kinds at one position. The highest one is used.
+    /// Says how good this match is. If several kinds of code are tried at the same position, the highest rank wins.
     fn rank(&self) -> u8 {
         match self {
             Self::Complete { .. } => 2,

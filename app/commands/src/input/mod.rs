@@ -19,18 +19,22 @@ use crate::limited_read;
 pub enum Input {
     /// The standard input of this process.
     Standard,
-    /// The content of the hidden field of a console form, because a command must not read from the console's terminal.
-    /// `None` if the form has no such field, or while the plan is being made.
+    /// The text that the user entered in the hidden field of a console form. The console owns the terminal, so a
+    /// command that it runs can't read standard input.
+    ///
+    /// This is `None` if the form has no such field, or if the command is only being run to get its plan.
     Form(Option<Confidential>),
 }
 
 impl Input {
-    /// Reads a file, or this input for `-`. Reads at most `limit + 1` bytes, so that the caller can detect an excess.
+    /// Reads the file at `path`, or this input if the path is `-`. Reads at most `limit + 1` bytes, so that the caller
+    /// can tell when the input is longer than `limit`.
     pub fn read(&self, path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
         match self {
             Self::Form(Some(typed)) if is_dash(path) => limited_read::read_from(typed.bytes.as_slice(), limit),
             Self::Form(None) if is_dash(path) => Err(io::Error::other("nothing was typed or pasted")),
-            // A pipe might never end, and a device might be the console's terminal.
+            // In the console we only read regular files. A pipe could block forever, and a device could be the very
+            // terminal that the console is using.
             Self::Form(_) if path.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir()) => {
                 Err(io::Error::other("it is not a regular file"))
             }
@@ -42,7 +46,8 @@ impl Input {
         matches!(self, Self::Standard) && io::stdin().is_terminal()
     }
 
-    /// Whether the path is `-` and the user has yet to type the input. Nobody is asked to type a value for a plan.
+    /// Whether the path is `-` and the user would still have to type the input. A command that only makes a plan uses
+    /// this to avoid prompting for a value.
     pub fn is_typed_later(&self, path: &Path) -> bool {
         is_dash(path) && (self.is_terminal() || matches!(self, Self::Form(None)))
     }

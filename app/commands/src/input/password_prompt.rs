@@ -51,7 +51,8 @@ pub fn ask(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes, Repor
     answer.line.ok_or_else(|| Report::failure("cancelled; nothing was changed").hint(hint))
 }
 
-/// Like [`ask`], but returns `None` for control-D or control-C, which end the input if several lines are expected.
+/// Like [`ask`], but returns `None` instead of an error if the user presses Ctrl-D or Ctrl-C. This is for callers that
+/// prompt repeatedly until the user ends the input.
 pub fn ask_or_end(prompt: &str, hint: &str) -> Result<Option<SecretBytes>, Report> {
     Ok(prompt_on_terminal(prompt, hint)?.line)
 }
@@ -101,14 +102,17 @@ pub fn ask_twice(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes,
     Err(Report::usage("the two entries do not match").hint("run the command again"))
 }
 
-/// Turns off the terminal's echo until it is dropped. It also passes control-C to this program as a normal key, because
-/// the signal would end the program before it has restored the terminal.
+/// Turns off the terminal's echo until this value is dropped.
+///
+/// Meanwhile, Ctrl-C arrives as an ordinary byte instead of a signal. The signal would kill the program before it could
+/// turn the echo back on.
 struct NoEcho {
     original_settings: Termios,
     no_echo_settings: Termios,
 }
 
 impl NoEcho {
+    /// Turns off echo, line editing and signal keys, and discards any input that is already waiting.
     fn begin() -> io::Result<Self> {
         let original_settings = tcgetattr(io::stdin())?;
         let mut settings = original_settings.clone();
@@ -119,8 +123,8 @@ impl NoEcho {
         Ok(Self { original_settings, no_echo_settings: settings })
     }
 
-    /// Discards text that was pasted after the line, because the shell would run it and store it in its history.
-    /// Returns whether the text was more than white space.
+    /// Reads and discards any text that was pasted after the first line. Otherwise the shell would get that text, run
+    /// it, and store it in its history. Returns whether the text contained anything but white space.
     fn discard_pending_input(&self) -> bool {
         // With these settings, a read returns nothing after 0.1 s without input.
         let mut settings = self.no_echo_settings.clone();
@@ -153,7 +157,8 @@ enum Typed {
     TooLong,
 }
 
-/// Reads a line from standard input byte by byte. It bypasses the standard library's buffer, which is never wiped.
+/// Reads a line from standard input, byte by byte. We bypass the standard library's input buffer, because it is never
+/// wiped and would keep a copy of the secret.
 fn read_line() -> io::Result<Typed> {
     let mut line = Line::default();
     let mut byte = [0u8];

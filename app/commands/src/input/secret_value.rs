@@ -75,13 +75,15 @@ pub fn note_certificate(value: &v1::Value, capabilities: Capabilities, output: &
     }
 }
 
-/// Reads a file unchanged. Also returns what [`additions`] finds in it.
+/// Reads a secret value from a file, unchanged. Also returns anything that an editor seems to have added, such as a
+/// trailing newline (see [`additions`]).
 pub fn from_file(path: &Path, input: &Input) -> Result<(v1::Value, Vec<Addition>), Report> {
     let (bytes, origin) = read_file(path, input)?;
     value_with_additions(bytes, &origin)
 }
 
-/// Reads an environment variable that a compose file names.
+/// Reads a secret value from the environment variable `name`, as a compose file can request. Also returns anything that
+/// an editor seems to have added, such as a trailing newline.
 pub fn from_variable(name: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
     let value = std::env::var_os(name).ok_or_else(|| {
         Report::failure(format!("the variable {name} is not set"))
@@ -90,13 +92,15 @@ pub fn from_variable(name: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
     value_with_additions(Zeroizing::new(value.into_encoded_bytes()), name)
 }
 
-/// Checks the bytes and returns them unchanged as a value, with what [`additions`] finds in them.
+/// Validates the bytes and returns them unchanged as a secret value, together with anything that an editor seems to
+/// have added (see [`additions`]).
 fn value_with_additions(bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
     let value = validate(bytes, origin)?;
     Ok((v1::Value::from_bytes(value.expose().to_vec()), additions(value.expose())))
 }
 
-/// Reads a file, or the input for `-`. Returns the bytes and the name under which messages refer to the file.
+/// Reads the file at `path`, or `input` if the path is `-`. Returns the bytes, and the name to use for the file in
+/// messages.
 fn read_file(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Report> {
     let origin = if path.as_os_str() == "-" { "STDIN".to_owned() } else { display_path(path) };
     let bytes = input.read(path, TOO_LONG).map_err(|error| read_error(&origin, &error))?;
@@ -131,7 +135,8 @@ pub(super) fn display_path(path: &Path) -> String {
     }
 }
 
-/// Returns a note for each newline or encoding that an editor has added to the value. `trim` is the option `--trim`.
+/// Returns a note for each thing that an editor seems to have added to the value: a trailing newline, a byte order mark
+/// or UTF-16 encoding. `trim` says whether `--trim` was given.
 fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
     let trim_advice = format!("(stored as is, {} bytes); use --trim to", value.len());
     let mut notes = Vec::new();

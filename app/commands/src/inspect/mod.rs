@@ -1,5 +1,5 @@
-//! Describes single objects, as the `inspect` commands print them and the console shows them. Secrets and nodes are
-//! here. Their JSON has Docker's field names, so that scripts for Docker still work.
+//! Builds the JSON that the `inspect` commands print and the console shows. This file covers secrets and nodes. The
+//! JSON uses Docker's field names, so that scripts written for Docker still work.
 
 pub mod rotation;
 pub mod service;
@@ -109,6 +109,7 @@ fn version_json(version: &v1::Version) -> Value {
 
 /// The role that a node has, or is about to have.
 pub fn desired_role(node: &v1::Node) -> v1::Role {
+    // 0 means that the field isn't set.
     if node.desired_role == 0 { node.role() } else { node.desired_role() }
 }
 

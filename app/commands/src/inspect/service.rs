@@ -47,8 +47,8 @@ pub fn spec(spec: &v1::ServiceSpec) -> Value {
     value
 }
 
-/// Extends Docker's `TaskTemplate` with fields that describe any kind of task. Docker's own fields are kept only if the
-/// service runs containers.
+/// Builds the `TaskTemplate` field from Docker's version of it, by adding fields that apply to any kind of task.
+/// Docker's own fields are kept only if the service runs containers.
 fn task_template(mut template: Value, ports: &Value, spec: &v1::ServiceSpec) -> Value {
     let mut container = template["ContainerSpec"].take();
     complete_container_spec(&mut container, &spec.grants);
@@ -77,7 +77,8 @@ fn task_template(mut template: Value, ports: &Value, spec: &v1::ServiceSpec) -> 
     without_empty(template)
 }
 
-/// Adds the defaults that Docker omits to a `ContainerSpec`, and wardroom's settings to its secrets and configs.
+/// Completes a `ContainerSpec`: fills in the default values that Docker omits, and adds wardroom's own settings to each
+/// secret and config reference.
 fn complete_container_spec(container: &mut Value, grants: &[v1::Grant]) {
     for mount in elements(container.get_mut("Mounts")) {
         add_missing(Some(mount), json!({ "Source": "", "ReadOnly": false }));
@@ -136,7 +137,8 @@ fn reload_json(reload: &v1::Reload) -> Value {
     }
 }
 
-/// Describes a grant in the form of Docker's secret reference, even if it grants a config.
+/// Describes a grant (a service's use of a secret or config) in the JSON form of Docker's secret references. That form
+/// is used for configs too.
 fn grant_json(grant: &v1::Grant) -> Value {
     let mut reference = wardroom_docker::reference_json("Secret", &grant.secret_id, &grant.secret_name, grant);
     extend(&mut reference, grant_settings_json(grant));
@@ -152,7 +154,8 @@ fn grant_settings_json(grant: &v1::Grant) -> Value {
 fn add_grant_settings(reference: &mut Value, grants: &[v1::Grant]) {
     let id_field = if reference.get("SecretID").is_some() { "SecretID" } else { "ConfigID" };
     let Some(id) = reference.get(id_field) else { return };
-    // The reference keeps the file name as the client has sent it, which may be a full path.
+    // The reference has the file name exactly as the client sent it, which may be a full path. Strip the directory so
+    // that we can compare the name with the grant's target.
     let file = reference["File"]["Name"].as_str().unwrap_or_default();
     let file = file.strip_prefix("/run/secrets/").unwrap_or(file).trim_start_matches('/');
     let grant = grants.iter().find(|grant| *id == grant.secret_id && grant.target.trim_start_matches('/') == file);

@@ -1,4 +1,5 @@
-//! Describes the steps from a grant to its files, as a page and as JSON.
+//! Formats the result of `why`, as text and as JSON. The result lists each step that a secret takes, from being granted
+//! to a service to arriving as a file in each task.
 
 use serde_json::{Value, json};
 use wardroom_report::sanitize;
@@ -7,7 +8,8 @@ use wardroom_view::why::{Link, Step, StepResult, TaskChain, Why};
 use crate::advice::Advice;
 use crate::{object, time};
 
-/// Formats all steps from the grant to the files, followed by the first problem or a line that confirms success.
+/// Formats the result of `why` as text, with one line for each step of the secret's delivery. The text ends with the
+/// first problem, or with a line that confirms success.
 pub fn page(why: &Why, now_ms: i64, advice: &Advice) -> String {
     let mut text = String::new();
     for link in &why.links {
@@ -31,6 +33,7 @@ fn step_line(indent: &str, link: &Link, now_ms: i64) -> String {
     format!("{indent}{result:<8} {step:<11} {}{since}\n", sanitize(&link.text))
 }
 
+/// Formats the last line of the page for the case that no step has a problem.
 fn success_line(why: &Why) -> String {
     let files = wardroom_spec::enum_names::count(why.tasks.len(), "file");
     let mut links = why.tasks.iter().flat_map(|chain| &chain.links);
@@ -39,7 +42,8 @@ fn success_line(why: &Why) -> String {
     format!("complete: {files} in place{verified}, at index {}\n", why.index)
 }
 
-/// Describes a step that has not succeeded, and what to do next. `chain` is set if the step belongs to one task.
+/// Describes a delivery step that hasn't succeeded, and what to do next. If the step concerns a single task, `chain`
+/// holds that task's steps, and the text names the task.
 fn problem_lines(chain: Option<&TaskChain>, link: &Link, advice: &Advice) -> String {
     let in_task = match chain {
         Some(chain) => format!(" in {}", sanitize(&chain.task_name)),

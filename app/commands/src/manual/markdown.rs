@@ -9,7 +9,7 @@ use super::Section;
 pub const WIDTH: usize = 76;
 /// The space between two columns of a table.
 const GAP: usize = 2;
-/// Keeps the words of a command on one line.
+/// A non-breaking space. It replaces the spaces in inline code, so that a command isn't wrapped across lines.
 const NO_BREAK: char = '\u{a0}';
 
 // While a page is rendered, styles are encoded in its text as marks, which are characters from Unicode's private use
@@ -18,7 +18,8 @@ const CODE: char = '\u{e000}';
 const STRONG: char = '\u{e001}';
 /// The mark that ends any style.
 const END: char = '\u{e002}';
-/// The Unicode plane of the marks that start a link. The two low bytes of such a mark are its page and its heading.
+/// The Unicode plane (a private use area) of the marks that start a link. The two low bytes of such a character hold
+/// the link's destination: the index of the page, and the index of the heading.
 const LINKS: u8 = 0xf;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +30,8 @@ pub enum Style {
     Link(Section),
 }
 
-/// Returns the style that a mark starts, or `None` for an ordinary character.
+/// If `mark` is one of the private use characters that encode a style, returns that style. Returns `None` for an
+/// ordinary character.
 fn style(mark: char) -> Option<Style> {
     match mark {
         CODE => Some(Style::Code),
@@ -42,7 +44,7 @@ fn style(mark: char) -> Option<Style> {
     }
 }
 
-/// Encodes the destination of a link as a mark.
+/// Returns the private use character that marks the start of a link to `section`.
 fn link_mark(section: Section) -> char {
     let mark = u32::from_be_bytes([0, LINKS, section.page, section.heading]);
     char::from_u32(mark).expect("every number in a private plane is a character")
@@ -60,12 +62,13 @@ fn anchor(heading: &str) -> String {
     text.chars().filter(|character| character.is_alphanumeric() || "-_".contains(*character)).collect()
 }
 
-/// Returns the number of terminal columns of a text. Marks take none, and all other characters one, being ASCII.
+/// Returns the width of a text in terminal columns. The characters that mark styles take no space. Every other
+/// character takes one column, since the manual is written in ASCII.
 fn width(text: &str) -> usize {
     text.chars().filter(|character| style(*character).is_none()).count()
 }
 
-/// Renders a page as plain text. `page` is its name.
+/// Renders a page of the manual as lines of plain text. `page` is the page's name.
 pub fn lines(page: &'static str, markdown: &str) -> Vec<String> {
     Renderer { page, width: WIDTH, styled: false }.render(markdown)
 }
@@ -76,7 +79,7 @@ pub fn styled_lines(page: &'static str, markdown: &str, width: usize) -> Vec<Vec
     lines.iter().map(|line| split_at_marks(line)).collect()
 }
 
-/// Splits a line with marks into non-empty spans of one style each.
+/// Splits a line at the characters that mark a change of style. Returns each non-empty span of text with its style.
 fn split_at_marks(line: &str) -> Vec<(String, Style)> {
     let mut spans = vec![(String::new(), Style::Plain)];
     for character in line.chars() {
@@ -98,11 +101,13 @@ struct Renderer {
 }
 
 impl Renderer {
-    /// Wraps the text in the marks of a style, unless the output is plain text.
+    /// Surrounds `text` with the characters that start and end a style. For plain text output, returns `text`
+    /// unchanged.
     fn marked(&self, mark: char, text: &str) -> String {
         if self.styled && !text.is_empty() { format!("{mark}{text}{END}") } else { text.to_owned() }
     }
 
+    /// Renders a whole page, block by block, and returns its lines.
     fn render(&self, markdown: &str) -> Vec<String> {
         let mut output = Vec::new();
         let mut source = markdown.lines().peekable();
@@ -163,6 +168,7 @@ impl Renderer {
         }
     }
 
+    /// Replaces each pair of `**` with the marks for bold text. In plain text, the asterisks are just removed.
     fn render_bold(&self, text: &str) -> String {
         let mut rendered = String::new();
         for (index, part) in text.split("**").enumerate() {
@@ -307,6 +313,7 @@ fn wrap(text: &str, max_width: usize) -> Vec<String> {
     lines.iter().map(|line| line.replace(NO_BREAK, " ")).collect()
 }
 
+/// Splits one row of a Markdown table into its trimmed cells.
 fn split_cells(row: &str) -> Vec<String> {
     let inner = row.trim().trim_matches('|');
     // `\|` stands for a bar inside a cell.

@@ -17,9 +17,9 @@ pub struct Page {
 pub enum Kind {
     /// The page that a new user reads first.
     Introduction,
-    /// Follows one job from start to finish.
+    /// A page that walks the reader through one task from start to finish.
     Guide,
-    /// Lists facts to look up.
+    /// A page of facts to look up.
     Reference,
 }
 

@@ -143,7 +143,7 @@ pub struct AlertUpdate {
     pub forwarders_gone: Vec<String>,
 }
 
-/// The name of this feature in the error for a cluster that does not support it.
+/// How this feature is named in the error that says a cluster doesn't support it.
 const FEATURE: &str = "alerts";
 /// The size limit of a file with a URL or a signing key.
 const LINE_BYTES_MAX: usize = 4 * 1024;
@@ -190,8 +190,8 @@ fn add_plan(add: &AlertAdd, existing: Option<&v1::Receiver>) -> Plan {
     }
 }
 
-/// Builds the request of `alert add`, for which it reads the files and may prompt for the URL. While only a plan is
-/// made, it skips all input that the user would have to type.
+/// Builds the request for `alert add`. This reads the files named in the options, and may prompt for the URL. If the
+/// command is only making a plan, any input that the user would have to type is skipped.
 fn add_request(
     add: &AlertAdd,
     existing: Option<&v1::Receiver>,
@@ -225,8 +225,8 @@ fn add_request(
     })
 }
 
-/// Whether the command changes other settings of an existing receiver, but not its address. If no option is given at
-/// all, the user is prompted for a new address.
+/// Whether an existing receiver should keep its address, because the user only gave options for its other settings. If
+/// the user gave no options at all, this is false, and we prompt for a new address.
 fn keeps_address(add: &AlertAdd, existing: Option<&v1::Receiver>) -> bool {
     let has_address = add.url.is_some() || add.url_file.is_some() || add.program.is_some();
     let has_setting = add.heartbeat.is_some() || add.key_file.is_some() || add.ca_file.is_some();
@@ -306,7 +306,8 @@ pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Repor
     .await
 }
 
-/// Plans the removal of one receiver. `all_removed` has the names of all receivers that the command removes.
+/// Plans the removal of the receiver `name`. `all_removed` lists every receiver that the command removes, so that we
+/// can warn if none will be left.
 fn removal_plan(name: &str, all_removed: &[String], receivers: &[v1::Receiver]) -> Result<Plan, Report> {
     let Some(receiver) = receivers.iter().find(|receiver| receiver.name == name) else {
         let report = Report::new(Exit::NotFound, format!("receiver {name} not found"));
@@ -321,9 +322,9 @@ fn removal_plan(name: &str, all_removed: &[String], receivers: &[v1::Receiver]) 
     Ok(plan)
 }
 
-/// `alert mute`: hides a finding, or all findings of a check, until a date.
+/// `alert mute`: hides a finding (a problem that `status` reports), or all findings of one kind, until a date.
 pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report> {
-    // This fails if the cluster does not support alerts.
+    // We don't need the result. The call is here because it fails if the cluster doesn't support alerts.
     session.monitoring(FEATURE).await?;
     if mute.until == Expiry::Never {
         return Err(Report::usage("a mute must have an expiry date, so that it is not forgotten")
@@ -362,6 +363,7 @@ pub async fn unmute(name: &str, session: &mut Session) -> Result<(), Report> {
         let plan = Plan::new(format!("Unmute {name}"), "unmute it", name);
         Ok(plan.with_step(PlanAction::Swap, name, "is reported again"))
     };
+    // A mute request without an expiry date removes the mute.
     let request = v1::MuteFindingRequest { name: name.to_owned(), ..Default::default() };
     if !session.approve(Ask::Never, Calls::of(&request), plan).await? {
         return Ok(());
@@ -393,7 +395,8 @@ pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), R
     session.output.line_or_json(text, &json!({ "index": index }))
 }
 
-/// Converts a value of `--hours` or `--networks` for the API, where an empty text means that there is no restriction.
+/// Converts the value of `--hours` or `--networks` for the API. Users type `any` for "no restriction", but the API
+/// expects an empty string.
 fn empty_if_any(text: &str) -> String {
     if text == alerts::ANY { String::new() } else { text.to_owned() }
 }

@@ -25,7 +25,7 @@ pub struct FaultOption {
     pub effect: &'static str,
 }
 
-/// The faults of `demo fault`. Each one is followed by the action that clears it.
+/// The faults that `demo fault` can inject. They come in pairs: each fault is followed by the action that clears it.
 pub const FAULTS: [FaultOption; 8] = [
     FaultOption { fault: Fault::Stop, word: "stop", effect: "stops" },
     FaultOption { fault: Fault::Start, word: "start", effect: "runs normally again" },
@@ -49,6 +49,7 @@ pub async fn slow(state: Switch, session: &Session) -> Result<(), Report> {
         Switch::Off => (Fault::SpeedUp, "End slow motion", "work at full speed"),
     };
     let plan = Plan::new(title, "do it", "demo").with_step(PlanAction::Swap, "the managers", effect);
+    // Slow motion applies to the whole demo, so no node is named.
     approve_and_inject(fault, "", async { Ok(plan) }, session).await
 }
 
@@ -63,7 +64,7 @@ async fn approve_and_inject(
         check_faults_allowed(session).await?;
         plan.await
     };
-    // There is no call to rehearse, because the demo injects faults itself, without the managers.
+    // We pass no calls for a dry run on the managers, because the demo process injects faults itself.
     if !session.approve(Ask::Never, Calls::default().partial(), plan).await? {
         return Ok(());
     }
@@ -72,8 +73,10 @@ async fn approve_and_inject(
     session.output.line(&response.text)
 }
 
-/// Checks that the cluster is a demo and that the caller may inject faults. It sends a request without a node, which a
-/// demo refuses only after it has checked the caller's permission.
+/// Checks that the cluster is a demo and that the user may inject faults, without injecting one.
+///
+/// We do this by sending a request that names no node. A demo checks permissions before it rejects such a request, so
+/// the kind of error tells us what we need to know.
 async fn check_faults_allowed(session: &Session) -> Result<(), Report> {
     match session.client.call(FaultRequest { node: String::new(), fault: Fault::Start.into() }).await {
         Err(error @ (CallError::UnknownCall(_) | CallError::PermissionDenied(_) | CallError::Socket(_))) => {
@@ -92,8 +95,10 @@ fn fault_error(error: CallError, session: &Session) -> Report {
         .hint("start a demo with `wardroom demo`; if several are running, select one with --host")
 }
 
-/// Injects or clears a fault. If `start` finds the node running, it tries to clear the other faults, because the user
-/// cannot tell why a node is unreachable.
+/// Injects or clears a fault.
+///
+/// A user can't tell why a node is unreachable, and will just try `start`. So if `start` finds the node already
+/// running, we try to clear each of the other faults instead.
 async fn inject(fault: Fault, node: &str, session: &Session) -> Result<FaultResponse, CallError> {
     let result = request_fault(fault, node, session).await;
     if fault == Fault::Start && matches!(result, Err(CallError::Precondition(_))) {

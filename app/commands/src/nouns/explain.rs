@@ -20,7 +20,8 @@ use crate::session::{self, Pages, Session};
 
 /// Returns the error of a command with a more specific hint, if one can be found.
 pub async fn with_next_step(report: Report, command: &Noun, session: &Session) -> Report {
-    // The hint of a timeout says that the result is unknown, which matters more than a hint about another argument.
+    // A timeout already has a hint, which says that the change may or may not have happened. That is more important
+    // than any hint we could add, so we keep it.
     if report.quiet || report.exit == Exit::Timeout {
         return report;
     }
@@ -34,7 +35,8 @@ pub async fn with_next_step(report: Report, command: &Noun, session: &Session) -
     }
 }
 
-/// Returns the first obstacle that an error message reports, whether it comes from a manager or from a plan.
+/// Looks through an error message for the first line that says an object exists already, is missing or is in use. The
+/// line may come from a manager or from one of our own plans.
 fn find_obstacle(message: &str, command: &Noun) -> Option<Obstacle> {
     message.lines().find_map(|line| match Obstacle::parse(line) {
         Some(obstacle) => Some(obstacle),
@@ -66,7 +68,8 @@ fn used_by(list: &str) -> Condition {
     Condition::UsedBy(names.map(str::to_owned).collect())
 }
 
-/// Returns the hint for an obstacle, or `None` if the error already has a better one.
+/// Returns the hint for an object that exists already, is missing or is in use. Returns `None` if the error already has
+/// a better hint.
 async fn obstacle_hint(obstacle: &Obstacle, has_hint: bool, command: &Noun, session: &Session) -> Option<String> {
     match obstacle.condition {
         Condition::Missing => missing_object_hint(obstacle, has_hint, command, session).await,
@@ -81,7 +84,8 @@ async fn missing_object_hint(obstacle: &Obstacle, has_hint: bool, command: &Noun
     if let Some(hint) = version_reference_hint(name, command) {
         return Some(hint);
     }
-    // If a read finds the object, the existing hint explains that a change requires a longer id prefix.
+    // If a read-only lookup finds the object, the user gave an id prefix that is too short for a change. The error's
+    // own hint already explains that.
     if has_hint && is_found_for_reading(*kind, name, session).await {
         return None;
     }
@@ -118,8 +122,8 @@ fn wrong_kind_hint(obstacle: &Obstacle, actual_kind: ObjectKind, command: &Servi
 async fn existing_object_hint(obstacle: &Obstacle, command: &Noun, session: &Session) -> String {
     let name = &obstacle.name;
     if obstacle.kind == ObjectKind::Secret {
-        // The name may belong to a version of another secret. The usual hint, to rotate it, would then replace the
-        // value of that other secret.
+        // Versions have names too, so the name may be taken by a version of another secret. The usual hint is to rotate
+        // the existing secret, which here would overwrite the value of that other secret.
         if let Ok(secret) = session.find::<v1::Secret>(name).await
             && !secret.name.eq_ignore_ascii_case(name)
         {
@@ -209,7 +213,8 @@ async fn list_names(kind: Kind, session: &Session) -> Result<Vec<String>, Report
     Ok(names)
 }
 
-/// Returns the kind of an object that has exactly this name, among the kinds other than `missing_kind`.
+/// After no object of `missing_kind` was found under `name`, looks for an object of another kind with exactly that
+/// name. Returns that object's kind.
 async fn find_namesake(missing_kind: ObjectKind, name: &str, session: &Session) -> Option<ObjectKind> {
     for kind in [ObjectKind::Secret, ObjectKind::Config, ObjectKind::Service, ObjectKind::Stack, ObjectKind::Operator] {
         if kind != missing_kind && object_exists(kind, name, session).await {
@@ -242,6 +247,7 @@ struct NameAndFile<'a> {
     file: &'a Path,
 }
 
+/// Returns the name and file arguments of the command, or `None` if it doesn't have that form.
 fn name_and_file(command: &Noun) -> Option<NameAndFile<'_>> {
     let (command_path, name, file) = match command {
         Noun::Secret(Secret::Create(args)) => ("secret create", &args.name, args.source.file.as_ref()?),
@@ -266,7 +272,8 @@ fn swapped_arguments_hint(command: &Noun) -> Option<String> {
     None
 }
 
-/// Returns the arguments with which a suggested command can supply the same value as the failed one.
+/// Returns the arguments that supplied the value in the failed command, such as `--generate 32` or a file name. A
+/// suggested command can then repeat them.
 fn value_arguments(command: &Noun, session: &Session) -> Option<String> {
     if let Noun::Secret(Secret::Create(create)) = command
         && let Some(length) = create.source.generate
@@ -275,13 +282,14 @@ fn value_arguments(command: &Noun, session: &Session) -> Option<String> {
     }
 
     let file = name_and_file(command)?.file;
-    // Only a regular file is repeated. A pipe cannot be read again, and any other argument may be a secret value.
+    // We only repeat the argument if it is a regular file. A pipe can't be read a second time, and anything else may be
+    // a secret value that the user typed by mistake.
     let file = if file.is_file() { file.to_string_lossy() } else { "-".into() };
     let trim = match command {
         Noun::Secret(Secret::Create(create)) if create.source.trim => " --trim",
         _ => "",
     };
-    // If the value is piped in, the suggested command cannot prompt for confirmation.
+    // A command that reads its value from a pipe can't prompt for confirmation, so it needs `--yes`.
     let yes = if file == "-" && !session.input.is_terminal() { " --yes" } else { "" };
     Some(format!("{}{trim}{yes}", quoted(&file)))
 }

@@ -39,7 +39,8 @@ use crate::nouns::swarm::Swarm;
 use crate::output::Output;
 use crate::session::Session;
 
-/// Runs a command that needs no cluster. Returns `None` for any other.
+/// Runs the command if it is one that needs no connection to a cluster. For any other command, does nothing and returns
+/// `None`.
 pub async fn without_cluster(
     command: &Noun,
     arguments: &Arguments,
@@ -76,11 +77,14 @@ pub fn target(command: &Noun, arguments: &Arguments) -> Result<ClusterEndpoint, 
     }
 }
 
-/// Decides the result of a command after [`ClusterEndpoint::client`] has failed with `error`. Only `scan --staged` can
-/// still succeed, so that a stopped local cluster does not block a commit.
+/// Returns the result of a command for which [`ClusterEndpoint::client`] has failed with `error`.
+///
+/// That is normally just the error. The exception is `scan --staged`, which runs before git commits: it only prints a
+/// warning, so that a stopped local cluster doesn't block a commit.
 pub fn not_connected(command: &Noun, target: &ClusterEndpoint, error: Report, output: &Output) -> Result<(), Report> {
     match (command, &target.kind) {
-        // For a remote cluster, the error is a mistake in the user's settings, such as a missing bundle.
+        // This only covers local clusters. For a remote cluster, the error means a mistake in the user's settings, such
+        // as a missing bundle, and the user should see it.
         (Noun::Scan { staged: true, .. }, EndpointKind::Socket(_) | EndpointKind::Embedded(_)) => {
             scan::skip(&error.message, output)
         }
@@ -123,7 +127,8 @@ async fn dispatch(command: &Noun, session: &mut Session) -> Result<(), Report> {
         Noun::Backup(command) => Box::pin(backup::dispatch(command, session)).await,
         Noun::Audit(command) => Box::pin(audit::dispatch(command, session)).await,
         Noun::Alert(command) => Box::pin(alert::dispatch(command, session)).await,
-        // These run without a cluster, or are started elsewhere. They are listed so that no new command is forgotten.
+        // These commands run without a cluster, or are started by other crates. We list them instead of using `_`, so
+        // that the compiler points out any new command that isn't handled.
         Noun::Demo(_)
         | Noun::Learn(_)
         | Noun::Daemon(_)

@@ -1,6 +1,8 @@
-//! `wardroom scan`: searches files, repositories and images for secret values; no value leaves the managers. The
-//! managers send marks, a few bits of each value. This process sends them the passages that match a mark, and the
-//! managers report which ones contain a value.
+//! `wardroom scan`: searches files, repositories and images for secret values, without any value leaving the managers.
+//!
+//! The managers send us a "mark" for each value, which consists of just a few bits derived from it. We search for
+//! passages of data that match a mark and send those passages to the managers, which tell us whether they really
+//! contain a value.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -23,7 +25,8 @@ use crate::object;
 use crate::output::{Outcome, Output, Table};
 use crate::session::Session;
 
-/// How long `scan --staged` waits for the cluster to respond before it lets the commit pass unchecked.
+/// How long `scan --staged` waits for the cluster to respond. After that, it gives up and lets the git commit go ahead
+/// unchecked.
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 const NO_VALUES: &str = "the cluster has no values to search for";
@@ -49,14 +52,17 @@ pub async fn run(targets: &[String], session: &mut Session) -> Result<(), Report
     Ok(())
 }
 
-/// `scan --staged`: searches the files that are staged in git. It runs before every commit, so problems that the
-/// committer cannot fix, such as an unreachable cluster, are only warnings.
+/// `scan --staged`: searches the files that are staged in git.
+///
+/// This is meant to run before every commit. A problem that the committer can't fix, such as an unreachable cluster,
+/// therefore only causes a warning and doesn't block the commit.
 pub async fn staged(session: &mut Session) -> Result<(), Report> {
     let files = wardroom_scan::staged_files().map_err(|error| {
         Report::failure(format!("cannot list the staged files: {error}"))
             .hint("run the command in a git work tree where `git status` works")
     })?;
-    // A separate call checks whether the cluster is reachable, because a large one may need longer to send its marks.
+    // Check reachability with a cheap call of its own. We can't put this short deadline on the real request, because a
+    // large cluster may need longer to answer that.
     let probe = v1::ListRequest { kind: v1::Kind::Cluster.into(), ..Default::default() };
     match session.client.call_within(PROBE_DEADLINE, probe).await {
         Ok(_) => {}
@@ -83,8 +89,8 @@ pub async fn staged(session: &mut Session) -> Result<(), Report> {
     Ok(())
 }
 
-/// Whether the cluster has nothing to search for. Exempted secrets count as values, so that exempting the last secret
-/// does not make the scan fail.
+/// Whether the cluster has no secret values to search for. Secrets that are labeled as not sensitive still count.
+/// Otherwise, exempting the last secret would make every scan fail.
 fn has_no_values(marks: &v1::ScanResponse) -> bool {
     marks.marks.is_empty() && marks.not_sensitive.is_empty()
 }
@@ -98,8 +104,9 @@ fn exemption_hint(leaks: &BTreeSet<Leak>) -> String {
     format!("if a secret is not sensitive, exempt it: `wardroom secret update --label-add {NOT_SENSITIVE} {name}`")
 }
 
-/// Whether the error means that the cluster cannot answer at the moment. A denied request does not count, because every
-/// commit would then pass unchecked until somebody notices.
+/// Whether the error means that the cluster can't answer at the moment, in which case `scan --staged` lets the commit
+/// pass. A denied request doesn't count: it won't fix itself, so every commit would pass unchecked until somebody
+/// noticed.
 fn is_unreachable(error: &CallError) -> bool {
     if let CallError::Socket(failure) = error {
         return !failure.is_denied;
@@ -108,8 +115,8 @@ fn is_unreachable(error: &CallError) -> bool {
         || error.cause() == Some(Cause::NotAManager)
 }
 
-/// Lets a commit pass unchecked, with a warning. The JSON has no `leaks` field, because an empty list would claim that
-/// there are none.
+/// Warns that the staged files weren't scanned and returns success, so that the commit goes ahead. The JSON output has
+/// no `leaks` field, because an empty list would claim that there are no leaks.
 pub fn skip(reason: &str, output: &Output) -> Result<(), Report> {
     output.warn(&format!("the staged files were not scanned: {reason}"));
     if output.is_json() {
@@ -118,8 +125,8 @@ pub fn skip(reason: &str, output: &Output) -> Result<(), Report> {
     Ok(())
 }
 
-/// Searches `targets` or the staged files for the values that have these marks, and prints the result. Returns the
-/// leaks, and what was and was not searched.
+/// Searches `targets` or the `staged` files for secret values, and prints the result. `marks` holds a few bits of each
+/// value, by which we recognize candidates. Returns the leaks, and a record of what was and wasn't searched.
 async fn search(
     marks: &v1::ScanResponse,
     targets: &[String],
@@ -145,7 +152,8 @@ async fn search(
     Ok((leaks, coverage))
 }
 
-/// Starts a thread that searches for passages that match a mark, and sends them to `sender` in batches.
+/// Starts a thread that searches for passages which may contain a secret value, because they match one of the `marks`.
+/// The thread sends the passages to `sender` in batches.
 fn spawn_search(
     marks: Marks,
     targets: Vec<String>,
@@ -161,7 +169,8 @@ fn spawn_search(
         Input::Form(None) => Some(Zeroizing::new(Vec::new())),
     };
     tokio::task::spawn_blocking(move || {
-        // After an error from the cluster the receiver is dropped, and the failed send ends the search.
+        // If a call to the cluster fails, the channel's receiver is dropped. The next send then fails, which stops the
+        // search.
         let mut send = |batch| sender.blocking_send(batch).map_err(|_| io::ErrorKind::Interrupted.into());
         let reader: &mut dyn io::Read = match &form_input {
             Some(bytes) => &mut bytes.as_slice(),
@@ -171,7 +180,8 @@ fn spawn_search(
     })
 }
 
-/// Has the managers check each batch of passages. Returns each leak with the index of its passage among all batches.
+/// Sends each batch of candidate passages to the managers, which say whether they really contain a secret value.
+/// Returns each confirmed leak with the index of its passage, counted across all batches.
 async fn confirmed_leaks(
     mut passages: mpsc::Receiver<Vec<Vec<u8>>>,
     session: &Session,
@@ -199,10 +209,11 @@ async fn show_progress(bytes_searched: &AtomicU64, output: &Output) -> Infallibl
     }
 }
 
-/// Combines the confirmed leaks with the places of their passages. `places` is indexed by passage.
+/// Works out where each confirmed leak was found. `places` has one entry for each passage, with the locations at which
+/// that passage occurs.
 ///
-/// Decoding the text around a value finds the value again, so in each place only the matches that needed the fewest
-/// decoding steps are reported.
+/// The search also decodes data, such as base64, so it can find the same value in one place several times. For each
+/// place, we only report the matches that needed the fewest decoding steps.
 fn locate_leaks(confirmed: &[(usize, v1::Leak)], places: &[Vec<Location>]) -> BTreeSet<Leak> {
     let mut matches_by_value_and_place: BTreeMap<_, Vec<(&v1::Leak, &Location)>> = BTreeMap::new();
     for (passage_index, leak) in confirmed {
@@ -214,7 +225,7 @@ fn locate_leaks(confirmed: &[(usize, v1::Leak)], places: &[Vec<Location>]) -> BT
     }
 
     let mut leaks = BTreeSet::new();
-    // The names in git's history are cached, because searching a long history is slow.
+    // Finding out where a blob occurs in git's history is slow, so we cache the answers.
     let mut history_names = HashMap::new();
     for matches in matches_by_value_and_place.values() {
         let fewest_encodings = matches.iter().map(|(_, place)| place.encodings.len()).min().unwrap_or(0);
@@ -233,7 +244,8 @@ fn locate_leaks(confirmed: &[(usize, v1::Leak)], places: &[Vec<Location>]) -> BT
     leaks
 }
 
-/// Requests the marks of all values, which the managers return for a request without passages.
+/// Fetches the marks: a few bits of each secret value, by which the search recognizes candidates. The managers return
+/// them in response to a scan request without passages.
 async fn fetch_marks(session: &Session) -> Result<v1::ScanResponse, Report> {
     check_passages(Vec::new(), session).await
 }

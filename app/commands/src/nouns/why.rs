@@ -27,12 +27,14 @@ pub async fn run(service_ref: &str, secret_ref: &str, session: &mut Session) -> 
         Err(error) => return Err(error),
     };
     let subject = ServiceOrTask::of(service_ref, session).await;
+    // Take the first complete view of the cluster. Raft index 0 means that any view is recent enough.
     let view = wait::until(&session.client, NEEDED_KINDS, 0, |view| Some(view.clone())).await;
     let view = view.map_err(|_| Report::new(Exit::Timeout, "the manager did not send its state").hint("try again"))?;
 
     let why = match subject {
         Ok(subject) => explain(&view, &subject.service_id, &secret.id, subject.task_id.as_deref()),
-        // The name may belong to a service of a synced Docker Swarm instead.
+        // The cluster has no such service. The name may instead belong to a service in a Docker Swarm that we sync
+        // secrets to.
         Err(error) => explain_swarm_service(&view, service_ref, &secret.id)
             .ok_or_else(|| unknown_service_error(error, service_ref, &view))?,
     };
@@ -44,8 +46,8 @@ async fn are_swapped(first: &str, second: &str, session: &Session) -> bool {
     session.find::<v1::Secret>(first).await.is_ok() && ServiceOrTask::of(second, session).await.is_ok()
 }
 
-/// Rewords the error for a missing service if the cluster syncs a Docker Swarm. A Swarm reports only the services that
-/// use a synced secret, so the service may exist there nevertheless.
+/// Rewords the "not found" error for a service if the cluster syncs secrets to a Docker Swarm. We only learn of the
+/// Swarm's services that use a synced secret, so the service may well exist there.
 fn unknown_service_error(error: Report, name: &str, view: &ClusterView) -> Report {
     if error.exit != Exit::NotFound || !view.services.values().any(swarm::is_sync_service) {
         return error;

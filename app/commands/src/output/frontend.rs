@@ -29,8 +29,8 @@ pub trait Frontend {
     /// Whether plans are only shown, and no change is made.
     fn only_plans(&self) -> bool;
 
-    /// Whether the plan of the next change must be passed to [`Self::review`]. Fails if the change requires a
-    /// confirmation but the user cannot be prompted.
+    /// Whether the command has to build a plan for its next change and pass it to [`Self::review`]. Fails if the change
+    /// needs a confirmation but there is no way to prompt the user.
     fn needs_plan(&self, ask: Ask) -> Result<bool, Report>;
 
     /// Shows or checks a plan, and returns whether to make the change.
@@ -39,7 +39,8 @@ pub trait Frontend {
     /// Receives the result of a change that the cluster has accepted.
     fn report(&self, outcome: Outcome);
 
-    /// Whether the front end shows the progress of accepted changes itself, so that no command waits for them.
+    /// Whether the front end shows the progress of accepted changes itself, as the console does. If so, a command
+    /// returns as soon as its change is accepted instead of waiting for the result.
     fn follows_changes(&self) -> bool;
 }
 
@@ -47,7 +48,7 @@ pub trait Frontend {
 pub struct ReviewedCluster<'a> {
     /// The address of the cluster, and the context that selected it. Empty if only local files are changed.
     pub name: String,
-    /// The objects that are needed to describe a rotation. Empty for other plans.
+    /// The cluster objects that are needed to display the plan of a rotation. For any other plan, the view is empty.
     pub view: &'a ClusterView,
 }
 
@@ -75,7 +76,8 @@ pub struct Note {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoteLevel {
-    /// A remark that accompanies the output in a shell. The console shows it only if the command has printed output.
+    /// An informational line that accompanies the command's output in a shell. The console shows such a line only if
+    /// the command has also printed output.
     Info,
     /// Something that the user may not expect.
     Note,

@@ -80,8 +80,8 @@ impl Output {
         if self.is_json() { self.json(document) } else { self.line(text) }
     }
 
-    /// Prints a line before the command has finished. In JSON formats it prints nothing, because one document follows
-    /// at the end.
+    /// Prints a line right away, while the command is still running. With a JSON format this does nothing, because the
+    /// output must be a single document, which is printed at the end.
     pub fn line_before_end(&self, text: &str) -> Result<(), Report> {
         if self.is_json() {
             return Ok(());
@@ -96,7 +96,7 @@ impl Output {
         self.flush()
     }
 
-    /// Adds a remark without a prefix; see [`NoteLevel::Info`].
+    /// Shows an informational line, without a `note:` or `warning:` prefix. See [`NoteLevel::Info`].
     pub fn info(&self, text: &str) {
         self.add_note(NoteLevel::Info, text);
     }
@@ -185,7 +185,8 @@ impl Output {
         self.flush()
     }
 
-    /// Prints the results of a template line by line, so that sanitizing them does not replace their line breaks.
+    /// Prints the rendered output of a template. We print it line by line, because sanitizing a whole text would also
+    /// replace its line breaks.
     fn print_rendered(&self, texts: &[String]) -> Result<(), Report> {
         texts.iter().flat_map(|text| text.split('\n')).try_for_each(|line| self.line(line))
     }
@@ -195,6 +196,8 @@ impl Output {
         self.table_page(&mut PrintedPages::default(), table)
     }
 
+    /// Prints one page of a table, through the template if one is selected. `printed` carries the column widths from
+    /// one page to the next.
     fn table_page(&self, printed: &mut PrintedPages, table: &Table) -> Result<(), Report> {
         match &self.format {
             Format::Template { source, headings: true } => {
@@ -224,7 +227,8 @@ impl Output {
         self.page(&mut printed, objects, is_quiet, id, document, table)
     }
 
-    /// Like [`Self::list`], for the next page of a long list. All pages together look like one list.
+    /// Like [`Self::list`], but prints one page of a list that is fetched in several pages. `printed` tracks the
+    /// earlier pages, so that the output looks like a single list.
     pub fn page<T>(
         &self,
         printed: &mut PrintedPages,

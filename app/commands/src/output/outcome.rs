@@ -10,14 +10,16 @@ pub enum Outcome {
     Created(Created, String),
     /// The cluster has accepted a change at this Raft index, and is still carrying it out.
     Accepted(u64, Change),
-    /// The token of a new runner. It is not stored anywhere, so it can be shown only once.
+    /// The token with which a new runner (the worker inside a `run` command) logs in. The token isn't stored anywhere,
+    /// so this is the only chance to show it.
     RunnerToken(Confidential),
     /// The secret name and version number of each value that a scan has found.
     Leaks(Vec<(String, u32)>),
     Locked(LockStatus),
 }
 
-/// A change whose progress can be followed. Objects are named by id.
+/// A change that the cluster carries out over time, so that a front end can show its progress. The `id` fields hold the
+/// id of the affected object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     Rotation {
@@ -31,7 +33,8 @@ pub enum Change {
         secret_name: String,
         /// The revoked version, or 0 for all versions.
         version: u32,
-        /// The number of the DEK rotation that shreds the value; 0 for none.
+        /// If the secret is being shredded, the number of the disk key (DEK) rotation that makes its old ciphertext
+        /// unreadable. 0 for a plain revocation.
         order: u64,
     },
     Service {
@@ -48,7 +51,7 @@ pub enum Change {
     Root,
     UnlockKey,
     DiskKeys {
-        /// The number of the DEK rotation.
+        /// The sequence number of this rotation of the managers' disk encryption keys (DEKs).
         order: u64,
     },
 }

@@ -18,7 +18,7 @@ pub struct Plan {
     pub verb: &'static str,
     /// The name that the user must type to confirm a destructive change.
     pub name: String,
-    /// The kind of the object with that name.
+    /// The kind of object that `name` refers to.
     pub kind: Kind,
     /// The objects that are created, changed, restarted, destroyed and kept, with warnings and refusals.
     pub effects: v1::Plan,
@@ -26,7 +26,8 @@ pub struct Plan {
     pub is_checked: bool,
     /// Whether the user has yet to type the secret value, so that the plan cannot check it.
     pub lacks_value: bool,
-    /// The error with which the command will end after it has made the change, or a part of it.
+    /// If it is already known that the command will fail after making all or part of the change, the error that it will
+    /// report.
     pub failure: Option<Report>,
     /// The files that the plan was made from.
     pub files: FilesRead,
@@ -35,14 +36,14 @@ pub struct Plan {
     /// The secrets that get a new value.
     pub rotated: Option<PlannedRotation>,
     pub revoked: Vec<PlannedRevocation>,
-    /// Where a revoked value will remain.
+    /// The places where a revoked value will still exist afterwards, such as backups.
     pub remains: Vec<Remainder>,
     pub grants: Vec<GrantEdit>,
-    /// What the command line prints in place of the steps.
+    /// A table that the command line prints instead of the plan's list of steps.
     pub listing: Option<Listing>,
 }
 
-/// A plan as a table with columns of its own.
+/// A plan shown as a table with command-specific columns, together with the JSON form of that table.
 #[derive(Debug)]
 pub struct Listing {
     pub table: Table,
@@ -55,24 +56,30 @@ impl From<Table> for Listing {
     }
 }
 
-/// The state that a confirmed plan was based on. The change is refused if that state is different when it is made.
+/// A fingerprint of the state that a plan was computed from.
+///
+/// After the user confirms a plan, we compute the plan again and compare the fingerprints. If they differ, the user has
+/// confirmed something else than what would happen now, so the change is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Basis {
-    /// The leader's digest of the affected objects. Empty if the steps are compared instead.
+    /// A digest of the affected objects, computed by the leader. If it is empty, we compare the plans' `steps` instead.
     pub leader: String,
     steps: Vec<(PlanAction, String)>,
     files: FilesRead,
 }
 
 impl Basis {
-    /// Drops the leader's digest, so that only the steps are compared. This is for a change of many objects, where the
-    /// digest would rarely stay the same because some task is always being replaced.
+    /// Drops the leader's digest, so that only the plan's steps are compared.
+    ///
+    /// Use this for a change to many objects. One of their tasks is nearly always being replaced, which changes the
+    /// digest, so the confirmed plan would keep being rejected as outdated.
     #[must_use]
     pub fn without_leader(self) -> Self {
         Self { leader: String::new(), ..self }
     }
 
-    /// Fails unless `plan` is the plan that was confirmed.
+    /// Checks that `plan`, which was just computed again, still matches the plan that the user confirmed. Fails if the
+    /// cluster or an input file has changed in between.
     pub fn check(&self, plan: &Plan) -> Result<(), Report> {
         let current = plan.basis();
         if let Some(path) = self.files.find_changed(&current.files) {
@@ -155,8 +162,8 @@ impl Plan {
         self.effects.runnable = false;
     }
 
-    /// Records that the managers have rehearsed the whole change successfully. Their check overrides the client's, so
-    /// the client's refusals become warnings.
+    /// Records that the managers have accepted the whole change in a dry run. Their answer is authoritative, so any
+    /// reason that the client found for refusing the change is downgraded to a warning.
     pub fn mark_rehearsed(&mut self) {
         for check in self.effects.checks.iter_mut().filter(|check| check.level() == CheckLevel::Blocked) {
             check.set_level(CheckLevel::Warn);
@@ -165,6 +172,7 @@ impl Plan {
         self.is_checked = true;
     }
 
+    /// Returns a fingerprint of this plan, with which a later run can check that the plan is still the same.
     pub fn basis(&self) -> Basis {
         Basis {
             leader: self.effects.basis.clone(),
@@ -174,7 +182,7 @@ impl Plan {
     }
 }
 
-/// Fails with the plan's own reasons if the plan is refused.
+/// Fails if the plan says that the change can't be made. The error lists the reasons that the plan gives.
 pub fn check_runnable(plan: &v1::Plan) -> Result<(), Report> {
     if plan.runnable {
         return Ok(());

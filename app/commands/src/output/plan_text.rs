@@ -17,12 +17,13 @@ const COUNT_THRESHOLD: usize = 4;
 pub struct Overview {
     pub title: String,
     pub text: PlanText,
-    /// The delivery routes of the secrets whose grants change.
+    /// For each secret that a service gains or loses, the route by which the secret is delivered.
     pub routes: Vec<Route>,
 }
 
 impl Plan {
-    /// Returns the checks of the plan, followed by a warning for each location where a revoked value will remain.
+    /// Returns the plan's checks (its warnings and refusals), followed by a warning for each place where a revoked
+    /// value will still exist.
     pub fn all_checks(&self) -> Vec<PlanCheck> {
         let mut checks = self.effects.checks.clone();
         for remainder in &self.remains {
@@ -41,7 +42,8 @@ impl Plan {
     pub fn overview(&self, warnings: &[String], view: &ClusterView, now_ms: i64) -> Overview {
         let mut effects = self.effects.clone();
         effects.checks.extend(warnings.iter().cloned().map(warning));
-        // The first line of a revocation already says what the caution says, except on a Docker Swarm.
+        // The summary line of a revocation already says that the value is destroyed, so the caution would only repeat
+        // it. That doesn't hold on a Docker Swarm, so there we keep the caution.
         let is_caution_redundant = !self.revoked.is_empty() && Capabilities::of(view).destroys_revoked_values;
         if let Some(caution) = &self.caution
             && !is_caution_redundant
@@ -56,8 +58,8 @@ impl Plan {
         Overview { title: self.full_title(view), text, routes: grants::routes(&self.grants, view) }
     }
 
-    /// Formats these effects. Unless the managers have checked the plan, the text does not claim that there is no
-    /// problem.
+    /// Formats `effects` for display. If the managers haven't checked the plan, the text ends with a caveat instead of
+    /// claiming that there is no problem.
     fn format_effects(&self, effects: &v1::Plan, view: &ClusterView, now_ms: i64) -> PlanText {
         let mut text = PlanText::new(effects, self.rotated.as_ref(), view, now_ms);
         if text.level == CheckLevel::Ok && !self.is_checked {
@@ -67,8 +69,11 @@ impl Plan {
         text
     }
 
-    /// Returns the title, with the new version number if the plan gives one secret a new value. `view` must contain all
-    /// secrets, because a number is skipped if another secret has the name that the version would get.
+    /// Returns the title. If the plan gives a single secret a new value, appends the new version number, such as
+    /// `to v3`.
+    ///
+    /// `view` must contain all secrets. Each version has a name of its own, and a version number is skipped if another
+    /// secret already has that name.
     fn full_title(&self, view: &ClusterView) -> String {
         if let Some(rotated) = &self.rotated
             && let [id] = rotated.secret_ids.as_slice()
@@ -101,7 +106,7 @@ impl Plan {
         Some(joined)
     }
 
-    /// Adds the effects of another object's plan to this one, except for its checks.
+    /// Merges the effects of `other`, the plan for another object, into this plan. The checks of `other` aren't copied.
     fn append_effects(&mut self, other: Self) {
         if let Some(other_rotated) = other.rotated {
             let rotated = self.rotated.get_or_insert_default();
@@ -126,8 +131,8 @@ fn warning(text: String) -> PlanCheck {
     PlanCheck { level: CheckLevel::Warn.into(), text }
 }
 
-/// Returns the title of joined plans: `Rotate 125 secrets` for many objects, which is derived from the verb
-/// `rotate it`, and otherwise `Rotate a, and 1 more`.
+/// Returns one title for the plans of several objects. For a few objects, it is the first plan's title with a count,
+/// such as `Rotate a, and 1 more`. For many, it is built from the plan's verb, such as `Rotate 125 secrets`.
 fn joined_title(plans: &[Plan], noun: &str) -> String {
     match plans[0].verb.strip_suffix(" it") {
         Some(verb) if plans.len() >= COUNT_THRESHOLD => {
@@ -138,8 +143,8 @@ fn joined_title(plans: &[Plan], noun: &str) -> String {
     }
 }
 
-/// Returns the checks of all plans without duplicates. A problem that only some of the plans have is prefixed with
-/// their titles, or with their number if there are many.
+/// Returns the checks of all plans, without duplicates. If a problem affects only some of the plans, its text is
+/// prefixed with the titles of those plans, or with a count such as `5 of 12` if there are many.
 fn joined_checks(plans: &[Plan]) -> Vec<PlanCheck> {
     let mut checks: Vec<PlanCheck> = Vec::new();
     let mut titles_by_check: BTreeMap<_, Vec<&str>> = BTreeMap::new();

@@ -17,10 +17,13 @@ const PRINTED_BYTES_MAX: usize = 8 * 1024 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     Plan,
-    /// Make the change if it still has the basis of the confirmed plan. `None` for a command without a plan.
+    /// Make the change, provided that its plan still matches the one that the user confirmed. The `Basis` is the
+    /// confirmed plan's fingerprint, or `None` if the command has no plan.
     Run(Option<Basis>),
-    /// Make the changes of a command that has several plans, or none. All plans are made again and compared before the
-    /// first change, because each change alters the objects that the next plan is based on.
+    /// Make the changes of a command that has several plans, or none.
+    ///
+    /// All plans are computed again and compared with the confirmed ones before the first change is made. Comparing
+    /// them one by one wouldn't work, because each change can alter the plans that follow it.
     RunAll(Vec<Basis>),
 }
 

@@ -100,7 +100,8 @@ impl Table {
         }
     }
 
-    /// Returns each row as the input of a template: an object with a field for each heading, and for its alias.
+    /// Converts each row to the object that a `--format` template gets as input. The object has one field for each
+    /// column, and a second field if the column has an alias.
     pub(super) fn documents(&self) -> impl Iterator<Item = Value> {
         let (headings, body) = self.headings_and_body();
         let fields: Vec<String> = headings.iter().map(|heading| field_name(heading)).collect();
@@ -130,7 +131,8 @@ impl Table {
 
     /// Returns a table with the columns that a template such as `table {{.ID}}\t{{.Name}}` selects.
     pub(super) fn with_template(&self, source: &str) -> Result<Table, Report> {
-        // The new headings come from rendering the template for a row whose cells are the old headings.
+        // To get the new headings, we render the template for an extra row whose cells are the old headings. For
+        // example, `{{.Name}}` then yields `NAME`.
         let heading_table = match self.rows.first() {
             Some(headings) => Table { rows: vec![headings.clone(), headings.clone()] },
             None => Table::without_headings(),
@@ -186,7 +188,8 @@ fn field_name(heading: &str) -> String {
     name
 }
 
-/// Returns another name that templates may use for a field: Docker's, or the one of earlier releases.
+/// Returns a second name that templates may use for a field, for compatibility with Docker or with earlier releases of
+/// wardroom.
 fn field_alias(field: &str) -> Option<&'static str> {
     match field {
         "Created" => Some("CreatedAt"),

@@ -15,16 +15,17 @@ use crate::output::{Ask, Plan, ReviewedCluster};
 const ROTATION_KINDS: &[Kind] =
     &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::FileRecord, Kind::Rotation];
 
-/// The data from which a plan determines where a value will remain: its copies, the backups and the audit records.
+/// The data that a plan needs to work out where a revoked value will still exist: the copies on nodes, the backups and
+/// the audit records.
 pub struct Evidence {
-    /// The cluster, with only those secrets that need attention.
+    /// A view of the cluster. To keep it small, it leaves out the secrets that have nothing to report.
     pub view: ClusterView,
     /// The audit records, or why they cannot be read. Such an error must not prevent a revocation.
     pub records: Result<Vec<v1::AuditRecord>, Report>,
 }
 
 impl Session {
-    /// Whether the command ends with its plan, as with `--plan`.
+    /// Whether the command should only show its plan and change nothing, as with `--plan`.
     pub fn only_plans(&self) -> bool {
         self.output.frontend.only_plans()
     }
@@ -33,7 +34,8 @@ impl Session {
         self.output.frontend.needs_plan(ask)
     }
 
-    /// Whether the user will see the plan. That is not so in the console's second run, which only compares its basis.
+    /// Whether the plan will be shown to the user. It isn't when the console runs a command again after confirmation:
+    /// that run only builds the plan to check that nothing has changed.
     pub fn shows_plan(&self, ask: Ask) -> Result<bool, Report> {
         Ok(self.needs_plan(ask)? && (self.only_plans() || !self.output.frontend.follows_changes()))
     }
@@ -43,13 +45,16 @@ impl Session {
         self.needs_plan(Ask::Always).map(drop)
     }
 
-    /// Whether the command only makes a plan, and the path stands for input that the user would have to type.
+    /// Whether the command is only making a plan, and `path` is `-` for input that the user would have to type. The
+    /// caller then builds the plan without the input, instead of prompting.
     pub fn is_typed_later(&self, path: &Path) -> bool {
         self.only_plans() && self.input.is_typed_later(path)
     }
 
-    /// Returns whether to make the change that consists of these calls. If the front end needs a plan, the managers
-    /// rehearse the calls, and `plan` is then awaited and reviewed. Otherwise the change is approved at once.
+    /// Gets approval for a change that consists of the API calls in `calls`. Returns whether to go ahead.
+    ///
+    /// If the front end wants a plan, the managers first check the calls in a dry run. Then we await `plan` and pass it
+    /// to the front end for review. If the front end wants no plan, this returns `true` at once.
     pub async fn approve(
         &self,
         ask: Ask,
@@ -68,8 +73,8 @@ impl Session {
                 }
                 plan
             }
-            // If the plan refuses the change for the same reason, prefer it to the managers' error. It has more detail,
-            // such as what is in the way or a similar name.
+            // The managers have refused the dry run. If our own plan runs into the same kind of problem, we report the
+            // plan's version, because it has more detail, such as which object is in the way or a similar name.
             Err(refusal) if matches!(refusal.exit, Exit::Conflict | Exit::NotFound) => match plan.await {
                 Ok(plan) if !plan.effects.runnable && refusal.exit == Exit::Conflict => plan,
                 Err(plan_error) if plan_error.exit == refusal.exit => return Err(plan_error),
@@ -80,13 +85,16 @@ impl Session {
         self.review(plan).await
     }
 
-    /// Like [`Self::approve`], but without a rehearsal, for a command that has the managers check its calls itself.
+    /// Like [`Self::approve`], but without the managers' dry run. This is for a command that has its calls checked in
+    /// some other way.
     pub async fn approve_plan(&self, ask: Ask, plan: Plan) -> Result<bool, Report> {
         self.approve(ask, Calls::default().partial(), async { Ok(plan) }).await
     }
 
-    /// Like [`Self::approve`], for a request whose effects the leader computes. The basis of that plan is stored in the
-    /// request, so that the leader refuses the request if the plan has become outdated.
+    /// Like [`Self::approve`], for a request whose plan is computed by the leader.
+    ///
+    /// This also stores the plan's basis, a digest of the affected objects, in `request`. The leader then refuses the
+    /// request if those objects have changed since the plan was made.
     pub async fn approve_request<M>(&self, ask: Ask, request: &mut M, mut plan: Plan) -> Result<bool, Report>
     where
         M: Method<Answer: ChangeAnswer>,
@@ -103,7 +111,8 @@ impl Session {
         self.review(plan).await
     }
 
-    /// Asks the leader what the request would do to the object with this name.
+    /// Asks the leader what the request would do, without making the change. `kind` and `reference` name the affected
+    /// object, for use in notes and errors.
     pub async fn leader_plan<M>(&self, request: &M, kind: Kind, reference: &str) -> Result<v1::Plan, Report>
     where
         M: Method<Answer: ChangeAnswer>,
@@ -122,7 +131,8 @@ impl Session {
         if plan.kind == Kind::Cluster && plan.name.is_empty() {
             plan.name = self.cluster().await?.name;
         }
-        // A front end that follows changes has a view of its own.
+        // The console, which follows changes itself, already has a view of the cluster. Only the command line needs us
+        // to fetch one.
         let needs_view = plan.rotated.is_some() && !frontend.follows_changes();
         let view = if needs_view { self.view(ROTATION_KINDS).await? } else { ClusterView::default() };
         frontend.review(plan, &ReviewedCluster { name: self.target.to_string(), view: &view }, &self.output)
@@ -138,7 +148,8 @@ impl Session {
         Ok(view)
     }
 
-    /// Takes the evidence that [`Self::cache_evidence`] has cached, or else reads it from the cluster.
+    /// Returns the data that says where copies of secret values exist. If [`Self::cache_evidence`] has cached the data,
+    /// it is taken out of the cache. Otherwise it is read from the cluster.
     pub async fn take_evidence(&self) -> Result<Box<Evidence>, Report> {
         if let Some(cached) = self.evidence.take() {
             return Ok(cached);
@@ -148,7 +159,8 @@ impl Session {
         Ok(Box::new(Evidence { view, records }))
     }
 
-    /// Caches the evidence for the next object's plan. It does so only while planning, because a change outdates it.
+    /// Keeps `evidence` so that the plan for the next object can reuse it. This does nothing unless the command only
+    /// makes plans, because a real change would make the evidence outdated.
     pub fn cache_evidence(&self, evidence: Box<Evidence>) {
         if self.only_plans() {
             self.evidence.set(Some(evidence));
@@ -165,8 +177,9 @@ impl Session {
         Ok(())
     }
 
-    /// Has the managers check objects without storing them. Returns whether they were checked, which a Docker Swarm and
-    /// managers of an earlier release cannot do.
+    /// Has the managers check new secrets and services without storing them, and fails if they would be refused.
+    /// Returns `false` if nothing was checked: there are no objects, or the cluster is a Docker Swarm or runs an
+    /// earlier release.
     pub async fn check_objects(&self, objects: v1::CheckDeploymentRequest) -> Result<bool, Report> {
         if !self.target.capabilities().checks_plans || (objects.secrets.is_empty() && objects.services.is_empty()) {
             return Ok(false);

@@ -11,7 +11,7 @@ use crate::output::Output;
 /// The length of a whole id.
 const ID_LENGTH: usize = 25;
 
-/// An object that a reference has selected.
+/// An object that was looked up, together with the `reference` (name, id or id prefix) that the user typed for it.
 pub struct SelectedObject<'a> {
     pub noun: &'a str,
     pub reference: &'a str,
@@ -44,7 +44,8 @@ pub fn could_be_prefix(reference: &str) -> bool {
         && reference.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
 }
 
-/// The noun and the reference of each object that a command has looked up, so that it explains each prefix only once.
+/// The objects that a command has already looked up, as pairs of noun and reference. We track them so that the note "X
+/// is an id prefix of secret Y" is printed only once for each prefix.
 #[derive(Default)]
 pub struct ExplainedPrefixes(Mutex<BTreeSet<(String, String)>>);
 

@@ -25,7 +25,8 @@ use crate::connection::endpoint::ClusterEndpoint;
 use crate::input::Input;
 use crate::output::Output;
 
-/// The most objects in one response, so that neither side has to hold a long list in memory at once.
+/// The maximum number of objects that we request in one page of a list. Paging keeps each response small, even in a
+/// cluster with very many objects.
 const PAGE_SIZE: u32 = 5_000;
 
 /// The deadline of calls that create, join or leave a cluster.
@@ -44,7 +45,8 @@ pub struct Session {
     pub input: Input,
     pub output: Output,
     pub target: ClusterEndpoint,
-    /// Whether lists may be out of date: they come from the connected manager, even without a leader.
+    /// Whether lists are allowed to be out of date. If so, the connected manager answers from its own state, which
+    /// works even while the cluster has no leader.
     pub stale: bool,
     pub read_only: bool,
     prefixes: ExplainedPrefixes,
@@ -52,9 +54,9 @@ pub struct Session {
     has_changed: Arc<AtomicBool>,
     /// The view that [`Self::view_for_plan`] has cached, with the kinds of objects that it contains.
     plan_view: Cell<Option<(Vec<Kind>, Rc<ClusterView>)>>,
-    /// The evidence that [`Self::cache_evidence`] has cached.
+    /// Data about where secret values exist, kept by [`Self::cache_evidence`] for reuse in the next plan.
     evidence: Cell<Option<Box<approve::Evidence>>>,
-    /// Whether the manager can rehearse calls. `None` until it has been asked.
+    /// Whether the manager supports dry runs of API calls. `None` until we have asked it.
     rehearses: Cell<Option<bool>>,
 }
 
@@ -90,8 +92,10 @@ impl Session {
         !detach && !self.output.frontend.follows_changes()
     }
 
-    /// Makes an API call. A change is refused while the command only makes a plan. Once a call has made a change, later
-    /// errors no longer claim that nothing was changed.
+    /// Makes an API call. If the command is only making a plan, a call that would change something is refused.
+    ///
+    /// The session remembers when a call has made a change, so that the errors of later calls don't claim that nothing
+    /// was changed.
     pub fn call<M: Method>(&self, mut message: M) -> CallFuture<M::Answer> {
         let is_change = message.is_change();
         if is_change && self.only_plans() {
@@ -105,7 +109,9 @@ impl Session {
         }))
     }
 
-    /// Makes one call about an object. If the reference matches nothing, the error suggests the most similar name.
+    /// Makes an API call that concerns the object which the user named with `reference` (a name, id or id prefix). For
+    /// an id prefix, prints a note with the object's name. If there is no such object, the error suggests the most
+    /// similar name.
     pub async fn call_about<M: Method>(&self, message: M, kind: Kind, reference: &str) -> Result<M::Answer, Report> {
         self.note_id_prefix(kind, reference).await;
         self.explain_result(self.call(message).await, kind, reference).await
@@ -126,7 +132,7 @@ impl Session {
         }
     }
 
-    /// Prints a note for each new grant that selects its secret by an id prefix.
+    /// Prints a note with the secret's name for each new grant in which the user named the secret by an id prefix.
     pub async fn note_granted(&self, grants: &[v1::Grant]) {
         // Each lookup costs a call, and the managers refuse a service with more grants than this anyway.
         const GRANTS_MAX: usize = 1_000;
@@ -221,21 +227,27 @@ impl Session {
         objects.into_iter().next().ok_or_else(|| not_found_error(T::KIND, reference))
     }
 
-    /// Returns a view of all objects of these kinds. `Kind::Cluster` must come before `Monitoring` and `Teams`.
+    /// Fetches all objects of these kinds as one view of the cluster.
+    ///
+    /// In `kinds`, `Kind::Cluster` must come before `Monitoring` and `Teams`. Those two are skipped unless the cluster
+    /// object has shown that the managers support them.
     pub async fn view(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
         self.read_view(kinds, false).await
     }
 
-    /// Like [`Self::view`], but with only those secrets that may need attention.
+    /// Like [`Self::view`], but leaves out the secrets that have nothing to report, which keeps the view small.
     pub async fn summary(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
         self.read_view(kinds, true).await
     }
 
+    /// Lists the objects of each kind in turn, and combines them into one view. With `summary`, the managers leave out
+    /// the secrets that have nothing to report.
     async fn read_view(&self, kinds: &[Kind], summary: bool) -> Result<ClusterView, Report> {
         let mut snapshot = v1::Snapshot::default();
         let mut cluster_format = 0;
         for &kind in kinds {
-            // Managers with an older format would refuse these kinds. The format is known once the cluster was read.
+            // The managers of a cluster with an older state format would refuse to list these kinds, so skip them.
+            // `cluster_format` is set below, when the cluster object arrives.
             if matches!(kind, Kind::Monitoring | Kind::Teams) && cluster_format < MONITORING_FORMAT {
                 continue;
             }
@@ -334,7 +346,7 @@ impl Session {
     pub async fn secrets_with_prefix(&self, prefix: &str) -> Result<Vec<v1::Secret>, Report> {
         let request = v1::ListRequest { name_prefix: prefix.to_owned(), ..Default::default() };
         let (_index, mut secrets) = self.list::<v1::Secret>(request).await?;
-        // Earlier managers and a Docker Swarm ignore the prefix.
+        // Managers of earlier releases and Docker Swarms ignore `name_prefix`, so we filter here as well.
         secrets.retain(|secret| secret.name.to_lowercase().starts_with(&prefix.to_lowercase()));
         Ok(secrets)
     }
@@ -407,7 +419,7 @@ impl Pages {
         let request = v1::ListRequest { stale: self.request.stale || session.stale, ..self.request.clone() };
         let page = session.call(request).await?;
         self.request.after.clone_from(&page.next);
-        // Earlier managers and a Docker Swarm send the whole list at once.
+        // Managers of earlier releases and Docker Swarms send the whole list at once, and leave `next` empty.
         self.is_complete = page.next.is_empty();
         Ok(Some(page))
     }

@@ -1,4 +1,5 @@
-//! Has a manager rehearse the calls of a change, so that its plan is refused whenever the change would be.
+//! Has a manager check the API calls of a change in a dry run, which we call a rehearsal. That way, a plan already
+//! shows the error that the real change would get.
 
 use wardroom_api::{RpcRequest, v1};
 use wardroom_report::Report;
@@ -23,13 +24,15 @@ impl Calls {
         self.calls.push(v1::RehearsedCall::from_request(request));
     }
 
-    /// Marks the calls as incomplete: the command will do more, or will send data that is not known yet.
+    /// Marks the list as incomplete, because the command will make further calls or will send data that isn't known
+    /// yet. A successful dry run then doesn't count as a check of the whole change.
     #[must_use]
     pub fn partial(self) -> Self {
         Self { is_partial: true, ..self }
     }
 
-    /// Returns the call that creates a secret. If the value has yet to be typed, a generated one takes its place.
+    /// Returns a list with the one call that creates a secret. If the user hasn't typed the value yet, the call uses a
+    /// generated value as a stand-in, and the list is marked as incomplete.
     pub fn creating(request: &v1::CreateSecretRequest) -> Self {
         if request.value.is_some() {
             return Self::of(request);

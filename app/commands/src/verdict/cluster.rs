@@ -1,4 +1,4 @@
-//! Judges the changes of services, nodes and the cluster's keys.
+//! Works out the progress and result of changes to services, nodes and the cluster's keys.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use super::{State, Verdict, VerdictInputs};
 /// How long a node may take for one step, such as copying the log or stopping a task.
 const NODE_PATIENCE: Duration = Duration::from_secs(60);
 
-/// Judges a change of the leader, which is complete as soon as it is accepted.
+/// Returns the verdict on a transfer of leadership to the node `id`, which is complete as soon as it is accepted.
+/// `gap_ms` is how long the cluster couldn't accept changes.
 pub(super) fn leader(view: &ClusterView, id: &str, gap_ms: u64) -> Verdict {
     Verdict::done(format!(
         "{} is the leader; changes were delayed by {}",
@@ -123,7 +124,8 @@ pub(super) fn unlock_key(inputs: &VerdictInputs<'_>) -> Verdict {
     }
 }
 
-/// Judges the DEK rotation with the number `order`. It is done once every manager has applied it.
+/// Returns the verdict on a rotation of the managers' disk encryption keys (DEKs). `order` is the rotation's sequence
+/// number. The rotation is done once every manager has applied it.
 pub(super) fn disk_keys(inputs: &VerdictInputs<'_>, order: u64, success_text: &str) -> Verdict {
     let managers = key_progress(inputs.view, KeyTarget { dek_order: order, ..KeyTarget::default() });
     if managers.is_complete() {

@@ -1,4 +1,4 @@
-//! Lists the tasks whose delivery of a version is verified, and those that are still being waited for.
+//! Works out which tasks are confirmed to have a version of a secret, and which tasks we are still waiting for.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +11,23 @@ use wardroom_view::{copies, members, secrets};
 /// The most nodes that a text lists by name. For more, it gives their number.
 const NAMED_HOSTS_MAX: usize = 6;
 
-/// The delivery status of one version. Each task is named with its node, such as `web.1 on worker-1`.
+/// How far one version of a secret has been delivered. The lists name each task with its node, for example
+/// `web.1 on worker-1`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct DeliveryStatus {
     pub verified: Vec<String>,
     pub waiting: Vec<String>,
     /// The tasks on nodes that are down, for which a rotation does not wait.
     pub unreachable: Vec<String>,
-    /// The nodes of the `verified` tasks, not counting tasks that sync a Docker Swarm.
+    /// The nodes on which the `verified` tasks run. Tasks that only copy the secret into a Docker Swarm aren't counted.
     hosts: BTreeSet<String>,
-    /// Whether a delivery is only reported by a Docker Swarm, which sends no receipts.
+    /// Whether we only have a Docker Swarm's word for some delivery. Unlike wardroom's workers, a Docker Swarm sends no
+    /// receipt that proves what a file contains.
     is_unverified: bool,
     /// How many of the `verified` tasks only pass the version on to a Docker Swarm.
     sync_tasks: usize,
-    /// For each service of a synced Docker Swarm, how many of its tasks have the version. `None` if no Swarm stores it.
+    /// If the version is synced into a Docker Swarm, maps each service of that Swarm to the number of its tasks that
+    /// have the version. `None` if no Docker Swarm stores the version.
     swarm_services: Option<BTreeMap<String, u32>>,
 }
 
@@ -46,6 +49,7 @@ impl DeliveryStatus {
         status
     }
 
+    /// Counts the task that has `file` as one that has received the version.
     fn add_verified(&mut self, view: &ClusterView, file: &FileRecord) {
         let service = view.service_named(wardroom_api::service_of(&file.task_name));
         if service.is_some_and(swarm::is_sync_service) {
@@ -114,14 +118,15 @@ fn is_erased_or_erasing(file: &FileRecord) -> bool {
     file.erasure_pending || file.state() == FileRecordState::Erased
 }
 
-/// Whether the file is still in use on a node that is down, and is not verified to contain this version.
+/// Whether the file is on a node that is down, and may still hold an older value. That is, the file isn't being erased,
+/// and isn't confirmed to contain `version`.
 fn is_outdated_on_down_node(view: &ClusterView, file: &FileRecord, version: u32) -> bool {
     let has_version = file.version == version && secrets::is_verified_delivery(file);
     !is_erased_or_erasing(file) && !has_version && view.nodes.get(&file.node_id).is_some_and(members::is_down)
 }
 
-/// Returns the number of tasks of each service that uses the version in a synced Docker Swarm, or `None` if no Swarm
-/// stores the version.
+/// If the version is synced into a Docker Swarm, returns each service that uses it there, with its number of tasks.
+/// Returns `None` if no Docker Swarm stores the version.
 fn swarm_services(view: &ClusterView, secret_id: &str, version: u32) -> Option<BTreeMap<String, u32>> {
     let swarm_copies: Vec<&FileRecord> = view
         .unconfirmed_copies

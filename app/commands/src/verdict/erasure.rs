@@ -1,5 +1,8 @@
-//! Judges a revocation. It is done once every worker has confirmed the erasure, the secret's credentials no longer work
-//! and, for a shredding, every manager has made its old records unreadable.
+//! Works out the progress and result of a revocation.
+//!
+//! A revocation is done once every worker has confirmed that it erased the value, and the secret's credentials (such as
+//! database accounts) no longer work. If the secret is being shredded, every manager must also have replaced its disk
+//! encryption key (DEK), which makes old copies of the value on its disk unreadable.
 
 use std::time::Duration;
 
@@ -14,7 +17,7 @@ use super::keys::{self, KeyProgress, KeyTarget};
 use super::{PATIENCE, Verdict, VerdictInputs, leftovers};
 use crate::output::NoteLevel;
 
-/// The time in which a container of a Docker Swarm must stop.
+/// How long we wait for a container in a Docker Swarm to stop before we report the erasure as stalled.
 const STOP_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The progress of the revocation of a secret, or of one of its versions.
@@ -29,22 +32,25 @@ pub struct Revocation<'a> {
     pub files: Vec<&'a FileRecord>,
     /// Whether the managers have yet to destroy the value.
     is_stored: bool,
-    /// For a shredding, the number of its DEK rotation and the progress of the managers.
+    /// If the value is being shredded, the sequence number of the disk key (DEK) rotation that does so, and how far
+    /// each manager has got with that rotation.
     pub shredding: Option<(u64, KeyProgress)>,
 }
 
-/// What only the audit records show about a value, because the state forgets a copy once it is erased or written off.
+/// Facts about a revoked value that we have to look up in the audit log. The cluster's state can't tell us, because it
+/// forgets a copy of a value once that copy is erased or written off.
 #[derive(Default)]
 pub struct History {
-    /// The copies that an admin has written off. Nobody has confirmed their erasure.
+    /// The number of copies that an admin has written off, which means that the cluster stopped waiting for them
+    /// although their erasure was never confirmed.
     pub written_off: usize,
     /// Whether a service has synced the value into a Docker Swarm.
     pub was_in_swarm: bool,
 }
 
 impl<'a> Revocation<'a> {
-    /// Reads the progress of a revocation from the view. `version` is 0 for all versions, and `order` is the number of
-    /// the DEK rotation that shreds the value, or 0 for none.
+    /// Reads the progress of a revocation from the view of the cluster. `version` is 0 for all versions. If the value
+    /// is being shredded, `order` is the sequence number of the disk key (DEK) rotation for that, and otherwise 0.
     pub fn of(inputs: &VerdictInputs<'a>, secret_id: &'a str, name: &'a str, version: u32, order: u64) -> Self {
         let view = inputs.view;
         let files = view
@@ -63,22 +69,26 @@ impl<'a> Revocation<'a> {
         }
     }
 
-    /// Whether the value is erased everywhere and its credentials no longer work. A shredding may still be running.
+    /// Whether the value is erased everywhere and its credentials no longer work. This doesn't cover shredding: the
+    /// managers may still be replacing their disk keys.
     pub fn is_complete(&self, view: &ClusterView) -> bool {
         let has_working_credentials =
             !credentials::pending_withdrawals_of_version(view, self.secret_id, self.version).is_empty();
         !self.is_stored && self.remaining.is_complete() && !has_working_credentials
     }
 
-    /// Searches the audit records for copies that were written off, and for deliveries to a Docker Swarm.
+    /// Searches the audit log for copies of the value that an admin has given up on (written off), and for deliveries
+    /// of the value to a Docker Swarm.
     pub fn history(&self, inputs: &VerdictInputs<'_>) -> History {
-        // Older records belong to an earlier secret of the same name.
+        // Audit records identify a secret by name. Records from before this secret was created are about an earlier
+        // secret with the same name, so we skip them.
         let since_ms = match inputs.view.secrets.get(self.secret_id) {
             Some(secret) => secret.created_at_ms,
             None => 0,
         };
         let filter = AuditFilter { object: self.name.to_owned(), since_ms, ..AuditFilter::default() };
         let records = inputs.records.unwrap_or_default().iter().copied();
+        // The closure would look up hostnames, which a filter on the object doesn't need.
         let events = records.filter(|record| filter.matches(record, |_| None)).filter_map(AuditRecord::event);
 
         let all_versions = self.version == 0;
@@ -97,7 +107,8 @@ impl<'a> Revocation<'a> {
         history
     }
 
-    /// Judges the three parts of a revocation together: the shredding, the withdrawal of credentials and the erasure.
+    /// Returns the overall verdict on the revocation. It combines up to three parts: replacing the managers' disk keys
+    /// (for a shredding), withdrawing credentials, and erasing the value.
     pub(super) fn verdict(&self, inputs: &VerdictInputs<'_>) -> Verdict {
         let revoked = format!("{} is revoked", self.reference());
         let mut unfinished_parts = Vec::new();
@@ -126,13 +137,14 @@ impl<'a> Revocation<'a> {
         if self.version == 0 { self.name.to_owned() } else { format!("{}@{}", self.name, self.version) }
     }
 
-    /// Counts the files whose erasure a worker has confirmed, as in `2 erasure receipts`.
+    /// Says how many files workers have confirmed as erased. For example, `2 erasure receipts`.
     fn receipts_text(&self) -> String {
         let erased = self.files.iter().filter(|file| file.state() == FileRecordState::Erased && !file.erasure_pending);
         format::count(erased.count(), "erasure receipt")
     }
 
-    /// Returns the verdict on a complete revocation, with a warning if any copy was written off instead of erased.
+    /// Returns the verdict on a revocation that is complete. It includes a warning if an admin gave up on (wrote off)
+    /// any copy whose erasure was never confirmed.
     fn success(&self, inputs: &VerdictInputs<'_>) -> Verdict {
         let shredded = if self.shredding.is_some() { "; the managers' old records are unreadable" } else { "" };
         let mut verdict = Verdict::done(self.erased_text(inputs) + shredded);
@@ -144,7 +156,8 @@ impl<'a> Revocation<'a> {
         verdict
     }
 
-    /// Describes a complete erasure, claiming only as much as the cluster can confirm.
+    /// Describes a finished erasure for the user. The wording is weaker where the cluster can't confirm that the value
+    /// is gone, as with a Docker Swarm.
     pub fn erased_text(&self, inputs: &VerdictInputs<'_>) -> String {
         let reference = self.reference();
         let History { written_off, was_in_swarm } = self.history(inputs);
@@ -168,7 +181,8 @@ impl<'a> Revocation<'a> {
         format!("{reference}: revoked and destroyed, {}{files}", self.receipts_text())
     }
 
-    /// Judges the DEK rotation of a shredding. Returns `None` if there is none, or if every manager has finished it.
+    /// Returns a verdict while the managers are still replacing their disk keys to shred the value. Returns `None` if
+    /// the value isn't being shredded, or if every manager has finished.
     fn unfinished_shredding(&self, inputs: &VerdictInputs<'_>) -> Option<Verdict> {
         let (order, managers) = self.shredding.as_ref()?;
         if managers.is_complete() {
@@ -182,13 +196,14 @@ impl<'a> Revocation<'a> {
         }))
     }
 
-    /// Judges the erasure of the value on the managers and in all files. Returns `None` if it is complete.
+    /// Returns a verdict while the value still exists on the managers or in a task's file. Returns `None` once it is
+    /// erased everywhere.
     fn unfinished_erasure(&self, inputs: &VerdictInputs<'_>) -> Option<Verdict> {
         let view = inputs.view;
         let capabilities = Capabilities::of(view);
         let is_in_progress = self.is_stored || !self.remaining.pending_locations.is_empty();
         if !is_in_progress {
-            // Anything that is still left will not go away by waiting.
+            // No erasure is under way. If a copy still exists, waiting won't remove it, so we fail right away.
             return if self.remaining.is_complete() { None } else { Some(Verdict::failed(self.error(capabilities))) };
         }
 
@@ -252,8 +267,9 @@ impl<'a> Revocation<'a> {
 
 /// Whether the managers have yet to destroy the value of this version, or of any version if `version` is 0.
 ///
-/// A value that is kept for its retire hook does not count, because it is reported with its credential. Neither does a
-/// value in a Docker Swarm, where a revocation never destroys it.
+/// Two cases don't count. A value that is only kept so that the secret's retire hook can use it is reported together
+/// with its credential instead. And a Docker Swarm never destroys a value on revocation, so there is nothing to wait
+/// for.
 fn is_stored(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     let Some(secret) = view.secrets.get(secret_id) else { return false };
     if !Capabilities::of(view).destroys_revoked_values {
@@ -268,13 +284,17 @@ fn is_stored(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     })
 }
 
-/// Returns the number of the DEK rotation that completes a shredding, and each manager's progress with it. `order` is
-/// the rotation that the revocation has started, or 0 if the value is not shredded.
+/// Returns the sequence number of the disk key (DEK) rotation that completes a shredding, and how far each manager has
+/// got with it.
+///
+/// `order` is the number of the rotation that the revocation started. If it is 0, the value isn't being shredded, and
+/// the result is `None`.
 fn shredding_progress(view: &ClusterView, secret_id: &str, mut order: u64) -> Option<(u64, KeyProgress)> {
     if order == 0 {
         return None;
     }
-    // A value that was kept for its retire hook gets a second DEK rotation when it is deleted, so use the newest one.
+    // If the secret has a retire hook, its value is kept until the hook has run. Deleting the value then starts a
+    // second DEK rotation, so we have to follow the newest one.
     let has_retire_hook = view.secrets.get(secret_id).is_some_and(|secret| secret.retire_hook.is_some());
     if has_retire_hook && let Some(cluster_keys) = keys::cluster_keys(view) {
         order = cluster_keys.orders.iter().map(|dek_order| dek_order.number).fold(order, u64::max);

@@ -1,4 +1,4 @@
-//! Finds how far each manager has applied a key change.
+//! Works out how far each manager has got with a change of its unlock key or its disk encryption key (DEK).
 
 use std::time::Duration;
 
@@ -11,21 +11,22 @@ use wardroom_spec::enum_names;
 use crate::output::natural_order;
 use crate::time;
 
-/// How long to wait for progress of managers that are up.
+/// How long to wait for further progress while at least one unfinished manager is up.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait if only managers that are down are left. One of them may be restarting.
+/// How long to wait if all unfinished managers are down. We still wait briefly, because one of them may just be
+/// restarting.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The keys that every manager should have after the change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyTarget {
-    /// Raft index of the change. Older views are ignored.
+    /// The Raft index of the change. A view of the cluster from before this index is ignored.
     pub index: u64,
-    /// The DEK rotation to finish; 0 for none.
+    /// The sequence number of the disk key (DEK) rotation that each manager must finish, or 0 if there is none.
     pub dek_order: u64,
-    /// The oldest accepted epoch of the unlock key; 0 for any.
+    /// The lowest epoch (sequence number) of the unlock key that a manager may be using. 0 accepts any key.
     pub unlock_key_epoch: u32,
-    /// Whether the manager's disk should need the unlock key.
+    /// Whether each manager must require the unlock key to open its disk. `None` accepts either setting.
     pub locks: Option<bool>,
 }
 
@@ -48,7 +49,8 @@ pub struct ManagerProgress {
     pub node_id: String,
     pub hostname: String,
     pub stage: Stage,
-    /// The keys that the cluster has recorded for the manager, also while it is down. `None` before its first report.
+    /// The key status that the manager last reported to the cluster. It remains available while the manager is down,
+    /// and is `None` until the first report.
     pub keys: Option<v1::ManagerKeys>,
 }
 
@@ -56,7 +58,7 @@ pub struct ManagerProgress {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyProgress(pub Vec<ManagerProgress>);
 
-/// Returns how far each manager has got towards the keys of `target`.
+/// Returns how far each manager has got with switching to the keys that `target` describes.
 pub fn key_progress(view: &ClusterView, target: KeyTarget) -> KeyProgress {
     let mut managers: Vec<ManagerProgress> = view
         .nodes
@@ -72,6 +74,7 @@ pub(super) fn cluster_keys(view: &ClusterView) -> Option<&v1::ClusterKeys> {
     view.cluster.as_ref()?.keys.as_ref()
 }
 
+/// Returns how far the manager on `node` has got with switching to the keys that `target` describes.
 fn manager_progress(view: &ClusterView, node: &v1::Node, target: KeyTarget) -> ManagerProgress {
     let (keys, dek_order) = match cluster_keys(view) {
         Some(cluster) => (
@@ -87,9 +90,10 @@ fn manager_progress(view: &ClusterView, node: &v1::Node, target: KeyTarget) -> M
     ManagerProgress { node_id: node.id.clone(), hostname: node.hostname.clone(), stage, keys: keys.cloned() }
 }
 
-/// Returns when the manager finished the change, or `None` if it has not. `keys` is what the cluster has recorded for
-/// the manager. `dek_order` is `None` if the cluster no longer lists the DEK rotation, which means that all managers
-/// have finished it.
+/// Returns when the manager finished the key change, or `None` if it hasn't yet. The time is 0 if it isn't known.
+///
+/// `keys` is the key status that the manager last reported. `dek_order` is the disk key rotation in question. It is
+/// `None` if the cluster doesn't list that rotation, which is the case once all managers have finished it.
 fn finished_at_ms(
     node_id: &str,
     keys: Option<&v1::ManagerKeys>,
@@ -113,10 +117,11 @@ fn finished_at_ms(
     }
 }
 
-/// Whether a manager's recorded keys have the unlock key epoch and the lock setting that `target` requires.
+/// Whether a manager's reported `keys` satisfy `target`: its unlock key is new enough, and it requires that key for its
+/// disk if and only if the target says so.
 fn has_target_unlock_key(keys: Option<&v1::ManagerKeys>, target: KeyTarget) -> bool {
     let Some(keys) = keys else {
-        // Without recorded keys, the manager satisfies only a target that requires nothing.
+        // The manager hasn't reported its keys yet, so it only passes if the target has no requirement.
         return target.unlock_key_epoch == 0 && target.locks.is_none();
     };
     keys.unlock_key_epoch >= target.unlock_key_epoch && target.locks.is_none_or(|locks| keys.locks == locks)
@@ -168,7 +173,7 @@ impl KeyProgress {
         clauses.join(", ")
     }
 
-    /// Describes the stage and the keys of every manager that has not finished.
+    /// Describes each manager that hasn't finished: how far it is, and which keys it has now.
     pub fn pending_text(&self) -> String {
         self.pending().map(ManagerProgress::detailed_text).collect::<Vec<_>>().join("; ")
     }
@@ -199,7 +204,8 @@ impl ManagerProgress {
         }
     }
 
-    /// Describes the stage and the keys, as in `manager-3 is down: DEK epoch 1, requires no unlock key`.
+    /// Describes how far this manager is, and which keys it has. For example,
+    /// `manager-3 is down: DEK epoch 1, requires no unlock key`.
     fn detailed_text(&self) -> String {
         let stage = match &self.stage {
             Stage::Done(_) => "is done".to_owned(),

@@ -1,4 +1,5 @@
-//! Reports what is left of a value that should be gone: copies, versions, credentials, running programs and backups.
+//! Reports the places where a revoked or replaced value may live on: copies on nodes, other versions, credentials that
+//! still work, running programs and backups.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +12,16 @@ use wardroom_view::{Capabilities, copies, credentials, format, secrets};
 use super::{Verdict, VerdictInputs};
 use crate::output::NoteLevel;
 
-/// How long to wait for one step of a withdrawal. It is longer than the time limits of hooks and databases.
+/// How long to wait for one step of withdrawing a credential, such as disabling a database account. It is longer than
+/// the timeouts for hooks and databases, so that their errors arrive before we give up.
 const STEP_PATIENCE: Duration = Duration::from_secs(75);
-/// How long to wait for a credential that is still in use. A program may be about to read the new value, or
-/// `render --watch` may be about to confirm its files.
+/// How long to wait if a credential can't be withdrawn because something still uses it. A short wait often helps: a
+/// program may be about to read the new value, or `render --watch` may be about to confirm its files.
 const USE_PATIENCE: Duration = Duration::from_secs(4);
 
-/// Returns the error for copies whose erasure nobody will confirm. `achieved` says what has succeeded, and `reference`
-/// names the secret or version.
+/// Returns the error for copies of a value whose erasure no worker will ever confirm. The message starts with
+/// `achieved`, which says what did succeed. `reference` names the secret or version, and `locations` says where the
+/// copies are.
 pub fn lost_copies_error(achieved: &str, reference: &str, locations: &BTreeSet<String>) -> Report {
     let locations = copies::abbreviated_list(&Vec::from_iter(locations.clone()));
     Report::failure(format!(
@@ -39,8 +42,10 @@ pub fn still_stored_error(lead_in: &str, name: &str, versions: &BTreeSet<u32>) -
         .hint(format!("erase it with {}", commands.join(" and ")))
 }
 
-/// Judges the withdrawal of the database accounts or keys of a version, or of all versions if `version` is 0. Returns
-/// `None` once none of them works any more. `achieved` says what has succeeded so far.
+/// Returns a verdict while a credential of `version`, such as a database account or an API key, still works. Returns
+/// `None` once all of them have been withdrawn.
+///
+/// `version` is 0 for all versions. `achieved` says what has succeeded so far, and starts the error message.
 pub(super) fn unfinished_withdrawal(
     inputs: &VerdictInputs<'_>,
     secret_id: &str,
@@ -49,6 +54,7 @@ pub(super) fn unfinished_withdrawal(
 ) -> Option<Verdict> {
     let unfinished = credentials::pending_withdrawals_of_version(inputs.view, secret_id, version);
     let newest = unfinished.last()?;
+    // If every withdrawal has already failed, there's no point in waiting.
     let patience = if unfinished.iter().all(|credential| credential.failure.is_some()) {
         Duration::ZERO
     } else if unfinished.iter().all(credentials::is_blocked) {
@@ -98,7 +104,8 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
     match affected_backups(inputs, secret_id, version) {
         Ok(affected_backups) => {
             if let Some(sentence) = backups::describe_backups_with_value(&affected_backups) {
-                // A backup that the schedule has removed matters only if somebody has copied it.
+                // If the backup schedule has already deleted these backups, they only matter if somebody made a copy.
+                // That deserves a note, but not a warning.
                 let any_exists = affected_backups.iter().any(|backup| !backup.is_removed);
                 let level = if any_exists { NoteLevel::Warning } else { NoteLevel::Note };
                 verdict.note(level, sentence);

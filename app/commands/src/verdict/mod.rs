@@ -1,7 +1,9 @@
-//! Judges a change that the cluster has accepted: how far it is, how it has ended, and what remains to be done.
+//! Works out the verdict on a change that the cluster has accepted: its progress, its result, and what the user still
+//! has to do.
 //!
-//! [`Verdict::of`] is a pure function of the cluster's view. The command line prints what it returns and the console
-//! draws it, so the two cannot disagree. Only workers' receipts count as confirmation.
+//! [`Verdict::of`] is a pure function of a view of the cluster. The command line prints the verdict and the console
+//! draws it, so the two can't disagree. A delivery or an erasure only counts as confirmed once the worker has sent a
+//! receipt for it.
 
 mod cluster;
 pub mod delivery;
@@ -33,7 +35,8 @@ pub struct VerdictInputs<'a> {
     /// All audit records, oldest first, or why they cannot be read. Only the notes about an erased value need them.
     pub records: Result<&'a [&'a AuditRecord], &'a str>,
     pub now_ms: i64,
-    /// Whether the text of the verdict has stayed the same for longer than [`State::UnderWay`] allows.
+    /// Whether the caller has given up waiting, because the verdict's text stayed the same for longer than the
+    /// `patience` in [`State::UnderWay`].
     pub has_stalled: bool,
 }
 
@@ -53,14 +56,14 @@ pub enum State {
     UnderWay {
         patience: Duration,
     },
-    /// The change makes no progress, but will continue once the cause of this error is gone.
+    /// The change isn't making progress. The error says why, and the change continues once that cause is gone.
     Stalled(Report),
     Failed(Report),
     Done,
 }
 
 impl Verdict {
-    /// Judges a change that the cluster has accepted at the Raft index `index`.
+    /// Returns the current progress or the result of a change that the cluster accepted at the Raft index `index`.
     pub fn of(change: &Change, index: u64, inputs: &VerdictInputs<'_>) -> Self {
         let view = inputs.view;
         match change {
@@ -83,7 +86,8 @@ impl Verdict {
         }
     }
 
-    /// Returns the verdict on a change that was accepted, but that the view does not contain yet.
+    /// Returns the verdict on a change that was accepted, but that hasn't shown up in the client's view of the cluster
+    /// yet.
     pub fn accepted() -> Self {
         Self { state: State::UnderWay { patience: PATIENCE }, text: ACCEPTED.to_owned(), notes: Vec::new() }
     }
@@ -96,8 +100,10 @@ impl Verdict {
         Self { text: error.message.clone(), state: State::Failed(error), notes: Vec::new() }
     }
 
-    /// Returns the verdict on an incomplete change: in progress with `text`, or stalled with `error`. The error is
-    /// built only when it is needed, because it may list every task.
+    /// Returns the verdict on a change that isn't finished. Normally it is "under way", with `text` as the progress. If
+    /// the caller has given up waiting (`inputs.has_stalled`), it is "stalled", with the result of `error`.
+    ///
+    /// `error` is a closure because building the error can be expensive: it may list every task.
     fn waiting(
         inputs: &VerdictInputs<'_>,
         text: impl Into<String>,
@@ -111,9 +117,10 @@ impl Verdict {
         Self { text: error.message.clone(), state: State::Stalled(error), notes: Vec::new() }
     }
 
-    /// Combines the verdicts on the parts of one change, or returns `None` if all parts are done. The change is in
-    /// progress while any part is, with a text that starts with `achieved`. Otherwise it is stalled if any part is, and
-    /// else it has failed.
+    /// Combines the verdicts on the parts of one change into one. Returns `None` if all parts are done.
+    ///
+    /// If any part is under way, so is the result, and its text is `achieved` followed by the progress of those parts.
+    /// Otherwise the result has the errors of all parts. It is stalled if any part is stalled, and failed if none is.
     fn combine(achieved: &str, parts: Vec<Self>) -> Option<Self> {
         let mut clauses = vec![achieved.to_owned()];
         let mut longest_patience = None;

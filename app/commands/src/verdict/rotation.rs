@@ -1,5 +1,7 @@
-//! Judges a rotation. It is done once every task has confirmed the new version and, if the old value should be erased,
-//! once that is gone and no longer works.
+//! Works out the progress and result of a secret's rotation.
+//!
+//! A rotation is done once every task has confirmed the new version. If the user asked to erase the old value, that
+//! value must also be gone, and its credential must no longer work.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,12 +20,13 @@ use crate::output::NoteLevel;
 /// How long to wait for a rotation in a Docker Swarm. This is practically unlimited, because the process that runs the
 /// rotation knows the time limits of the services, and reports when one is exceeded.
 const SWARM_PATIENCE: Duration = Duration::from_secs(7 * 24 * 3_600);
-/// How long replaced tasks may take to stop and to confirm the erasure of an old value.
+/// How long we wait for the replaced tasks to stop, and for their workers to confirm that the old value is erased.
 const ERASURE_PATIENCE: Duration = Duration::from_secs(30);
 /// How long to wait for an erasure if it is already known that something prevents it.
 const HELD_UP_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Judges the rotation with this id. If the user has cancelled it, a rollback is the successful result.
+/// Returns the verdict on the rotation with this id. If the user has cancelled the rotation, a rollback counts as
+/// success.
 pub(super) fn judge(inputs: &VerdictInputs<'_>, id: &str, is_cancelled: bool) -> Verdict {
     let Some(rotation) = inputs.view.rotations.get(id) else {
         return Verdict::waiting(inputs, "the rotation is starting", PATIENCE, || {
@@ -50,7 +53,7 @@ pub(super) fn judge(inputs: &VerdictInputs<'_>, id: &str, is_cancelled: bool) ->
     }
 }
 
-/// Judges a rotation that has failed, or that was rolled back although nobody cancelled it.
+/// Returns the verdict on a rotation that has failed, or that was rolled back although nobody cancelled it.
 fn judge_failed(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict {
     let v1::Rotation { id, secret_name: name, from, to, message, .. } = rotation;
     let phase = rotation.phase().label();
@@ -68,7 +71,8 @@ fn judge_failed(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict 
     verdict
 }
 
-/// Judges a rotation that has not ended. If it is paused or blocked, it counts as stalled at once.
+/// Returns the verdict on a rotation that hasn't ended. If the rotation is paused or blocked, waiting won't help, so it
+/// counts as stalled at once.
 fn judge_running(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict {
     let view = inputs.view;
     let v1::Rotation { secret_name: name, from, to, message, .. } = rotation;
@@ -96,7 +100,8 @@ fn judge_running(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict
     let patience = if leader_runs_it { stall_timeout(view, rotation) } else { SWARM_PATIENCE };
     let mut verdict =
         Verdict::waiting(inputs, running_text(view, rotation), patience, || stalled_error(view, rotation));
-    // The command may now wait for minutes, and without a note that would look like a hang in a log.
+    // The command may now wait for minutes without any output. Say why, so that it doesn't look like a hang to someone
+    // reading a script's log.
     if let Some(cause) = rotations::swarm_block_reason(rotation)
         && !leader_runs_it
     {
@@ -111,15 +116,17 @@ fn running_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     if rotation.phase() == RotationPhase::RollingBack {
         return format!("rolling {} back to v{from}: {}", display_name(name), rollback_text(view, rotation));
     }
-    // If a Docker Swarm is involved, the rotation's message has the real progress. The count of tasks would include
-    // only the one task that syncs the Swarm, which gets its file at once.
+    // If a Docker Swarm is involved, show the rotation's status message instead of a count of tasks. The count would
+    // only include the one task that copies the secret into the Swarm, which is updated at once and says nothing about
+    // the Swarm's own services.
     let mut services = rotation.services.iter().filter_map(|progress| view.services.get(&progress.service_id));
     let involves_swarm = !Capabilities::of(view).runs_rotations || services.any(swarm::is_sync_service);
     let progress = if involves_swarm && !message.is_empty() { message.clone() } else { progress_text(view, rotation) };
     format!("rotating {} to v{to}: {progress}", display_name(name))
 }
 
-/// Judges a rotation whose tasks all have the new version. It may still have to erase the old value.
+/// Returns the verdict on a rotation that has delivered the new version to all tasks. The old value may still have to
+/// be erased.
 fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict {
     let view = inputs.view;
     let v1::Rotation { secret_id, from, to, .. } = rotation;
@@ -163,10 +170,11 @@ fn current_version_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     text
 }
 
-/// Judges the withdrawal and then the erasure of the old value. Returns `None` once both are complete. `achieved` says
-/// what has succeeded so far.
+/// Returns a verdict while the old value's credential still works, or while the old value isn't erased yet. Returns
+/// `None` once both are dealt with. `achieved` says what has succeeded so far, and starts the verdict's text.
 fn unfinished_cleanup(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
-    // The old value is kept for as long as its credential works, so an unfinished withdrawal is the cause to report.
+    // The old value isn't erased while its credential still works. So if the credential hasn't been withdrawn yet, we
+    // report that, since it is the real cause of the delay.
     let part = match leftovers::unfinished_withdrawal(inputs, &rotation.secret_id, rotation.from, achieved) {
         Some(withdrawal) => withdrawal,
         None => unfinished_erasure(inputs, rotation, achieved)?,
@@ -174,8 +182,8 @@ fn unfinished_cleanup(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achie
     Verdict::combine(achieved, vec![part])
 }
 
-/// Judges the erasure of the value that the rotation has replaced. Returns `None` once nothing is left to wait for or
-/// to report. `achieved` says what has succeeded so far.
+/// Returns a verdict while the value that the rotation replaced isn't erased everywhere. Returns `None` once there is
+/// nothing left to wait for or to report. `achieved` says what has succeeded so far, and starts the verdict's text.
 fn unfinished_erasure(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
     let view = inputs.view;
     let name = &rotation.secret_name;
@@ -216,7 +224,8 @@ fn unfinished_erasure(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achie
     }))
 }
 
-/// Returns what must happen before an old value is erased, worded to follow "kept until", and how long to wait for it.
+/// Returns what still has to happen before an old value is erased, and how long to wait for that. The text completes
+/// the sentence "v1 is kept until ...".
 fn erasure_condition(inputs: &VerdictInputs<'_>, secret_id: &str, remaining: &ErasureStatus) -> (String, Duration) {
     let secret = inputs.view.secrets.get(secret_id);
     let mut obstacles = BTreeSet::new();
@@ -242,7 +251,8 @@ fn erasure_condition(inputs: &VerdictInputs<'_>, secret_id: &str, remaining: &Er
     (condition, ERASURE_PATIENCE)
 }
 
-/// Adds a note if earlier versions have other values, which the rotation does not erase and which allow a rollback.
+/// Adds a note if the secret still has even older versions with other values. The rotation only erases the value that
+/// it replaced, so the user should know that these remain available for a rollback.
 fn note_kept_versions(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::Rotation) {
     let Some(secret) = view.secrets.get(&rotation.secret_id) else { return };
     let mut being_erased = ErasureStatus::after_rotation(view, rotation).remaining_versions;
@@ -264,7 +274,8 @@ fn note_kept_versions(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::
     }
 }
 
-/// Returns how long the rotation may go without progress. Normally, that is the longest step of any of its services.
+/// Returns how long the rotation may go without progress before it counts as stalled. Normally, that is the longest
+/// time that one update step may take in any of the affected services.
 fn stall_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
     match RotationMessage::parse(&rotation.message) {
         Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) => return PATIENCE,
@@ -281,8 +292,8 @@ fn stall_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
     }
 }
 
-/// Counts the updated tasks, as in `1 of 4 tasks updated, 0 stable`. Tasks that have the new file but may still be
-/// replaced are counted separately.
+/// Formats the progress of a rotation. For example, `1 of 4 tasks updated, 0 stable`. If some tasks have the new file
+/// but are still being monitored for failures, the text counts those instead of the stable ones.
 fn progress_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     let rotations::Progress { done, monitored, tasks } = rotations::progress(view, rotation);
     let updated = format!("{} of {} updated", format::number(done), format::count(tasks, "task"));
@@ -318,7 +329,8 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
     }
 
     let name = &rotation.secret_name;
-    // If a synced Docker Swarm holds up the rotation, only the message says why. The sync task's own state does not.
+    // If the rotation is held up by a Docker Swarm that the secret is synced to, only the rotation's message gives the
+    // reason. The state of the task that does the syncing doesn't show it.
     if let Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) =
         RotationMessage::parse(&rotation.message)
     {

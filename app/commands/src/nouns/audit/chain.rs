@@ -1,8 +1,10 @@
 //! Verifies the hash chain of the audit log on the client, and describes which period the log covers.
 //!
-//! Each record contains the hash of the previous one, and the hash of the newest record is the head that the cluster
-//! reports. The cluster deletes old records, but keeps changes by operators for longer. These earlier changes have gaps
-//! between them, so they are linked by a second chain.
+//! Each record contains the hash of the previous record. The cluster reports the hash of the newest record, which is
+//! called the head.
+//!
+//! The cluster deletes old records, but those about changes that operators made are kept for longer. We call them
+//! "earlier changes". Since the records between them are gone, they are linked by a second hash chain.
 
 use sha2::{Digest, Sha256};
 use wardroom_api::v1::{AuditRecord, Cluster};
@@ -17,17 +19,21 @@ const SHORT_HASH: usize = 12;
 
 /// The audit records that a cluster still stores, with the hashes that are needed to verify them.
 pub struct Records {
-    /// Contains the heads of both chains. It may be slightly newer than the records.
+    /// The cluster object, which has the head (the newest hash) of each of the two chains. It may have been read
+    /// slightly later than the records.
     pub cluster: Cluster,
-    /// Changes by operators that are older than `newest`.
+    /// Records about changes by operators that are older than the records in `newest`. The other records from that time
+    /// have been deleted.
     pub earlier: Vec<AuditRecord>,
     /// The most recent records. Their sequence numbers have no gaps.
     pub newest: Vec<AuditRecord>,
 }
 
 impl Records {
-    /// Splits `records`, which must be sorted by sequence number, into the newest records and the earlier changes.
+    /// Splits `records` into the recent, consecutive records and the older records about operators' changes. `records`
+    /// must be sorted by sequence number.
     pub fn new(cluster: Cluster, mut records: Vec<AuditRecord>) -> Self {
+        // An `audit_kept` of 0 means that the cluster reports no limit, so all records count as recent.
         let first_newest = match u64::from(cluster.audit_kept) {
             0 => 0,
             limit => cluster.audit_length.saturating_sub(limit) + 1,
@@ -43,8 +49,8 @@ impl Records {
         }
         self.check_head()?;
 
-        // A Docker Swarm and older managers report no limit. They compute their hashes differently, so the remaining
-        // checks do not apply to them.
+        // Docker Swarms and older managers leave `audit_kept` at 0. They compute their hashes differently, so the
+        // remaining checks don't apply to them.
         if self.cluster.audit_kept == 0 {
             return Ok(());
         }
@@ -56,8 +62,8 @@ impl Records {
         self.check_earlier_changes()
     }
 
-    /// Compares the last record with the cluster's head. The cluster may have been read after the records, so a newer
-    /// head is not an error.
+    /// Checks our last record against the newest hash that the cluster reports (the head). The head may have been read
+    /// after the records, so it is no error if the head belongs to a later record.
     fn check_head(&self) -> Result<(), Report> {
         let Some(last) = self.newest.last() else { return Ok(()) };
         let is_beyond_head = last.sequence > self.cluster.audit_length;
@@ -68,7 +74,8 @@ impl Records {
         Ok(())
     }
 
-    /// Recomputes the chain of the earlier changes, and compares the result with the head that the cluster reports.
+    /// Verifies the second hash chain, which links the old records in `earlier`. We recompute its final hash, and
+    /// compare that with the one that the cluster reports.
     fn check_earlier_changes(&self) -> Result<(), Report> {
         let mut head = self.cluster.earlier_changes_base.clone();
         for record in &self.earlier {
@@ -84,7 +91,8 @@ impl Records {
         Ok(())
     }
 
-    /// Describes a chain that has passed [`Self::check`], for example `chain: unbroken, 23912 to 33911, head 0a1b2c`.
+    /// Summarizes a log that has passed [`Self::check`]: its range of sequence numbers and its newest hash. For
+    /// example, `chain: unbroken, 23912 to 33911, head 0a1b2c`.
     pub fn summary(&self) -> String {
         let (Some(first), Some(last)) = (self.newest.first(), self.newest.last()) else {
             return "chain: empty".to_owned();
@@ -93,8 +101,8 @@ impl Records {
         format!("chain: unbroken, {} to {}, head {head}", first.sequence, last.sequence)
     }
 
-    /// Describes since when the records are complete, how many the cluster keeps, and how to keep more. Returns `None`
-    /// if there are no records, or if the cluster does not report its limit.
+    /// Returns a note that says how far back the log is complete, how many records the cluster keeps, and how to keep
+    /// more. Returns `None` if there are no records, or if the cluster doesn't report its limit.
     pub fn retention_note(&self) -> Option<String> {
         let max = self.cluster.audit_kept;
         if max == 0 {
@@ -134,8 +142,8 @@ fn broken_chain_error(sequence: u64, reason: &str) -> Report {
         .hint("records were changed or lost; run the command against another manager (--host), and save both outputs")
 }
 
-/// Computes the hash of a record as a manager does. It covers the previous record's hash and all other fields. Each
-/// text is preceded by its length.
+/// Computes the hash of a record in the same way as a manager. The hash covers the previous record's hash and all other
+/// fields. Each string is preceded by its length, so that the boundaries between fields are unambiguous.
 fn record_hash(record: &AuditRecord) -> String {
     let mut hasher = Sha256::new_with_prefix("wardroom audit 1");
     hasher.update(decode_hex(&record.previous));

@@ -1,4 +1,5 @@
-//! `wardroom audit`: lists and verifies the records of the audit chain; [`forward`] sends them elsewhere.
+//! `wardroom audit`: lists the records of the audit log, and verifies their hash chain. [`forward`] sends the records
+//! to another system.
 
 mod chain;
 pub mod forward;
@@ -118,10 +119,11 @@ pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Repo
     Ok(())
 }
 
-/// Lists the records that match the filter. They have gaps, so their chain cannot be verified.
+/// Lists the records that match the filter. Their hash chain isn't verified, because that would need the records in
+/// between.
 async fn list_selected(selection: &Selection, session: &mut Session) -> Result<(), Report> {
     let (cluster, mut records) = session.audit_records(selection.filter.request()).await?;
-    // The request cannot express every filter, and older managers ignore it.
+    // Filter again on our side. The request can't express every filter, and older managers ignore the filter in it.
     records.retain(|record| selection.matches(record));
     if session.output.format == Format::Jsonl {
         return records.iter().try_for_each(|record| session.output.json_line(&record_json(record)));
@@ -164,7 +166,8 @@ pub async fn verify(session: &mut Session) -> Result<(), Report> {
     Ok(())
 }
 
-/// Reads all records that the cluster stores, including the earlier changes by operators.
+/// Reads all audit records that the cluster stores. That includes the old records about operators' changes, which are
+/// kept for longer than the rest.
 async fn read_log(session: &Session) -> Result<Records, Report> {
     let (cluster, records) = session.audit_records(v1::AuditFilter::default()).await?;
     Ok(Records::new(cluster, records))
@@ -198,7 +201,8 @@ async fn follow(
     }
 }
 
-/// Prints a record that was not printed before, after checking that it continues the chain.
+/// Prints `record` if it matches the filter, and remembers it in `last`. A record that isn't newer than `last` is
+/// skipped. Fails if the record doesn't continue the hash chain from `last`.
 fn print_next(
     last: &mut Option<v1::AuditRecord>,
     record: v1::AuditRecord,

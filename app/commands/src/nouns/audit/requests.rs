@@ -59,8 +59,8 @@ impl Terms {
         *self == Self::default()
     }
 
-    /// Returns the filter to send to a manager. It cannot express several names or separate days, so the manager may
-    /// return more records than these terms select.
+    /// Converts the terms to the filter that we send to a manager. That filter can't express several names or separate
+    /// days, so the manager may return too many records, and the caller has to filter them again.
     pub fn request(&self) -> AuditFilter {
         let who = if let [only] = self.who.as_slice() { only.clone() } else { String::new() };
         let object = if let [only] = self.objects.as_slice() { only.clone() } else { String::new() };

@@ -32,6 +32,7 @@ pub struct BackupCreate {
     pub file: PathBuf,
 }
 
+/// `backup create`: has a manager encrypt a backup, and writes it to a file or standard output.
 pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Report> {
     if !session.target.capabilities().has_backups {
         return Err(Session::not_on_docker_swarm("backup"));
@@ -58,6 +59,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     let written = if is_stdout {
         let parts = request_stream(&session.client, request).await?;
         let written = copy(parts, &mut tokio::io::stdout(), |_| {}, Report::from).await?;
+        // The file name is empty because the backup went to standard output.
         record_backup(&session.client, &written, "").await;
         written
     } else {
@@ -102,7 +104,8 @@ fn plan(create: &BackupCreate) -> Plan {
         .caution("the file contains every secret: store the file and its key in separate places")
 }
 
-/// Reads the new backup's passphrase from a file or a prompt. Returns `None` if the backup is encrypted for recipients.
+/// Reads the new backup's passphrase from a file or a prompt. Returns `None` if the backup needs no passphrase, because
+/// it is encrypted with public keys (`--recipient`).
 fn read_passphrase(create: &BackupCreate, input: &Input) -> Result<Option<v1::Confidential>, Report> {
     if !create.recipients.is_empty() {
         return Ok(None);

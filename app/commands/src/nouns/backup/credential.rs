@@ -1,4 +1,5 @@
-//! Reads the passphrase or age identity that decrypts a backup. The header of the file tells which one is needed.
+//! Reads the passphrase or the age identity (private key) that decrypts a backup. The backup's header says which of the
+//! two is needed.
 
 use std::fs::File;
 use std::io::Read;
@@ -28,27 +29,30 @@ pub struct CredentialOptions {
 
 /// The size limit of a file with a passphrase.
 pub const PASSPHRASE_BYTES_MAX: usize = 1024;
-/// The size limit of a file with identities.
+/// The size limit of a file with age identities (private keys).
 const IDENTITY_BYTES_MAX: usize = 16 * 1024;
 const FIRST_LINE: &[u8] = b"age-encryption.org/v1\n";
 const ARMOR: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
-/// The header of every backup is shorter than this.
+/// How much of a backup we read to inspect its header. The header of every backup is shorter than this.
 const HEADER_BYTES: u64 = 4096;
 
 pub enum BackupCredential {
     Passphrase(SecretBytes),
-    /// `AGE-SECRET-KEY-1...`, as in the files of `age-keygen`.
+    /// A private age key. It starts with `AGE-SECRET-KEY-1`, as in the files that `age-keygen` writes.
     Identity(SecretBytes),
 }
 
-/// A function that decrypts a backup without a cluster, verifies all of it and counts its contents. If a callback is
-/// passed, the function then calls it for each current value. With a passphrase, decryption takes about a second.
+/// A function that decrypts a backup without the help of a cluster, verifies all of it, and counts the objects in it.
+///
+/// If a callback is given, it is then called with the current value of each secret. With a passphrase, decryption takes
+/// about a second.
 pub type DecryptBackup = fn(&Path, BackupCredential, Option<ValueCallback<'_>>) -> Result<BackupContents, Report>;
 
 /// A callback that receives the name and the decrypted value of a secret.
 pub type ValueCallback<'a> = &'a mut dyn FnMut(&str, &SecretBytes) -> Result<(), Report>;
 
-/// The binary sets this before it runs a command. It stays unset in a client-only build, which cannot decrypt backups.
+/// The function that decrypts backups, which is implemented outside this crate. The binary sets it before running a
+/// command. It stays unset in a client-only build, which can't decrypt backups.
 pub static DECRYPT_BACKUP: OnceLock<DecryptBackup> = OnceLock::new();
 
 pub struct BackupContents {
@@ -104,6 +108,7 @@ pub fn read(options: &CredentialOptions, backup: &Path, input: &Input) -> Result
     Ok(BackupCredential::Passphrase(passphrase))
 }
 
+/// Reads a file with age identities (private keys). Fails if that file is itself encrypted.
 fn read_identity(file: &Path, input: &Input) -> Result<SecretBytes, Report> {
     let text = password_prompt::from_file(file, IDENTITY_BYTES_MAX, input)?;
     if text.expose().starts_with(FIRST_LINE) || text.expose().starts_with(ARMOR) {
@@ -132,6 +137,7 @@ fn needs_passphrase(backup: &Path) -> Result<bool, Report> {
             .hint("specify a file that was created by `wardroom backup create`"));
     }
     let mut stanzas = header[FIRST_LINE.len()..].split(|&byte| byte == b'\n');
+    // In an age header, an `scrypt` stanza means that the file is encrypted with a passphrase.
     Ok(stanzas.next().is_some_and(|stanza| stanza.starts_with(b"-> scrypt ")))
 }
 
@@ -141,7 +147,8 @@ fn text_conversion(header: &[u8]) -> Option<&'static str> {
     if header.starts_with(FIRST_LINE) {
         return None;
     }
-    // A conversion adds a byte order mark, the zero bytes of UTF-16, or carriage returns.
+    // A text conversion adds a byte order mark, the zero bytes of UTF-16, or carriage returns. If removing those leaves
+    // age's usual first line, then this was an age file.
     let original_bytes = header.iter().filter(|byte| byte.is_ascii() && ![0, b'\r'].contains(byte));
     if !original_bytes.take(FIRST_LINE.len()).eq(FIRST_LINE) {
         return None;
@@ -153,7 +160,8 @@ fn text_conversion(header: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// Decodes the start of a file that `age -a` has encoded as text. The start of any other file is returned unchanged.
+/// If `header` is the start of a file in age's ASCII armor (`age -a`), decodes it to binary. Any other header is
+/// returned unchanged.
 fn decode_armor(header: Vec<u8>) -> Vec<u8> {
     let mut lines = header.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
     if lines.next() != Some(ARMOR) {

@@ -32,10 +32,12 @@ pub struct BackupExport {
     pub folder: PathBuf,
 }
 
-/// The name prefix and the subdirectory for each kind of value. Secrets come last, because their empty prefix matches
-/// every name.
+/// For each kind of value in a backup, the prefix of its stored name and the subdirectory that it is exported to.
+/// Secrets come last, because their empty prefix matches every name.
 const KINDS: [(&str, &str); 3] = [(CONFIG, "configs"), (SOURCE, "sources"), ("", "secrets")];
 
+/// `backup export`: after a confirmation, decrypts a backup and writes each current value to a plain file in a new
+/// directory. The directory is removed again if the export fails.
 pub fn run(export: &BackupExport, input: &Input, output: &Output) -> Result<(), Report> {
     let display_path = sanitize(&export.folder.display().to_string()).into_owned();
     if export.folder.symlink_metadata().is_ok() {
@@ -97,11 +99,13 @@ impl ExportDir {
         Ok(Self { path: path.to_owned(), files: [0; KINDS.len()], is_complete: false })
     }
 
+    /// Writes one value to a new file in the subdirectory for its kind, and counts the file.
     fn write(&mut self, name: &str, value: &SecretBytes) -> io::Result<()> {
         let kind = KINDS.iter().position(|(prefix, _)| name.starts_with(prefix)).unwrap_or_default();
         let (prefix, subdirectory) = KINDS[kind];
         let name = &name[prefix.len()..];
-        // Anyone who knows the public key can forge a backup, so a name could be a path that leaves this directory.
+        // We can't trust the names in a backup, since anyone who knows the public key can forge one. Refuse a name that
+        // could lead out of the export directory.
         if name.contains('/') || name.starts_with('.') {
             return Err(io::Error::other("the backup contains an invalid secret name"));
         }

@@ -47,9 +47,9 @@ pub struct BackupRestore {
 
 /// The deadline of a restore. It is long, because the daemon decrypts, encrypts and writes all data before it answers.
 const DEADLINE: Duration = Duration::from_secs(600);
-/// The number of bytes of the file in one message.
+/// The size of the chunks in which the backup file is sent to the daemon.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The number of chunks that may be read ahead of the daemon.
+/// How many chunks may be queued in memory while they wait to be sent to the daemon.
 const QUEUED_CHUNKS: usize = 4;
 
 /// `wardroom backup verify`: decrypts a backup on this machine, without a cluster, and prints what it contains. The
@@ -118,7 +118,8 @@ pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), R
     let answer = with_timeout(DEADLINE, daemon.restore(Request::new(ReceiverStream::new(chunks)))).await;
     let answer = answer.map_err(wardroom_api::CallError::for_change);
 
-    // If the file could not be read, that is the cause of the daemon's error, too.
+    // If we couldn't read the file, the daemon has failed too, because it got an incomplete backup. Report our error,
+    // which is the real cause.
     if let Ok(Err(error)) = reading.await {
         return Err(Report::failure(format!("cannot read {}: {error}", sanitize(&restore.file.display().to_string())))
             .hint("nothing was restored; check the file, then try again"));
@@ -177,8 +178,8 @@ fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(
     ))
 }
 
-/// Returns warnings about the changes that the restore may have undone. The backup does not show what was changed after
-/// it was created, so they name every possibility.
+/// Returns warnings about changes that the restore may have undone. We can't know what happened after the backup was
+/// made, so the warnings cover everything that might have.
 fn restore_warnings(answer: &v1::RestoreResponse, now_ms: i64) -> Vec<String> {
     // A daemon of an earlier release does not report the time.
     let creation = match answer.backup_at_ms {

@@ -19,7 +19,8 @@ use crate::output::Table;
 use crate::session::{Calls, Session};
 use crate::{object, time};
 
-/// The default directory for backups. The package creates it, and its systemd unit may write to it.
+/// The default directory for scheduled backups. wardroom's package creates this directory, and the daemon's systemd
+/// unit allows writing to it.
 pub const BACKUP_DIR: &str = "/var/backups/wardroom";
 
 #[derive(Debug, Args)]
@@ -73,7 +74,8 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     for warning in removed_recipient_warnings(&monitoring, &schedule) {
         plan.warn(warning);
     }
-    // The backup that is written now counts toward the limit.
+    // Setting a schedule writes a new backup at once. That backup counts toward `keep`, which leaves room for one fewer
+    // of the old ones.
     let old_backups_to_keep = schedule.keep.saturating_sub(1);
     let surplus: Vec<String> =
         backups::surplus(&monitoring.backups, &schedule.folder, old_backups_to_keep, held_since_ms)
@@ -137,7 +139,8 @@ async fn send_schedule(request: v1::ScheduleBackupsRequest, session: &Session) -
         Ok(answer) => return Ok(answer.index),
         Err(error) => Report::from(error),
     };
-    // A directory that cannot be written gets the same exit code here as when the first backup fails because of it.
+    // The manager reports a directory that it can't write to as a conflict. If the same problem only shows up when the
+    // first backup is written, it is a plain failure. Use that exit code in both cases.
     if report.exit == Exit::Conflict {
         report.exit = Exit::Failure;
     }
@@ -149,7 +152,8 @@ fn print_backup(backup: &v1::BackupRecord, session: &mut Session) -> Result<(), 
     session.output.line_or_json(&text, &document(backup))
 }
 
-/// Returns a warning for each recipient of the current schedule that the new schedule does not have.
+/// Returns a warning for each recipient (public key) that can decrypt backups under the current schedule, but is
+/// missing from the `new` one.
 fn removed_recipient_warnings(monitoring: &v1::Monitoring, new: &v1::BackupSchedule) -> Vec<String> {
     let Some(old) = &monitoring.backup_schedule else { return Vec::new() };
     old.recipients
@@ -185,7 +189,8 @@ fn apply_options(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>)
     })
 }
 
-/// Waits for the backup that the leader writes as soon as a schedule is set. `index` is the Raft index of that change.
+/// Waits for the first scheduled backup, which the leader writes as soon as a schedule is set. `index` is the Raft
+/// index at which the schedule was set. Fails if the leader reports that the backup failed.
 async fn wait_for_first_backup(index: u64, session: &mut Session) -> Result<v1::BackupRecord, Report> {
     let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring], false);
     let mut view = ClusterView::default();

@@ -143,8 +143,8 @@ async fn find_config(reference: &str, session: &Session) -> Result<v1::Secret, R
     }
 }
 
-/// Finds the config that a command will change. If the reference is an id prefix, checks that it may be used for a
-/// change, and tells the user which config it selects.
+/// Finds the config that a command is about to change. If `reference` is an id prefix, this fails when the prefix is
+/// too short to be safe, and otherwise prints a note with the config's name.
 async fn find_config_to_change(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
     let config = find_config(reference, session).await?;
     let selected = SelectedObject { noun: "config", reference, id: &config.id, name: display_name(&config.name) };
@@ -209,6 +209,7 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
 
 async fn read_config_and_data(reference: &str, session: &Session) -> Result<(v1::Secret, Vec<u8>), Report> {
     let config = find_config(reference, session).await?;
+    // Version 0 means the current version.
     let message = v1::ReadConfigRequest { reference: config.id.clone(), version: 0 };
     let answer = session.call(message).await?;
     Ok((config, answer.data))

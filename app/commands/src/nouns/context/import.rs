@@ -44,9 +44,9 @@ pub struct ContextImport {
 /// What the import does with a secret of the Swarm.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ImportAction {
-    /// The secret is copied with a value that is already available. The text tells the user where it comes from.
+    /// The secret is copied, and we already have its value. The text tells the user where the value came from.
     Copy(&'static str),
-    /// The secret is copied with a value that a temporary service has to read first.
+    /// The secret is copied, but we first have to get its value by running a temporary service on the Swarm.
     ReadByService,
     /// The secret is not copied, for this reason.
     Skip(&'static str),
@@ -74,6 +74,8 @@ struct SwarmSecret {
     action: ImportAction,
 }
 
+/// `context import`: creates the Docker Swarm's secrets and configs in the selected cluster, and then grants them to
+/// the services that have the same name in both clusters. A failure for one object doesn't stop the others.
 pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Report> {
     let swarm = connect_to_swarm(import, session)?;
     let existing_names: BTreeSet<String> = session.secrets().await?.into_iter().map(|secret| secret.name).collect();
@@ -81,6 +83,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
     let mut grants = missing_grants(&swarm, session).await?;
     drop_impossible_grants(&mut grants, &existing_names, &entries);
     if !session.approve_plan(Ask::Never, plan(import, &entries, &grants)).await? {
+        // The user only wanted the plan. Still report any name that the managers would refuse.
         return session.check_new_secrets(copied_names(&entries)).await;
     }
 
@@ -94,6 +97,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
         batch::collect_error(&mut errors, result)?;
     }
 
+    // Some secrets may have failed to be created, so check the grants again.
     drop_impossible_grants(&mut grants, &existing_names, &entries);
     for change in grants.iter_mut().filter(|change| !change.add.is_empty()) {
         let result = grant(change.clone(), session).await;
@@ -113,7 +117,8 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
     batch::combine_errors(errors)
 }
 
-/// Connects to the context to import from. Fails unless it is a Docker Swarm, and `session` is a wardroom cluster.
+/// Connects to the context that we import from. Fails unless that context is a Docker Swarm and `session` is connected
+/// to a wardroom cluster.
 fn connect_to_swarm(import: &ContextImport, session: &Session) -> Result<Session, Report> {
     let swarm = ClusterEndpoint::from_context_name(&import.name, &endpoint::environment)?;
     if swarm.capabilities().backend == Backend::Wardroom
@@ -164,7 +169,8 @@ fn copied_names(entries: &[SwarmSecret]) -> BTreeSet<&str> {
     entries.iter().filter(|entry| entry.action.is_copied()).map(|entry| entry.secret.name.as_str()).collect()
 }
 
-/// Drops the grants of secrets that neither exist in the destination cluster nor are copied to it.
+/// Removes each grant whose secret will be missing from the destination cluster, because it doesn't exist there and
+/// isn't being copied.
 fn drop_impossible_grants(grants: &mut [v1::GrantChange], existing_names: &BTreeSet<String>, entries: &[SwarmSecret]) {
     let copied_names = copied_names(entries);
     for change in grants {
@@ -183,7 +189,8 @@ async fn grant(change: v1::GrantChange, session: &Session) -> Result<(), Report>
     }
 }
 
-/// Looks for the value of a secret or config of the Swarm, and decides whether and how it can be copied.
+/// Looks for the value of one of the Swarm's secrets or configs. Returns the value if it is available now, and what the
+/// import should do with the secret.
 async fn find_value(
     secret: &v1::Secret,
     docker_name: &str,
@@ -212,7 +219,8 @@ async fn find_value(
     }
 
     let action = if !secret.template_driver.is_empty() {
-        // A service would read the expanded template, not the template itself.
+        // Reading the value through a temporary service doesn't work for a template, because the service would see the
+        // expanded text instead of the template.
         ImportAction::Skip("is a template, which Docker does not return; use --values DIR")
     } else if import.read_values {
         ImportAction::ReadByService
@@ -267,8 +275,8 @@ async fn create(entry: &mut SwarmSecret, session: &Session) -> Result<(), Report
     }
 }
 
-/// For each service that exists in both clusters, returns the grants that it has only on the Swarm. Grants are compared
-/// by their targets.
+/// For each service that exists in both clusters, returns the grants (uses of a secret) that it has on the Docker Swarm
+/// but lacks in the destination. Two grants count as the same if they have the same target file name.
 async fn missing_grants(swarm: &Session, session: &Session) -> Result<Vec<v1::GrantChange>, Report> {
     let destination_specs = specs_by_name(session).await?;
     let swarm_specs = specs_by_name(swarm).await?;

@@ -1,5 +1,5 @@
-//! `wardroom context`: creates, selects, lists and removes contexts, without connecting to any cluster. The messages
-//! use the same wording as Docker's.
+//! `wardroom context`: creates, selects, lists and removes contexts, which are saved connections to clusters. These
+//! commands only touch local files. Their messages use the same wording as Docker's.
 
 pub mod import;
 
@@ -82,6 +82,8 @@ pub fn run(command: &Context, selection: &Selection, output: &Output) -> Result<
     }
 }
 
+/// `context create`: saves the address from `--host` and the bundle from `--bundle` under a name. Without `--host`, the
+/// managers' addresses are taken from the bundle.
 fn create(name: &str, selection: &Selection, directory: &Path, output: &Output) -> Result<(), Report> {
     context_store::check_name(name)?;
     let host = match &selection.host {
@@ -91,7 +93,7 @@ fn create(name: &str, selection: &Selection, directory: &Path, output: &Output) 
     let mut bundle = None;
     if let Some(path) = &selection.bundle {
         let contents = remote::read_bundle(path)?;
-        // Checks without a connection that the bundle can be used.
+        // Building the TLS configuration checks that the bundle is usable, without connecting to anything.
         remote::tls_identity(&contents, path)?;
         bundle = Some(contents);
     }
@@ -157,6 +159,8 @@ fn context_row(contexts: &Contexts, name: &str) -> Row {
     row
 }
 
+/// Fills in the row's host. If the context has a bundle, also fills in the operator's name and role, and when their
+/// certificate expires.
 fn add_host_and_operator(row: &mut Row, contexts: &Contexts) -> Result<(), Report> {
     let context = contexts.get(&row.name)?;
     row.host = context.host.to_string();
@@ -203,6 +207,7 @@ fn table(rows: &[Row], now_ms: i64) -> Table {
         .build()
 }
 
+/// Removes one context from `contexts`. Refuses to remove `default`, and removes the current context only with `force`.
 fn remove_one(contexts: &mut Contexts, name: &str, force: bool) -> Result<(), Report> {
     if name == DEFAULT {
         return Err(Report::usage("default: context \"default\" cannot be removed")
@@ -218,7 +223,7 @@ fn remove_one(contexts: &mut Contexts, name: &str, force: bool) -> Result<(), Re
 fn remove(names: &[String], force: bool, directory: &Path, output: &Output) -> Result<(), Report> {
     let mut errors = Vec::new();
     for name in names {
-        // Tries the removal on a copy in memory, so that no plan is shown for a removal that would be refused.
+        // Try the removal on a copy in memory first, so that we don't show a plan for a removal that would be refused.
         if let Err(report) = Contexts::load(directory).and_then(|mut contexts| remove_one(&mut contexts, name, force)) {
             errors.push(report);
             continue;

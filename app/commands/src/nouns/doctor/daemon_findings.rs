@@ -1,4 +1,4 @@
-//! Turns the daemon's state, and the results of its self-test, into findings.
+//! Turns the daemon's state and the results of its self-test into findings, which are the rows that `doctor` prints.
 
 use wardroom_api::CallError;
 use wardroom_api::v1::{Ability, InfoResponse, LocalState, Role, SelfTestResponse};
@@ -62,19 +62,21 @@ pub enum TestFileError {
     Read(std::io::Error),
 }
 
-/// The results of the daemon's self-test, with the local information that is needed to judge them.
+/// The results of the daemon's self-test, together with the facts about this machine that we need to interpret them.
 pub struct SelfTest {
     pub response: SelfTestResponse,
-    /// The result of reading the daemon's file in this process. `None` if this user is not meant to read it.
+    /// Whether this process could read the daemon's test file. `None` if we didn't try, because this user isn't
+    /// supposed to have access.
     pub read_here: Option<Result<(), TestFileError>>,
     /// The disks to which this machine swaps without encryption.
     pub swap: Vec<String>,
-    /// A drained node runs no tasks, so its unit may forbid what they need.
+    /// Whether this node is drained. A drained node runs no tasks, so it is no problem if its systemd unit forbids
+    /// things that tasks need.
     pub is_drained: bool,
 }
 
-/// Returns a named finding for each way in which a secret is delivered, and one for the systemd unit. If the self-test
-/// did not run, all of them are "not checked".
+/// Turns the daemon's self-test into findings, each with the name of its check. There is one for each way of delivering
+/// a secret, and one for the systemd unit. If the self-test didn't run, they all say "not checked".
 pub fn delivery(self_test: Result<&SelfTest, &SelfTestError>) -> Vec<(&'static str, Finding)> {
     let mut findings = Vec::new();
     let mut failed_checks = Vec::new();
@@ -92,7 +94,8 @@ pub fn delivery(self_test: Result<&SelfTest, &SelfTestError>) -> Vec<(&'static s
     findings
 }
 
-/// Judges the daemon's test of one ability. `success` is the text for a test that has passed.
+/// Returns the finding for one part of the daemon's self-test, such as starting a process. `success` is the text to
+/// show if that part passed.
 fn ability_finding(self_test: &SelfTest, ability: Ability, success: &str) -> Finding {
     let Some(trial) = self_test.response.trials.iter().find(|trial| trial.ability() == ability) else {
         return Finding::NotChecked(why_not_tried(&self_test.response, ability).to_owned());
@@ -123,7 +126,7 @@ fn ability_finding(self_test: &SelfTest, ability: Ability, success: &str) -> Fin
     }
 }
 
-/// Explains why the daemon has skipped the test of an ability.
+/// Explains why the daemon skipped one part of its self-test.
 fn why_not_tried(response: &SelfTestResponse, ability: Ability) -> &'static str {
     if has_failed(response, Ability::Files) {
         "the daemon could not write its test file"
@@ -140,7 +143,8 @@ fn has_failed(response: &SelfTestResponse, ability: Ability) -> bool {
     response.trials.iter().any(|trial| trial.ability() == ability && !trial.problem.is_empty())
 }
 
-/// Judges the daemon's systemd unit, which is a likely cause if any of the delivery checks has failed.
+/// Returns the finding for the daemon's systemd unit. If any part of the self-test has failed, a restriction in the
+/// unit is a likely cause, so the unit is reported as a problem too.
 fn unit_finding(self_test: Result<&SelfTest, &SelfTestError>, failed_checks: &[&str]) -> Finding {
     let self_test = match self_test {
         Ok(self_test) => self_test,
@@ -162,7 +166,7 @@ fn unit_finding(self_test: Result<&SelfTest, &SelfTestError>, failed_checks: &[&
     )
 }
 
-/// Judges the state of this machine's node.
+/// Returns the finding for this machine's node: whether it is in a cluster, unlocked and connected.
 pub fn node(info: &InfoResponse) -> Finding {
     let role = if info.role() == Role::Manager { "manager" } else { "worker" };
     match info.state() {
@@ -187,6 +191,8 @@ pub fn managers(info: &InfoResponse, response: &SelfTestResponse) -> Vec<Finding
     response.managers.iter().map(|manager| manager_finding(info, &manager.address, &manager.problem)).collect()
 }
 
+/// Returns the finding for the manager at `address`. `problem` says why the daemon couldn't reach it, and is empty if
+/// it could.
 fn manager_finding(info: &InfoResponse, address: &str, problem: &str) -> Finding {
     if !problem.is_empty() {
         return Finding::problem(
@@ -194,14 +200,15 @@ fn manager_finding(info: &InfoResponse, address: &str, problem: &str) -> Finding
             "run `wardroom doctor` on that machine: the manager may be down, locked or blocked by a firewall",
         );
     }
-    // The daemon reaches its own manager locally, so a response does not show that the address works.
+    // The daemon doesn't use the network to reach its own manager. So a response says nothing about the address, and we
+    // don't claim that the address works.
     if address == info.address {
         return Finding::Ok("this machine's manager is responding".to_owned());
     }
     Finding::Ok(format!("{address} responds with a manager certificate"))
 }
 
-/// Judges whether the address that this manager advertises still belongs to this machine.
+/// Checks whether the address that this manager advertises to other nodes still belongs to this machine.
 pub fn address(info: &InfoResponse, response: &SelfTestResponse) -> Finding {
     if info.role() == Role::Worker {
         Finding::NotChecked("workers do not accept connections from other nodes".to_owned())

@@ -1,4 +1,5 @@
-//! Judges the measurements of `wardroom doctor`, without any I/O. Each function returns one [`Finding`].
+//! Decides whether the measurements of `wardroom doctor` indicate a problem, without any I/O. Each function returns one
+//! [`Finding`].
 
 use std::io;
 
@@ -13,7 +14,7 @@ use crate::time;
 
 /// The largest difference between clocks that is not a problem. The managers use the same limit.
 const CLOCK_TOLERANCE_MS: u64 = 10_000;
-/// A manager's disk needs space for the log, and for a new snapshot next to the previous one.
+/// The free disk space that a manager needs. It has to fit the Raft log, and a new snapshot next to the previous one.
 const FREE_BYTES_MIN: u64 = 512 << 20;
 
 /// The result of one check.
@@ -30,7 +31,8 @@ impl Finding {
     }
 }
 
-/// Judges this machine's clock. `ahead_ms` is negative if it is behind the managers' clocks.
+/// Checks this machine's clock. `ahead_ms` is how far it is ahead of the managers' clocks, and is negative if it is
+/// behind.
 pub fn clock(ahead_ms: i64) -> Finding {
     let seconds = format!("{}.{}", ahead_ms.unsigned_abs() / 1000, ahead_ms.unsigned_abs() % 1000 / 100);
     let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
@@ -41,7 +43,7 @@ pub fn clock(ahead_ms: i64) -> Finding {
     Finding::problem(what, "synchronize the clock, for example with chrony; certificates depend on the correct time")
 }
 
-/// Who should listen at the managers' port of this machine.
+/// The program that we expect to be listening on this machine's port for managers (2377 by default).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectedListener {
     Nobody,
@@ -49,8 +51,8 @@ pub enum ExpectedListener {
     DockerSwarm,
 }
 
-/// Judges the managers' port. `attempt` is the result of trying to listen on `address`, and `spare` is the port that
-/// the daemon would choose if that one is in use.
+/// Checks the port on which a manager listens. `attempt` is the result of our own attempt to listen on `address`.
+/// `spare` is the port that the daemon would fall back to if `address` is taken.
 pub fn port(
     address: &str,
     expected: ExpectedListener,
@@ -93,6 +95,7 @@ pub fn disk_space(directory: &str, free: u64) -> Finding {
     Finding::problem(what, format!("free up disk space: a manager needs at least {} MB", FREE_BYTES_MIN / 1_000_000))
 }
 
+/// Checks the speed of the disk. `write_us` is the time for one synced write, in microseconds.
 pub fn disk_speed(directory: &str, write_us: u64) -> Finding {
     let what = format!("a write to {directory} takes {}.{} ms", write_us / 1000, write_us % 1000 / 100);
     if write_us < SLOW_WRITE_MS * 1000 {
@@ -104,7 +107,8 @@ pub fn disk_speed(directory: &str, write_us: u64) -> Finding {
     )
 }
 
-/// Judges the memory in which a process keeps its keys. `whose` starts the message, for example `the manager's`.
+/// Checks how well a process protects the memory that holds its keys. `whose` says whose keys they are and starts the
+/// message, for example `the manager's`.
 pub fn key_memory(whose: &str, memory: KeyMemory) -> Finding {
     match memory {
         KeyMemory::Secret => Finding::Ok(format!("{whose} keys are in memory that no other process can read")),
@@ -126,6 +130,7 @@ pub struct Certificate {
     pub fix: &'static str,
 }
 
+/// Checks that a certificate is already valid, and that it isn't expired or about to expire.
 pub fn certificate(certificate: &Certificate, now_ms: i64) -> Finding {
     let Certificate { whose, not_before_ms, not_after_ms, fix } = certificate;
     if *not_before_ms > now_ms {
@@ -163,7 +168,7 @@ impl EngineInfo {
     }
 }
 
-/// Judges the result of asking the container engine for its `/info`. `Ok(None)` means that there is no engine.
+/// Returns the finding for the container engine, given its answer to `/info`. `Ok(None)` means that there is no engine.
 pub fn engine_answer(answer: Result<Option<EngineInfo>, LocalEngineError>) -> Finding {
     match answer {
         Ok(Some(info)) => engine(&info),
@@ -172,7 +177,7 @@ pub fn engine_answer(answer: Result<Option<EngineInfo>, LocalEngineError>) -> Fi
     }
 }
 
-/// Judges whether the engine can limit the memory and CPU time of containers.
+/// Checks whether the container engine can limit the memory and CPU time of containers.
 pub fn engine(info: &EngineInfo) -> Finding {
     let mut missing = Vec::new();
     if info.memory_limit == Some(false) {
@@ -196,7 +201,8 @@ pub struct StateFile {
     pub path: String,
     pub owner: u32,
     pub mode: u32,
-    /// Whether the file's mode may allow other users to read it. The directory around it keeps them out.
+    /// Whether it's fine for the file's mode to let other users read it, as for a certificate. The state directory's
+    /// own mode still keeps them out.
     pub is_public: bool,
 }
 

@@ -1,6 +1,7 @@
-//! `wardroom doctor`: checks whether this machine can run a node well, and says how to fix each problem. The daemon
-//! tests the features that tasks need. Checks that need a cluster, a daemon or root are reported as "not checked" if
-//! that is missing.
+//! `wardroom doctor`: checks whether this machine can run a node well, and says how to fix each problem.
+//!
+//! The features that tasks need are tested by the daemon. A check that needs a cluster, a daemon or root privileges is
+//! reported as "not checked" if we don't have them.
 
 mod daemon_findings;
 mod decisions;
@@ -37,7 +38,7 @@ const DEFAULT_LISTEN: &str = "0.0.0.0:2377";
 const ONLY_ROOT: &str = "only root can check this: run `sudo wardroom doctor`";
 /// The number of writes that are timed to measure the speed of the disk.
 const WRITES: usize = 15;
-/// How long the daemon's test may take. A busy container engine needs most of it.
+/// How long the daemon's self-test may take. The limit is this high because a busy container engine can be very slow.
 const SELF_TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The files in the state directory whose owner and mode are checked, if they exist.
@@ -45,7 +46,7 @@ const STATE_FILES: [&str; 6] =
     ["node.json", "identity", NODE_CERTIFICATE, "identity/key.der", "manager", "manager/keyring"];
 const NODE_CERTIFICATE: &str = "identity/cert.pem";
 
-/// The answers of this machine's daemon and of the selected cluster.
+/// What this machine's daemon and the selected cluster reported when we asked for their status.
 struct MachineInfo {
     target: ClusterEndpoint,
     socket: PathBuf,
@@ -64,6 +65,8 @@ enum StatusError {
     Call(CallError),
 }
 
+/// `doctor`: runs all checks and prints one row for each. Fails, without a further message, if any check finds a
+/// problem.
 pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
     let machine = MachineInfo::query(selection).await?;
     let state_dir = machine.state_dir();
@@ -115,7 +118,8 @@ impl MachineInfo {
     async fn query(selection: &Selection) -> Result<Self, Report> {
         let target = match ClusterEndpoint::choose(selection, &endpoint::environment) {
             Ok(target) => target,
-            // No cluster can be chosen without a home directory, as in a systemd unit or under cron. Use the daemon.
+            // Choosing a cluster fails if there is no home directory, as under systemd or cron. In that case, fall back
+            // to this machine's daemon.
             Err(report) => ClusterEndpoint::daemon(selection, &endpoint::environment).map_err(|_| report)?,
         };
         let socket = match &target.kind {
@@ -129,7 +133,8 @@ impl MachineInfo {
             Ok(client) => client.call(v1::StatusRequest {}).await.map_err(StatusError::Call),
             Err(report) => Err(StatusError::NoClient(report)),
         };
-        // The managers' clocks were read at some time between the request and the answer.
+        // The managers read their clocks at some point between our request and their answer. The midpoint is our best
+        // guess for what our own clock said then.
         let now_ms = requested_ms.midpoint(time::now_ms());
         let ahead_ms = match &cluster {
             Ok(status) => now_ms.saturating_sub(status.clocks_ms),
@@ -145,6 +150,7 @@ impl MachineInfo {
         }
     }
 
+    /// Has the daemon test itself, and adds the facts about swap and draining that we need to interpret the result.
     async fn test_daemon(&self) -> Result<SelfTest, SelfTestError> {
         let info = self.daemon.as_ref().map_err(|_| SelfTestError::NoDaemon)?;
         let self_test = match tokio::time::timeout(SELF_TEST_TIMEOUT, run_self_test(&self.socket)).await {
@@ -154,7 +160,8 @@ impl MachineInfo {
         Ok(SelfTest { swap: unencrypted_swap(), is_drained: self.is_drained(info).await, ..self_test })
     }
 
-    /// Whether this machine's node is drained. Only a manager can answer that, so the result is false on a worker.
+    /// Whether this machine's node is drained. We ask the local daemon, which can only answer if it is a manager. On a
+    /// worker, this returns false.
     async fn is_drained(&self, info: &v1::InfoResponse) -> bool {
         let references = vec![info.node_id.clone()];
         let request = v1::ListRequest { kind: v1::Kind::Node.into(), references, stale: true, ..Default::default() };
@@ -225,7 +232,8 @@ impl MachineInfo {
 
         let is_one_of_two_managers = self.local_manager().is_some() && status.managers.len() == 2;
         match decisions::clock(self.ahead_ms) {
-            // Two managers report the earlier of their clocks, so the manager that is behind sees no difference.
+            // With two managers, the reported time is that of the slower clock. If this manager has the slower clock,
+            // it compares its clock with itself, so finding no difference proves nothing.
             Finding::Ok(_) if is_one_of_two_managers => Finding::NotChecked(
                 "with two managers, only the one whose clock is ahead detects a difference: run this check on both"
                     .to_owned(),
@@ -240,8 +248,8 @@ impl MachineInfo {
         status.managers.iter().find(|manager| manager.node_id == info.node_id)
     }
 
-    /// Checks that the managers' port is free, or in use by this machine's manager. `manages_swarm` says whether this
-    /// machine is a manager of a Docker Swarm, which uses the same default port.
+    /// Checks that the port for managers is either free or used by this machine's own manager. `manages_swarm` says
+    /// whether this machine is a Docker Swarm manager, which uses the same default port.
     fn check_port(&self, manages_swarm: bool) -> Finding {
         let node = match &self.daemon {
             Ok(info) if !info.listen.is_empty() => Some(info),
@@ -292,7 +300,8 @@ impl MachineInfo {
 
     /// Checks the owner and the mode of the state directory and of the keys in it.
     fn check_state_files(&self, state_dir: &Path) -> Finding {
-        // If no daemon has answered, the selected socket may belong to a demo, whose user does not matter here.
+        // If no daemon answered, the selected socket may belong to a demo, and its owner says nothing about the
+        // daemon's user. Look at the daemon's default socket instead.
         let socket = if self.daemon.is_ok() { self.socket.as_path() } else { Path::new(DAEMON_SOCKET) };
         let user = daemon_user(socket);
 
@@ -322,7 +331,8 @@ fn try_listen(address: &str) -> Result<(), io::ErrorKind> {
     TcpListener::bind(address).map(drop).map_err(|error| error.kind())
 }
 
-/// Returns the user that the daemon runs as, who owns its socket. Without a socket, assumes root, as in the unit.
+/// Returns the id of the user that the daemon runs as, which is the owner of its socket. If there is no socket, we
+/// assume root, as in the packaged systemd unit.
 fn daemon_user(socket: &Path) -> u32 {
     fs::metadata(socket).map_or(0, |metadata| metadata.uid())
 }
@@ -397,8 +407,8 @@ fn check_disk_speed(state_dir: &Path) -> Finding {
     }
 }
 
-/// Measures how long it takes to write and sync one block. The file has no name, so the kernel deletes it even if this
-/// process crashes.
+/// Writes and syncs one block several times, and returns the median time. The temporary file has no name, so the kernel
+/// deletes it even if this process crashes.
 fn median_write_time(directory: &Path) -> io::Result<Duration> {
     let mut file = tempfile::tempfile_in(directory)?;
     let mut times = Vec::new();
@@ -436,8 +446,10 @@ fn is_encrypted(device: &str) -> bool {
     !lower_devices.is_empty() && lower_devices.iter().all(|name| is_encrypted(&name.to_string_lossy()))
 }
 
-/// Asks the daemon to test itself, and reads its test file, which exists only while the call is open. The caller fills
-/// in `swap` and `is_drained`.
+/// Asks the daemon to test itself, and tries to read the test file that the daemon has written. We have to read the
+/// file here, because it only exists while the call is open.
+///
+/// The caller fills in the `swap` and `is_drained` fields of the result.
 async fn run_self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     let call = Client::unix(socket).daemon().self_test(v1::SelfTestRequest {}).await;
     let mut answers = call.map_err(self_test_error)?.into_inner();

@@ -21,6 +21,8 @@ const PLACEHOLDERS: [&str; 7] = ["change", "example", "password", "secret", "tod
 
 const SECRET_LENGTH_MIN: usize = 12;
 
+/// `env check`: prints a row for each variable in `files` that is missing, empty, weak or not in the template. Fails if
+/// there is any such variable.
 pub fn run(template_file: &Path, files: &[PathBuf], input: &Input, output: &Output) -> Result<(), Report> {
     let mut problems = Problems::default();
     let template = read_variables(template_file, input, &mut problems)?;
@@ -86,7 +88,7 @@ fn mismatches(template: &[Variable], file: &[Variable]) -> Vec<Mismatch> {
 
     let template_names: BTreeSet<&String> = template.iter().map(|(name, _)| name).collect();
     for (name, entry) in file.iter().filter(|(name, _)| !template_names.contains(name)) {
-        // A line without a value may be a part of a private key, so its text is not printed.
+        // A line without `=` may be a stray piece of a private key, so we don't print its text as a name.
         let name = if entry.value.is_some() { name.as_str() } else { "-" };
         let state = format!("not in the template, in line {}", entry.location.line);
         mismatches.push(Mismatch { name: name.to_owned(), state });
@@ -94,14 +96,16 @@ fn mismatches(template: &[Variable], file: &[Variable]) -> Vec<Mismatch> {
     mismatches
 }
 
-/// Returns why a value is weak. Only variables whose name marks a secret are checked.
+/// Returns the reason why a value is too weak for a secret. Returns `None` if the value is fine, or if the variable's
+/// name doesn't suggest a secret.
 fn weakness(name: &str, value: &str, template_value: Option<&Zeroizing<String>>) -> Option<&'static str> {
     let lowercase_value = value.to_lowercase();
     let is_number_or_boolean = value.parse::<f64>().is_ok() || ["true", "false"].contains(&lowercase_value.as_str());
     let name = name.to_uppercase();
     let mut name_parts = name.split(['_', '-', '.']);
     let is_secret = if is_number_or_boolean {
-        // Only the last part of the name counts, because `ACCESS_TOKEN_EXPIRE_MINUTES=30` is not a token.
+        // For a number or a boolean, only the last word of the name counts. For example,
+        // `ACCESS_TOKEN_EXPIRE_MINUTES=30` is not a token.
         name_parts.next_back().is_some_and(has_secret_suffix)
     } else {
         name_parts.any(has_secret_suffix)

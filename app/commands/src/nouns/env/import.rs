@@ -50,15 +50,17 @@ pub enum DollarChoice {
 enum ImportStep {
     Create,
     Rotate,
-    /// The file was changed back to the value of this version.
+    /// The file has gone back to the value of an earlier version, which has this number.
     Restore(u32),
-    /// The file was changed back to the value of this version, which was revoked or destroyed.
+    /// The file has gone back to the value of an earlier version with this number, and that version was revoked or
+    /// destroyed.
     Revive(u32),
     /// The secret was rotated or revoked since the last import, so the file's value is not imported.
     Replaced(Replaced),
     /// The secret already has the file's value.
     Unchanged,
-    /// The secret already has the file's value, in this version, but not from an import. Only that fact is recorded.
+    /// The secret's current version, which has this number, already holds the file's value, but an import didn't put it
+    /// there. We only record that the file corresponds to this version.
     Record(u32),
     /// The variable is empty in the file, so it is skipped.
     Empty,
@@ -73,7 +75,8 @@ impl ImportStep {
         }
     }
 
-    /// Describes the step for the plan. `keeps_value` says whether the secret has a value that the file lacks.
+    /// Describes the step for the plan. `keeps_value` says that the variable is empty in the file while its secret
+    /// already has a value, which the import leaves alone.
     fn description(self, keeps_value: bool) -> &'static str {
         match self {
             Self::Create => "new",
@@ -95,6 +98,8 @@ struct PlannedImport {
     step: ImportStep,
 }
 
+/// `env import`: works out what to do with each variable of the file, asks for confirmation, and then creates or
+/// rotates the secrets. A variable `VAR` becomes the secret `NAME.VAR`.
 pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report> {
     let mut problems = Problems::default();
     let (file, bytes) = read_env_file(&import.file, &session.input)?;
@@ -143,7 +148,8 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
         return Ok(());
     }
 
-    // An empty variable whose secret keeps its value was already reported above.
+    // `note_absent` has already reported each empty variable whose secret keeps its value. Drop those steps, so that we
+    // don't report them again.
     steps.retain(|planned| planned.step != ImportStep::Empty || !absent.contains_key(&planned.secret));
     import_all(&import.name, steps, session).await?;
     session.output.done(format!("imported environment {}", import.name));
@@ -214,7 +220,8 @@ async fn import_all(environment: &str, steps: Vec<PlannedImport>, session: &mut 
         }
     }
 
-    // Without this note, importing the wrong file over real values would look like a first import.
+    // Someone who imports the wrong file would overwrite real values. Without this note, the output would look just
+    // like that of a harmless first import.
     if rotations > 0 {
         let note = format!("{rotations} of these had another value; `wardroom secret rollback NAME` returns to it");
         session.output.note(&note);
@@ -292,7 +299,7 @@ async fn import_one(
     Ok(None)
 }
 
-/// Why the file has no value for a secret.
+/// Why the `.env` file has no value for an existing secret: the variable is empty, or isn't in the file at all.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Absence {
     Empty,
@@ -310,7 +317,8 @@ fn absent_from_file(env: &str, variables: &[Variable], existing: &[v1::Secret]) 
 
     let mut absent = BTreeMap::new();
     for secret in existing.iter().filter(|secret| secret.current > 0) {
-        // The names in the environment `prod.eu` also begin with `prod.`, so only the label tells them apart.
+        // The secrets of an environment `prod.eu` also start with `prod.`, but don't belong to `prod`. Only their label
+        // tells us which environment they are in.
         let is_in_other_env = secret.labels.get(LABEL).is_some_and(|other| !other.eq_ignore_ascii_case(env));
         let absence = match has_value_in_file.get(&secret.name) {
             Some(false) => Absence::Empty,
@@ -322,7 +330,8 @@ fn absent_from_file(env: &str, variables: &[Variable], existing: &[v1::Secret]) 
     absent
 }
 
-/// Prints a note for each secret that keeps its value, and adds a row for those that the file does not mention.
+/// Prints a note for each existing secret that keeps its value because the file has none for it. If the variable isn't
+/// in the file at all, also adds a row for it to `table`.
 fn note_absent(env: &str, absent: &BTreeMap<String, Absence>, table: &mut Table, output: &Output) {
     for (secret, absence) in absent {
         let reason = match absence {
@@ -359,6 +368,7 @@ fn to_request_value(value: &Zeroizing<String>) -> v1::Value {
     v1::Value::from_bytes(value.as_bytes().to_vec())
 }
 
+/// Creates a secret that is labeled as part of the environment `env`. Returns the Raft index of the change.
 async fn create(env: &str, name: &str, value: &Zeroizing<String>, session: &Session) -> Result<u64, Report> {
     let message = v1::CreateSecretRequest {
         name: name.to_owned(),
@@ -369,10 +379,11 @@ async fn create(env: &str, name: &str, value: &Zeroizing<String>, session: &Sess
     Ok(session.call(message).await?.index)
 }
 
-/// Decides what to do with a variable, given the existing secret of its name. Also returns the services that this may
-/// restart. Fails if the managers would refuse the rotation.
+/// Decides what to do with a variable that has `value` in the file. `existing` is the variable's secret, if there is
+/// one already. Also returns the services that the step may restart. Fails if the managers would refuse the rotation.
 ///
-/// As with a stack, importing an unchanged file does not undo a later rotation or revocation.
+/// If the secret was rotated or revoked after the last import, and the file hasn't changed, we leave the secret alone.
+/// Otherwise importing the same file again would undo that rotation or revocation.
 async fn choose_step(
     existing: Option<&v1::Secret>,
     value: &Zeroizing<String>,
@@ -408,7 +419,8 @@ async fn choose_step(
     Ok((step, restarted_services))
 }
 
-/// Rotates the secret, and records which version has the file's value. Returns the index of the rotation.
+/// Rotates the secret to the file's value, and records the new version as the one that came from the file. Returns the
+/// Raft index of the rotation.
 async fn import_value(name: &str, value: &Zeroizing<String>, session: &Session) -> Result<u64, Report> {
     let answer = session.call(rotate_request(name, value)).await?;
     if answer.version > 0 {

@@ -1,55 +1,61 @@
 //! Lists foreign syntax, that is, commands and options of Docker, kubectl and other secret managers that users may type
 //! in wardroom, and what each one means here.
 //!
-//! Foreign syntax is accepted only if it has exactly the same meaning in wardroom; otherwise it is refused with a hint.
-//! wardroom's own commands and options always take precedence. The parser does not know this table, so help and
-//! completion do not show it.
+//! Foreign syntax is accepted only if it has exactly the same meaning in wardroom. Otherwise it is refused with a hint.
+//! wardroom's own commands and options always take precedence. clap doesn't know about this table, so nothing in it
+//! appears in the help or in shell completion.
 
 use Meaning::{Advice, Because, Format, Json, Like, Plan, Same, See, Yes};
 use Scope::{AnyNoun, Anywhere, In, Start, Verb};
 
-/// One rule of [`FOREIGN_SYNTAX`].
+/// One rule in [`FOREIGN_SYNTAX`]. It says what to do when the user types a command or option from another tool.
 pub(super) struct ForeignSyntax {
     pub(super) scope: Scope,
-    /// The spellings, separated by `|`. An option starts with a dash, and a command may have two words.
+    /// What the user types, with alternatives separated by `|`, as in `-w|--watch`. A command may have two words, as in
+    /// `kv get`.
     pub(super) typed: &'static str,
     pub(super) meaning: Meaning,
 }
 
-/// Where a rule applies, in terms of the nouns and verbs that come before the foreign syntax on the command line.
+/// Says where on the command line a rule applies, by the words that must come before the other tool's command or
+/// option.
 #[derive(Clone, Copy)]
 pub(super) enum Scope {
     /// Directly after the program's name.
     Start,
     /// Directly after any noun.
     AnyNoun,
-    /// After one of these nouns or commands. An empty text is the same as `Start`.
+    /// After one of these nouns or commands, such as `secret` or `secret rm`. An empty string means the same as
+    /// `Start`.
     In(&'static [&'static str]),
     /// After any noun that is followed by one of these verbs.
     Verb(&'static [&'static str]),
     Anywhere,
 }
 
-/// How wardroom treats a piece of foreign syntax.
+/// What wardroom does when the user types a command or option from another tool.
 #[derive(Clone, Copy)]
 pub(super) enum Meaning {
-    /// Accept it as this command or option. The rule is skipped for a noun that does not have the command.
+    /// Accept the input as another name for this wardroom command or option. If the current noun has no such command,
+    /// the rule is skipped.
     Same(&'static str),
-    /// Refuse it, but first read the rest of the line as if this noun had been typed, to find the right hint.
+    /// Refuse the input. To find the best hint, first read the rest of the line as if the user had typed this noun
+    /// instead.
     Like(&'static str),
-    /// Accept it as `--format json`.
+    /// Treat the option as `--format json`.
     Json,
-    /// Accept it as `--format`, if its value is the name of one of wardroom's formats.
+    /// Treat the option as `--format`, provided that its value names one of wardroom's formats.
     Format,
-    /// Accept it as `--plan`, or refuse it if the command has no plan.
+    /// Treat the option as `--plan`. If the command has no `--plan`, refuse the option.
     Plan,
-    /// Accept it as `--yes`, or ignore it if the command never asks for confirmation.
+    /// Treat the option as `--yes`. If the command never asks for confirmation, ignore the option.
     Yes,
-    /// Refuse it, and suggest these verbs of the same noun or these commands. The rule is skipped if none exists.
+    /// Refuse the input, and suggest these commands. Each is either a verb of the current noun or a whole command. If
+    /// none of them exists, the rule is skipped.
     See(&'static [&'static str]),
-    /// Refuse it with this hint.
+    /// Refuse the input with this hint.
     Advice(&'static str),
-    /// Refuse it with this reason and this hint.
+    /// Refuse the input. The first string is the reason, and the second is the hint.
     Because(&'static str, &'static str),
 }
 
@@ -91,10 +97,11 @@ pub(super) const WITH_VALUE: Scope = In(&["secret create", "secret rotate", "sec
 /// The commands that take a file as their last argument.
 const WITH_FILE: Scope = In(&["secret create", "secret rotate", "config create", "config rotate", "env import"]);
 
-/// The scope of the verbs for secrets, which users also type without a noun.
+/// The places where users type another tool's verbs for secrets, such as `get` or `put`: after `secret`, after `env`,
+/// or without any noun.
 const OF_SECRETS: Scope = In(&["", "secret", "env"]);
 const SERVICE_OPTIONS: Scope = In(&["service create", "service update"]);
-/// The spelling of the rules that apply when a command gets more arguments than it accepts.
+/// A stand-in for the typed text in rules that apply when a command gets more arguments than it accepts.
 pub(super) const ANOTHER_ARGUMENT: &str = "ARGUMENT";
 
 const fn rule(scope: Scope, typed: &'static str, meaning: Meaning) -> ForeignSyntax {

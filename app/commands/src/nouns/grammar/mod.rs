@@ -167,8 +167,10 @@ pub enum Noun {
     Alert(Alert),
 }
 
-/// Defines `--read-only` for use after a noun or a verb. Unlike the other common options it is not global, because for
-/// a service, Docker's `--read-only` makes the container's root file system read-only.
+/// Defines the `--read-only` flag that we add to each noun and command.
+///
+/// It can't be a global clap option like the other common ones. Some `service` commands have Docker's own
+/// `--read-only`, which makes the container's root file system read-only.
 fn read_only_flag() -> clap::Arg {
     clap::Arg::new(READ_ONLY)
         .long("read-only")
@@ -185,7 +187,7 @@ fn stale_flag() -> clap::Arg {
     clap::Arg::new("stale").long("stale").action(ArgAction::SetTrue).help(help)
 }
 
-/// Defines `--plan` and `--yes`, as far as a command with this kind of review has them.
+/// Returns the flags that let the user review a change: none, `--plan`, or both `--plan` and `--yes`.
 fn review_flags(review: Review) -> Vec<clap::Arg> {
     let plan = long_flag("plan").help("Show the plan without changing anything");
     match review {
@@ -216,7 +218,8 @@ fn with_optional_bool(option: clap::Arg) -> clap::Arg {
     option.num_args(0..=1).require_equals(true).default_missing_value("true").hide_possible_values(true)
 }
 
-/// Returns the parsed arguments, including the options that may come before or after any word of the command.
+/// Converts clap's matches to `Arguments`. Flags such as `--read-only` may appear after the noun or after the verb, so
+/// we look for them at every subcommand level.
 pub fn from_matches(matches: &ArgMatches) -> Result<Arguments, clap::Error> {
     let mut arguments = Arguments::from_arg_matches(matches)?;
     let levels: Vec<&ArgMatches> =
@@ -236,8 +239,8 @@ fn has_flag(matches: &ArgMatches, id: &str) -> bool {
     matches!(matches.try_get_one::<bool>(id), Ok(Some(true)))
 }
 
-/// Refuses `--version` together with anything but a command's name. The parser would print the version and exit
-/// successfully, and a script would conclude that its command has run.
+/// Fails if `--version` is combined with anything other than a command's name. clap would just print the version and
+/// exit successfully, and a script would wrongly conclude that its command had run.
 pub fn check_version_alone(args: &[String]) -> Result<(), Report> {
     let parser = parser();
     let mut other_args = args.iter().filter(|arg| !["--version", "-V"].contains(&arg.as_str()));
@@ -275,7 +278,8 @@ pub fn parser() -> clap::Command {
     overview::with_grouped_commands(parser)
 }
 
-/// Adds what the row of a command specifies to its node in the parser: the help, the common options and the alias.
+/// Completes clap's definition of a command from its entry in the command table: adds the help text, the common options
+/// and the alias.
 fn configure_command(mut node: clap::Command, command: &Command) -> clap::Command {
     node = node.about(command.help).args(review_flags(command.review));
     let has_own_read_only = node.get_arguments().any(|option| option.get_long() == Some("read-only"));
@@ -317,7 +321,8 @@ fn configure_argument(argument: clap::Arg, noun: &str) -> clap::Arg {
     }
 }
 
-/// Returns the command of a parsed line, and whether the line would change the cluster.
+/// Returns the command table's entry for a parsed command line, and whether running that line would change the cluster.
+/// Returns `None` if the line names no command.
 pub fn command(matches: &ArgMatches) -> Option<(&'static Command, bool)> {
     let (first_word, first_matches) = matches.subcommand()?;
     let (noun, verb, options) = match first_matches.subcommand() {

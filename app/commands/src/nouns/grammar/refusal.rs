@@ -1,7 +1,7 @@
-//! Finds the hint for a command line that the parser has refused.
+//! Finds a hint for a command line that clap has rejected.
 //!
-//! The parser's own tips are dropped, because it suggests whatever looks similar, even `--secret-rm` for `--secret`.
-//! Arguments are not repeated, because any of them may be a secret value.
+//! We drop clap's own tips, because it suggests whatever looks similar, even `--secret-rm` for `--secret`. We also
+//! avoid repeating the user's arguments in an error, because any of them may be a secret value.
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -21,8 +21,8 @@ use crate::command::Command;
 /// The options with which other tools name an object. In wardroom, the name is a positional argument.
 const NAMING_OPTIONS: [&str; 7] = ["name", "id", "key", "secret-id", "secret-name", "service-name", "stack-name"];
 
-/// Converts an error of the parser into a report with a hint, or returns `None` if the parser's own message is clear
-/// enough. `arguments` is the result of [`super::translate()`].
+/// Converts an error from clap into a report with a hint. Returns `None` if clap's own message is clear enough.
+/// `arguments` is the command line as [`super::translate()`] has returned it.
 pub fn with_next_step(error: &clap::Error, arguments: &[OsString]) -> Option<Report> {
     let parser = super::parser();
     let shape = shape(&parser, arguments)?;
@@ -105,7 +105,8 @@ pub fn without_wrong_tips(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Returns the error for an option that does not exist after `path`, which is a command, a noun or empty.
+/// Returns the error for an unknown option. `path` holds the words before the option: a whole command such as
+/// `secret rm`, just a noun, or nothing.
 pub fn unknown_option_error(path: &str, argument: &str) -> Report {
     let option = argument.split('=').next().unwrap_or(argument);
     let report = Report::usage(format!("unexpected argument '{}' found", sanitize(option)));
@@ -118,8 +119,11 @@ pub fn unknown_option_error(path: &str, argument: &str) -> Report {
     report.hint(format!("{} lists the options", help_command(path)))
 }
 
-/// Guesses what the user meant by an option that `node`, the parser's node for `path`, does not have. The option may be
-/// misplaced, stand for a positional argument, be mistyped, or belong to another command of the same noun.
+/// Guesses what the user meant by an unknown option, and returns a hint. `node` is clap's definition of the command
+/// `path`.
+///
+/// The option may be in the wrong place, stand for a positional argument, be mistyped, or belong to another command of
+/// the same noun.
 fn unknown_option_hint(parser: &clap::Command, node: &clap::Command, path: &str, option: &str) -> Option<String> {
     if node.has_subcommands() && !commands_with_option(parser, path, option).is_empty() {
         return Some(format!("put {option} after the command"));
@@ -151,7 +155,7 @@ fn unknown_option_hint(parser: &clap::Command, node: &clap::Command, path: &str,
     ))
 }
 
-/// Whether the node has this option, which is written with its dashes: `--name` or `-n`.
+/// Whether the command `node` has this option. `option` includes its dashes, as in `--name` or `-n`.
 fn has_option(node: &clap::Command, option: &str) -> bool {
     node.get_arguments().any(|argument| match option.strip_prefix("--") {
         Some(long) => argument.get_long() == Some(long),
@@ -178,6 +182,7 @@ fn stands_for_positional(node: &clap::Command, noun: &str, option_name: &str) ->
     })
 }
 
+/// Returns a hint that names the options which are spelled like `option_name`, or `None` if there are none.
 fn similar_options_hint(parser: &clap::Command, node: &clap::Command, option_name: &str) -> Option<String> {
     let global_options = parser.get_arguments().filter(|option| option.is_global_set());
     let visible_options = node.get_arguments().chain(global_options).filter(|option| !option.is_hide_set());
@@ -219,7 +224,8 @@ fn surplus_argument_error(node: &clap::Command, shape: &Shape, argument: &str) -
     report.hint(format!("use {}; {} lists the options", usage(node, path), help_command(path)))
 }
 
-/// Returns an error if the kind was given before the name, as in `source add vault NAME`.
+/// Returns an error if the user swapped the two arguments of a command of the form `NAME KIND`. For example, they typed
+/// `source add vault prod` instead of `source add prod vault`.
 fn swapped_kind_error(node: &clap::Command, shape: &Shape) -> Option<Report> {
     let [first, second] = shape.positionals.as_slice() else { return None };
     let first_is_kind = node.get_positionals().skip(1).any(|positional| has_choice(positional, first));
@@ -241,8 +247,8 @@ fn not_a_number_error(error: &clap::Error, argument: &str) -> Option<Report> {
     Some(report.hint("write only digits, without a unit or a sign"))
 }
 
-/// If only the name of the object is missing, as in a bare `service logs`, returns an error that says how to list the
-/// names. `missing` is the parser's list of the missing arguments.
+/// If the only missing argument is the name of an object, as in a bare `service logs`, returns an error that says how
+/// to list the names. `missing` is clap's list of the missing arguments.
 fn missing_name_error(shape: &Shape, missing: &str) -> Option<Report> {
     let (noun, _) = shape.path.split_once(' ')?;
     let list = find_command(&format!("{noun} ls"))?;
@@ -285,8 +291,8 @@ fn usage(node: &clap::Command, path: &str) -> String {
     format!("`{}`", words.join(" "))
 }
 
-/// Returns one alternative of an argument's value name, such as `FILE` for `FILE|-`, because a shell would read the bar
-/// as a pipe.
+/// Returns the placeholder for an argument in a suggested command line. If the help offers alternatives, such as
+/// `FILE|-`, we pick one, because a shell would read the `|` as a pipe.
 fn placeholder(argument: &Arg) -> String {
     let name = value_name(argument);
     name.split('|').find(|word| word.starts_with(char::is_uppercase)).unwrap_or(&name).to_owned()

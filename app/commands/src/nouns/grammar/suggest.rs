@@ -7,9 +7,10 @@ use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Scope};
 use super::table::{COMMANDS, NOUNS};
 use crate::command::Command;
 
-/// Starts another line of advice, aligned with the first line, which follows "Next: ".
+/// Starts a further line of a hint. The indentation aligns it with the hint's first line, which is printed after "Next:
+/// ".
 pub(super) const NEXT_LINE: &str = "\n      ";
-/// How many commands are suggested for a verb without a noun.
+/// The maximum number of commands that we suggest when the user types a verb without a noun.
 const EXAMPLES_MAX: usize = 3;
 
 /// Returns the command with this path, such as `secret rm` or `status`.
@@ -18,26 +19,27 @@ pub(super) fn find_command(path: &str) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| command.noun == noun && command.verb == verb)
 }
 
-/// Returns the parser's node for a path such as `secret` or `secret rm`.
+/// Returns clap's definition of the subcommand at `path`, such as `secret` or `secret rm`.
 pub(super) fn find_node<'a>(parser: &'a clap::Command, path: &str) -> Option<&'a clap::Command> {
     path.split_whitespace().try_fold(parser, |node, word| node.find_subcommand(word))
 }
 
-/// Returns the noun of which `word` is the singular or the plural.
+/// Returns the noun that `word` names in the singular or plural. For example, `secrets` gives `secret`.
 pub(super) fn noun_of(word: &str) -> Option<&'static str> {
     let singular = word.strip_suffix('s').unwrap_or(word);
     NOUNS.iter().map(|help| help.noun).find(|noun| *noun == singular)
 }
 
-/// Whether the word is a verb of any noun, or a foreign verb that has a rule for all nouns.
+/// Whether the word is one of wardroom's verbs, or a verb from another tool that we recognize after every noun, such as
+/// `delete`.
 pub(super) fn is_verb(word: &str) -> bool {
     let is_foreign_verb =
         FOREIGN_SYNTAX.iter().any(|rule| matches!(rule.scope, Scope::AnyNoun) && rule.has_spelling(word));
     is_foreign_verb || !commands_with_verb(word).is_empty()
 }
 
-/// Returns a few commands that have this verb, or the verb that it stands for in foreign syntax. The commands for
-/// secrets and services come first.
+/// Returns a few commands that have this verb. A verb from another tool counts as its wardroom equivalent, so `delete`
+/// finds the `rm` commands. Commands for secrets and services come first.
 pub fn commands_with_verb(verb: &str) -> Vec<&'static Command> {
     if verb.is_empty() {
         return Vec::new();
@@ -60,7 +62,8 @@ fn commands_with_noun() -> impl Iterator<Item = &'static Command> + Clone {
     COMMANDS.iter().filter(|command| !command.noun.is_empty())
 }
 
-/// Builds a hint with one line for each command from its help, such as "use `wardroom secret ls` to list secrets".
+/// Builds a hint with one line for each command, derived from the command's help text. For example,
+/// "use `wardroom secret ls` to list secrets".
 pub(super) fn commands_hint(commands: &[&Command]) -> String {
     let mut lines = Vec::new();
     for command in commands {
@@ -70,7 +73,8 @@ pub(super) fn commands_hint(commands: &[&Command]) -> String {
     lines.join(NEXT_LINE)
 }
 
-/// Returns the hint of a rule that refuses foreign syntax after `path`, or `None` if the rule has no hint there.
+/// Returns the hint for another tool's command or option that the user typed after the words in `path`. Returns `None`
+/// if `meaning` has no hint, or if none of the commands that it suggests exists.
 pub(super) fn hint(path: &str, meaning: Meaning) -> Option<String> {
     match meaning {
         Meaning::Advice(hint) | Meaning::Because(_, hint) => Some(hint.to_owned()),
@@ -82,7 +86,8 @@ pub(super) fn hint(path: &str, meaning: Meaning) -> Option<String> {
     }
 }
 
-/// Resolves a target of [`Meaning::See`] as a verb of the noun `path`, or else as a whole command.
+/// Finds a command that a [`Meaning::See`] rule suggests. `target` is first tried as a verb of the noun `path`, and
+/// then as a whole command.
 fn resolve_target(path: &str, target: &str) -> Option<&'static Command> {
     match find_command(&format!("{path} {target}")) {
         Some(command) => Some(command),
@@ -110,11 +115,13 @@ pub(super) fn missing_noun(verb: &str) -> Report {
     }
 }
 
-/// Returns the error for a first argument that is not a command, a noun, a verb or foreign syntax.
+/// Returns the error for a first argument that we don't recognize at all, not even as a command of another tool.
 pub(super) fn unknown_command(parser: &clap::Command, word: &str) -> Report {
     Report::usage(not_found_message("", &sanitize(word))).hint(unknown_command_hint(parser, word))
 }
 
+/// Guesses what the user meant by an unknown first word, and returns a hint. Without a good guess, the hint points to
+/// the help.
 fn unknown_command_hint(parser: &clap::Command, word: &str) -> String {
     // The word may be a noun and a verb joined together, as in `secret-create` or `create_secret`.
     if word.contains(['-', '_', ':', '.']) {
@@ -169,7 +176,8 @@ pub(super) fn unknown_verb(node: &clap::Command, noun: &str, word: &str, next_wo
     Report::usage(format!("`wardroom {noun}` has no such command")).hint(hint)
 }
 
-/// Returns a hint if `word` resembles a command or foreign syntax that is valid after `path`.
+/// Returns a hint if `word` looks like a typo of a command that may follow `path`. That includes the commands of other
+/// tools that we recognize.
 fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
     let mut names = Vec::new();
     for subcommand in node.get_subcommands() {
@@ -189,7 +197,8 @@ fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
     }
 }
 
-/// If `word` is a mistyped foreign command, returns the hint for that command.
+/// If `word` looks like a typo of another tool's command, returns the hint that the correctly spelled command would
+/// get.
 fn foreign_typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
     let rules = FOREIGN_SYNTAX.iter().filter(|rule| rule.scope.includes(path));
     let spellings = rules.clone().flat_map(ForeignSyntax::spellings);

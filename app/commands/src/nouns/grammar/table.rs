@@ -1,5 +1,5 @@
-//! Collects the rows of all commands. They provide the parser's help texts and aliases, and the console's command
-//! palette and help.
+//! Collects the descriptions of all commands into one table. The table supplies the help texts and aliases for the
+//! command line parser, and also fills the console's command palette and help.
 
 use std::sync::LazyLock;
 

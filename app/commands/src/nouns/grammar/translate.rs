@@ -1,7 +1,9 @@
-//! Translates the foreign syntax in a command line before the parser sees it.
+//! Translates the commands and options of other tools, such as Docker or kubectl, before clap parses a command line. We
+//! call these "foreign syntax".
 //!
-//! The line is read from left to right as the parser reads it, so that option values and the arguments of the user's
-//! own program stay unchanged. Errors quote only the table and the parser, because any argument may be a secret value.
+//! The line is read from left to right, just as clap reads it, so that option values and the arguments for the user's
+//! own program stay unchanged. Errors only quote command and option names that we know, because any other argument may
+//! be a secret value.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -19,8 +21,10 @@ use crate::command::{Changes, Command, Review};
 const DRY_RUNS: [&str; 3] = ["true", "client", "server"];
 const FORMATS: [&str; 3] = ["json", "jsonl", "table"];
 
-/// Returns the arguments in wardroom's own spelling, or an error for foreign syntax that has no equivalent. The
-/// arguments do not include the name of the program. All other mistakes are left to the parser.
+/// Rewrites the commands and options of other tools in `arguments` to wardroom's own spelling. Fails for one that has
+/// no equivalent. All other mistakes are left for clap to report.
+///
+/// `arguments` doesn't include the name of the program.
 pub fn translate(parser: &clap::Command, arguments: &[OsString]) -> Result<Vec<OsString>, Report> {
     let line = Line::read_all(parser, arguments)?;
     if let Some(foreign_noun) = line.foreign_noun {
@@ -29,8 +33,8 @@ pub fn translate(parser: &clap::Command, arguments: &[OsString]) -> Result<Vec<O
     }
     match find_command(&line.path) {
         Some(command) => line.finish(command),
-        // Without a command, these options cannot be translated. They must not be dropped, so the parser gets the
-        // original line and refuses it.
+        // We can't translate `--dry-run` or `--yes` without knowing the command, and silently dropping them would be
+        // dangerous. So we hand clap the original line, which it will reject.
         None if line.dry_run.is_some() || line.yes => Ok(arguments.to_vec()),
         None => Ok(line.translated.into_iter().chain(line.unread).collect()),
     }
@@ -44,12 +48,15 @@ pub fn translate_typed(args: &[String]) -> Result<Vec<String>, Report> {
     Ok(translated.iter().map(|argument| argument.to_string_lossy().into_owned()).collect())
 }
 
-/// The command of a line and its positional arguments, up to the first argument that the parser does not know.
+/// The structure of a command line: which command it names, and its positional arguments. It covers the line up to the
+/// first argument that we don't recognize.
 pub(super) struct Shape {
     pub(super) path: String,
     pub(super) positionals: Vec<String>,
 }
 
+/// Splits a command line into its command and its positional arguments. Returns `None` if the translation refuses the
+/// line.
 pub(super) fn shape(parser: &clap::Command, arguments: &[OsString]) -> Option<Shape> {
     let Line { path, positionals, .. } = Line::read_all(parser, arguments).ok()?;
     Some(Shape { path, positionals })
@@ -59,14 +66,15 @@ pub(super) fn shape(parser: &clap::Command, arguments: &[OsString]) -> Option<Sh
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flow {
     Continue,
-    /// The remaining arguments belong to the user's program, or the parser will not get to them.
+    /// Leave the remaining arguments unchanged. Either they belong to the user's program, or clap will reject the line
+    /// before it gets to them.
     Stop,
 }
 
 /// A command line that is being translated.
 struct Line<'a> {
     root: &'a clap::Command,
-    /// The parser's node for the noun or command that has been read so far.
+    /// clap's definition of the noun or command that has been read so far.
     node: &'a clap::Command,
     /// The noun or command that has been read so far, such as `secret` or `secret rm`.
     path: String,
@@ -75,20 +83,23 @@ struct Line<'a> {
     /// The position in `translated` after the last word of the command.
     path_end: usize,
     positionals: Vec<String>,
-    /// The ids of wardroom's own flags on the line.
+    /// The ids of wardroom's own flags that we have seen on the line so far.
     flags: Vec<&'a str>,
-    /// The foreign option that stands for `--plan`, if the line has one. It may come before the command, so `--plan` is
-    /// inserted only after the whole line has been read.
+    /// Another tool's spelling of `--plan`, such as `--dry-run`, if the line contains one. It may come before the
+    /// command, so we only insert `--plan` after reading the whole line.
     dry_run: Option<&'static str>,
-    /// Whether the line has a foreign option that stands for `--yes`, which is also inserted at the end.
+    /// Whether the line contains another tool's spelling of `--yes`. As with `dry_run`, our own flag is inserted after
+    /// the whole line has been read.
     yes: bool,
-    /// Whether the line has kubectl's order, as in `get secrets`.
+    /// Whether the verb came before the noun, as in kubectl's `get secrets`.
     is_verb_first: bool,
-    /// The first word that matched a [`Meaning::Like`] rule. The line is refused, and is read on only to find a hint.
+    /// The first word that matched a [`Meaning::Like`] rule, such as `kubectl` or `ssm`. Such a line is refused. We
+    /// only keep reading it to find a better hint.
     foreign_noun: Option<&'static str>,
 }
 
 impl<'a> Line<'a> {
+    /// Reads and translates arguments until the line ends, or until the rest has to stay unchanged.
     fn read_all(parser: &'a clap::Command, arguments: &[OsString]) -> Result<Self, Report> {
         let mut line = Line {
             root: parser,
@@ -137,7 +148,7 @@ impl<'a> Line<'a> {
         Flow::Stop
     }
 
-    /// Makes these words the next ones to be read.
+    /// Pushes `words` onto the front of the unread arguments, so that they are read in place of the current argument.
     fn replace_with(&mut self, words: &str) -> Flow {
         for word in words.split_whitespace().rev() {
             self.unread.push_front(word.into());
@@ -164,7 +175,8 @@ impl<'a> Line<'a> {
             if let Some(noun) = noun_of(word) {
                 return Ok(self.replace_with(noun));
             }
-            // A foreign command is never swapped: in `logs backup`, the second word is the name of a service.
+            // Don't treat another tool's top-level command as a verb that precedes a noun. In `logs backup`, for
+            // example, `backup` is the name of a service.
             if is_verb(word) && !is_foreign_command(word) && !self.is_verb_first && is_object(&next_word) {
                 return Ok(self.swap_verb_and_noun(word, &next_word));
             }
@@ -182,7 +194,8 @@ impl<'a> Line<'a> {
         Ok(self.stop_at(argument))
     }
 
-    /// Appends one of wardroom's own nouns or verbs to the path.
+    /// Accepts one of wardroom's own nouns or verbs, and appends it to `self.path`. If the line began with another
+    /// tool's noun, this fails as soon as the command is complete, with a hint that names that command.
     fn enter_subcommand(&mut self, node: &'a clap::Command, argument: OsString) -> Result<Flow, Report> {
         self.node = node;
         if !self.path.is_empty() {
@@ -200,7 +213,8 @@ impl<'a> Line<'a> {
         Ok(Flow::Continue)
     }
 
-    /// Applies the first rule that matches `word`, alone or with `next_word`. Returns `None` if no rule applies.
+    /// Tries to read `word`, alone or together with `next_word`, as another tool's command. The first matching rule
+    /// translates or refuses it. Returns `None` if no rule applies.
     fn read_foreign_command(&mut self, word: &str, next_word: &str) -> Result<Option<Flow>, Report> {
         let two_words = format!("{word} {next_word}");
         for rule in self.rules_in_scope() {
@@ -226,7 +240,8 @@ impl<'a> Line<'a> {
         Ok(None)
     }
 
-    /// Converts kubectl's order, as in `get secrets`, to wardroom's. `noun` is the next unread argument.
+    /// Turns kubectl's word order, as in `get secrets`, into wardroom's, which has the noun first. `noun` is the next
+    /// unread argument.
     fn swap_verb_and_noun(&mut self, verb: &str, noun: &str) -> Flow {
         self.is_verb_first = true;
         self.unread.pop_front();
@@ -243,7 +258,8 @@ impl<'a> Line<'a> {
             None => (word, None),
         };
         let rule = self.find_option_rule(name);
-        // Vault's long options have one dash. The parser would read `-format=json` as `-f ormat=json`.
+        // Vault's long options have a single dash. We have to recognize them here, because clap would read
+        // `-format=json` as `-f ormat=json`.
         let is_foreign_long_option = name.len() > 2 && rule.is_some();
 
         if let Some(long) = name.strip_prefix("--") {
@@ -261,7 +277,8 @@ impl<'a> Line<'a> {
         if let Some((typed, meaning)) = rule {
             return self.apply_option_rule(typed, meaning, value, argument);
         }
-        // The parser's error would quote the argument, which may be a key in PEM format or a passphrase.
+        // The unknown argument may be a PEM key or a passphrase that happens to start with a dash. clap's error would
+        // quote it, so we return our own.
         let looks_like_value = name.starts_with("---") || name.contains(char::is_whitespace);
         if looks_like_value && self.takes_secret_value() {
             return Err(value_as_argument_error());
@@ -283,7 +300,8 @@ impl<'a> Line<'a> {
             }
 
             let Some((typed, meaning)) = self.find_option_rule(&format!("-{letter}")) else { break };
-            // Any letters before the foreign option are wardroom's own flags, and become a separate argument.
+            // Any letters before the other tool's option are our own flags, such as the `q` in `-qojson`. Emit them as
+            // a separate argument.
             if position > 1 {
                 self.translated.push(word[..position].into());
             }
@@ -323,7 +341,8 @@ impl<'a> Line<'a> {
         FOREIGN_SYNTAX.iter().filter(|rule| rule.scope.includes(&self.path)).collect()
     }
 
-    /// Returns the spelling and the meaning from the first rule for this option.
+    /// Looks up `name` among the options of other tools. Returns its spelling and its meaning from the first rule that
+    /// applies here.
     fn find_option_rule(&self, name: &str) -> Option<(&'static str, Meaning)> {
         for rule in self.rules_in_scope() {
             if let Some(typed) = rule.spellings().find(|typed| *typed == name) {
@@ -333,7 +352,8 @@ impl<'a> Line<'a> {
         None
     }
 
-    /// Translates or refuses the foreign option `typed`. `value` is the value that was attached to it, if any.
+    /// Translates or refuses `typed`, which is another tool's option. `value` is the value that was attached to the
+    /// option, as in `-o=json`.
     fn apply_option_rule(
         &mut self,
         typed: &'static str,
@@ -390,7 +410,8 @@ impl<'a> Line<'a> {
 
     /// Checks the complete line, inserts `--plan` and `--yes` if foreign options stood for them, and returns the line.
     fn finish(mut self, command: &Command) -> Result<Vec<OsString>, Report> {
-        // Only reads may use kubectl's order. Otherwise `create secret generic db` would create a secret `generic`.
+        // We only allow kubectl's verb-first order for commands that change nothing. Otherwise kubectl's
+        // `create secret generic db` would create a secret named `generic`.
         if self.is_verb_first && !only_reads(command) {
             let report = Report::usage("the noun must come before the verb; nothing was changed");
             return Err(report.hint(commands_hint(&[command])));
@@ -420,7 +441,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// Whether the next argument is the value of this option, unless a value is attached.
+/// Whether this option takes the next argument as its value, unless a value is already attached to it.
 fn needs_value(option: &Arg) -> bool {
     option.get_action().takes_values() && !option.is_require_equals_set()
 }
@@ -441,16 +462,18 @@ fn positionals_max(node: &clap::Command) -> usize {
     if has_list { usize::MAX } else { node.get_positionals().count() }
 }
 
-/// Whether the word can follow a verb in kubectl's order: a noun of wardroom, or a foreign one such as `pods`.
+/// Whether the word names a kind of object, so that it can follow a verb as in `get secrets`. That covers wardroom's
+/// nouns and those of other tools, such as `pods`.
 fn is_object(word: &str) -> bool {
     noun_of(word).is_some() || (!word.starts_with('-') && !is_verb(word) && is_foreign_command(word))
 }
 
-/// Whether the word has a rule that applies directly after the program's name.
+/// Whether the word is a top-level command of another tool that we have a rule for, such as `logs` or `kv`.
 fn is_foreign_command(word: &str) -> bool {
     FOREIGN_SYNTAX.iter().any(|rule| matches!(rule.scope, Scope::Start) && rule.has_spelling(word))
 }
 
+/// Whether the command changes nothing, neither in the cluster nor in the user's saved contexts.
 fn only_reads(command: &Command) -> bool {
     // All `context` commands except `ls` change the user's saved contexts, although they do not change the cluster.
     let changes_contexts = command.noun == "context" && command.verb != "ls";

@@ -78,14 +78,14 @@ pub struct NodeInspect {
 /// Docker's name for the node that the client is connected to.
 const SELF: &str = "self";
 
-/// The filter keys of Docker.
+/// The keys that `node ls --filter` accepts, which are the same as Docker's.
 const FILTERS: &[&str] = &["id", "name", "label", "node.label", "role", "membership"];
 
 fn is_selected(node: &v1::Node, filters: &Filters) -> bool {
     filters.matches_any("id", |id| node.id.starts_with(id))
         && filters.matches_any("name", |name| node.hostname.to_lowercase().contains(&name.to_lowercase()))
         && filters.matches_any("role", |role| node.role().label() == role)
-        // All listed nodes are accepted members.
+        // Unlike in Docker, no node is ever listed as a pending member, so only `accepted` matches.
         && filters.matches_any("membership", |membership| membership == "accepted")
         && filters.matches_labels("label", &node.labels)
         && filters.matches_labels("node.label", &node.labels)
@@ -118,7 +118,8 @@ fn list_table(nodes: &[v1::Node], status: &v1::StatusResponse) -> Table {
         .build()
 }
 
-/// Returns the wardroom version of a node. For a manager, its live status is preferred to the cluster's older record.
+/// Returns the wardroom version that a node runs. For a manager, we prefer the version in its live status, because the
+/// one stored in the node object may be out of date.
 fn version<'a>(node: &'a v1::Node, status: &'a v1::StatusResponse) -> &'a str {
     match status.managers.iter().find(|manager| manager.node_id == node.id) {
         Some(manager) if !manager.version.is_empty() => &manager.version,
@@ -126,7 +127,7 @@ fn version<'a>(node: &'a v1::Node, status: &'a v1::StatusResponse) -> &'a str {
     }
 }
 
-/// A node's status among the managers, as Docker distinguishes it.
+/// A value of the MANAGER STATUS column in `node ls`. The values are the same as Docker's.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ManagerStatus {
     /// The node is a worker, or is still being promoted.

@@ -86,8 +86,8 @@ pub async fn set_role(nodes: &NodeChange, role: Role, session: &mut Session) -> 
     outcome
 }
 
-/// Refuses a hostname that several nodes share, such as a dead manager and its replacement. Otherwise a command that is
-/// meant for the dead node could change the running one.
+/// Fails if `reference` is a hostname that several nodes share, such as a dead manager and its replacement. Otherwise a
+/// command meant for the dead node could change the running one.
 async fn check_unambiguous(reference: &str, session: &Session) -> Result<(), Report> {
     check_name(reference, &session.nodes().await?)
 }
@@ -97,7 +97,8 @@ fn check_name(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
     let matching_nodes: Vec<&v1::Node> = nodes
         .iter()
         .filter(|node| node.hostname.eq_ignore_ascii_case(reference))
-        // A worker that has left does not count, because no further command is needed for it.
+        // Ignore a worker that has left the cluster. The user has no reason to address it again, so it doesn't make the
+        // name ambiguous.
         .filter(|node| !node.has_left() || node.role() == Role::Manager)
         .collect();
     if matching_nodes.len() < 2 || nodes.iter().any(|node| node.id == reference) {
@@ -175,7 +176,8 @@ fn update_plan(request: &v1::UpdateNodeRequest) -> Plan {
     }
 }
 
-/// Decides whether to ask for confirmation before a node is demoted or removed. Only losing a manager requires it.
+/// Decides whether to ask for confirmation before a node is demoted or removed. We only ask if the node is a manager,
+/// and only on a terminal.
 async fn ask_if_manager(reference: &str, session: &Session) -> Result<Ask, Report> {
     let may_ask = session.needs_plan(Ask::OnTerminal)?;
     Ok(Ask::on_terminal_if(may_ask && session.node(reference).await?.desired_role() == Role::Manager))

@@ -20,7 +20,7 @@ async fn read_view(session: &Session) -> Result<ClusterView, Report> {
         .await
 }
 
-/// Prints who can read the secret, and who could read its current value before.
+/// `secret access`: prints who can read the secret now, and who was able to read its current value in the past.
 pub async fn print_secret_access(reference: &str, session: &mut Session) -> Result<(), Report> {
     let view = read_view(session).await?;
     let secret = session.secret(reference).await?;
@@ -121,7 +121,8 @@ pub async fn print_operator_access(reference: &str, session: &mut Session) -> Re
     ))?;
     session.output.line(&format!("Can read {} of {}.", readable.len(), count(secrets.len(), "secret")))?;
 
-    // If the role alone gives access to every listed secret, the table would add nothing.
+    // If the operator's role alone explains all of its access, every row of the table would give the same reason. Skip
+    // the table in that case.
     let is_all_by_role = readable.iter().all(|(_, way)| matches!(way, AccessReason::Role(_)));
     if is_all_by_role && operator.role() != v1::OperatorRole::Viewer {
         return Ok(());

@@ -1,5 +1,7 @@
-//! `wardroom operator exposure`: lists the current values that an operator has set or could read before it lost
-//! access to them, and rotates those that the managers can replace automatically.
+//! `wardroom operator exposure`: finds the secrets whose current value a former operator may still know.
+//!
+//! These are the values that the operator set, or was able to read, before losing access. With `--rotate`, the command
+//! rotates those that the managers can replace on their own.
 
 use clap::Args;
 use wardroom_api::v1::PlanAction;
@@ -34,11 +36,13 @@ struct ExposedValue {
 }
 
 impl ExposedValue {
-    /// Returns the request for a replacement value, if the managers can generate or fetch one without a person.
+    /// Returns what to put in a rotation request to replace this value: "generate one" or "fetch one from the source".
+    /// Returns `None` if a person has to supply the new value.
     fn replacement(&self) -> Option<v1::Value> {
         let current = self.secret.current_version()?;
         match self.secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
             Some(schedule::Source::Generate(length)) => Some(v1::Value::generated(*length)),
+            // A source that isn't polled, such as a database, creates a new value on request.
             Some(schedule::Source::Follow(follow)) if follow.every_ms == 0 => Some(v1::Value::at_source(&follow.from)),
             None if current.generated => Some(v1::Value::generated(current.size)),
             Some(_) | None => None,
@@ -56,7 +60,8 @@ impl ExposedValue {
     }
 }
 
-/// The cluster's access history, and the secrets to check against it, sorted by name.
+/// What we need to work out which values an operator may know: the cluster's history of who had access to what, and the
+/// secrets, sorted by name.
 struct Records {
     view: ClusterView,
     secrets: Vec<v1::Secret>,
@@ -71,7 +76,8 @@ impl Records {
         Ok(Self { view, secrets })
     }
 
-    /// Lists the current values that this operator may know. Returns `None` if no such operator has lost any access.
+    /// Lists the secrets whose current value the operator `name` may know. Returns `None` if there is no record of an
+    /// operator with this name losing any access.
     fn exposed_values(&self, name: &str) -> Option<Vec<ExposedValue>> {
         let past = PastAccess::for_operator(name, history(&self.view), former_operators(&self.view), time::now_ms());
         let mut exposed_values = Vec::new();
@@ -93,7 +99,8 @@ fn table(name: &str, exposed_values: &[ExposedValue]) -> Table {
         .build()
 }
 
-/// Prints a note with the current values that these operators may know, after they have lost access to them.
+/// For each of these operators, who have just lost some access, prints a note that lists the current secret values they
+/// may still know.
 pub async fn note_exposed_values(operators: &[&str], session: &mut Session) -> Result<(), Report> {
     let records = Records::read(session).await?;
     for name in operators {
@@ -112,6 +119,7 @@ pub async fn note_exposed_values(operators: &[&str], session: &mut Session) -> R
 }
 
 pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<(), Report> {
+    // We don't need the result. This fails if the cluster keeps no history of removed operators.
     session.monitoring("history of removed operators").await?;
     let name = &arguments.name;
     let exposed_values = Records::read(session).await?.exposed_values(name).ok_or_else(|| {
@@ -132,7 +140,8 @@ pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<
     rotate(name, &exposed_values, &automatic, session).await
 }
 
-/// Rotates the secrets named in `automatic`: those exposed values that the managers can replace themselves.
+/// Asks for confirmation, and then rotates the secrets named in `automatic`. These are the ones among `exposed_values`
+/// that the managers can replace on their own. `name` is the operator's name.
 async fn rotate(
     name: &str,
     exposed_values: &[ExposedValue],
@@ -147,9 +156,9 @@ async fn rotate(
     plan.warn(format!("the values that {name} knows are kept for rollback until you prune them"));
     plan.listing = Some(table(name, exposed_values).into());
     if !session.approve_plan(Ask::Always, plan).await? {
-        // The command only makes a plan, so it just checks that each rotation could run.
+        // The user only wanted the plan. We still check that each rotation could run.
         return batch::for_each(automatic, session, async |session, secret| {
-            // The request needs no value for the managers to check the secret's source.
+            // We can leave out the value, because the managers check the secret's source without one.
             let request = v1::RotateSecretRequest { reference: secret.to_owned(), ..Default::default() };
             check_runnable(&session.leader_plan(&request, Kind::Secret, secret).await?)
         })

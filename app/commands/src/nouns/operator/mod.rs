@@ -1,5 +1,8 @@
-//! `wardroom operator`: adds and renews operators. Their private keys are generated on this
-//! machine, and only the bundle stores them. The cluster receives only the certificate request.
+//! `wardroom operator`: adds operators (the people and programs that may use the cluster), and renews their
+//! credentials.
+//!
+//! An operator's private key is generated on this machine and saved only in their bundle file. The cluster just
+//! receives a certificate signing request.
 
 pub mod access;
 pub mod exposure;
@@ -165,7 +168,8 @@ impl Issuance<'_> {
         matches!(self, Self::Renewal { .. })
     }
 
-    /// Sends the request once its plan is approved. Returns `None` if the change was only planned.
+    /// Has the plan approved, and then sends the request that adds or renews the operator. Returns `None` if the change
+    /// was only planned.
     async fn send(
         self,
         message: v1::AddOperatorRequest,
@@ -184,7 +188,8 @@ impl Issuance<'_> {
 }
 
 pub async fn add(add: &OperatorAdd, session: &mut Session) -> Result<(), Report> {
-    // An older manager would ignore the team and the Unix user, and add an operator with unlimited access.
+    // An older manager would ignore the team and the Unix user, and so add an operator with unlimited access. Fail if
+    // the cluster doesn't support them.
     if add.team.is_some() || add.unix_user.is_some() {
         session.view_requiring("teams and Unix users", &[Kind::Cluster]).await?;
     }
@@ -236,9 +241,12 @@ pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), R
     }
 }
 
+/// Generates a key, has the cluster issue a certificate for it, and writes both to a new bundle file. Also creates a
+/// context if the user asked for one, and updates the user's own context after a renewal.
 async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session: &mut Session) -> Result<(), Report> {
     let out = match unused_bundle_path(add) {
-        // The file is probably this operator's bundle, so another file name would not help.
+        // Both the bundle file and the operator exist already. Advice to choose another file name wouldn't help, so
+        // report the operator instead.
         Err(error) if error.exit == Exit::Conflict && !issuance.is_renewal() && exists(&add.name, session).await => {
             return Err(Report::new(Exit::Conflict, format!("operator {} already exists", sanitize(&add.name))));
         }
@@ -252,6 +260,7 @@ async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session
         role: add.role.into(),
         csr_pem: request.csr_pem.clone(),
         team: add.team.clone().unwrap_or_default(),
+        // A lifetime of 0 leaves the choice to the cluster.
         lifetime_ms: add.expiry.map_or(0, duration::millis),
         renews: issuance.is_renewal(),
         ..Default::default()
@@ -265,6 +274,7 @@ async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session
         key: request.key,
         managers: answer.managers.clone(),
     };
+    // `false` means that an existing file is not overwritten.
     bundle.write(&out, false).map_err(|error| {
         let name = &add.name;
         Report::failure(error.to_string())
@@ -310,7 +320,8 @@ fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Repor
     Ok(())
 }
 
-/// Refuses an empty team or Unix user name. An unset variable in a script would otherwise grant unlimited access.
+/// Refuses an empty team name or Unix user name. An empty name would be taken as "none", so an unset variable in a
+/// script could otherwise create an operator with unlimited access.
 fn check_not_empty(name: Option<&str>) -> Result<(), Report> {
     if name == Some("") {
         return Err(Report::usage("the team name or Unix user name is empty").hint("specify a name"));
@@ -318,6 +329,7 @@ fn check_not_empty(name: Option<&str>) -> Result<(), Report> {
     Ok(())
 }
 
+/// Adds an operator who is identified by their Unix user on a manager's local socket, and so needs no certificate.
 async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> Result<(), Report> {
     let message = v1::AddOperatorRequest {
         name: add.name.clone(),
@@ -404,6 +416,8 @@ fn create_context(name: &str, bundle: &Bundle) -> Result<(), Report> {
     })
 }
 
+/// Prints the operator's id and instructions for using the bundle at `out`, or the same facts as JSON. `context` is the
+/// name of the context that was created, if any.
 fn print_result(
     add: &OperatorAdd,
     issuance: Issuance<'_>,

@@ -47,13 +47,15 @@ impl Access {
         }
     }
 
-    /// Returns the access of a team member with the role `operator`. It is empty if the team does not exist.
+    /// Returns what a member of `team` could access if they had the role `operator`. The result is empty if the team
+    /// doesn't exist.
     fn of_team(view: &ClusterView, team: &str) -> Self {
         let member = v1::Operator { role: OperatorRole::Operator.into(), team: team.to_owned(), ..Default::default() };
         if access::team_of(view, &member).is_some() { Self::of(view, &member) } else { Self::default() }
     }
 
-    /// Adds steps to the plan for the secrets and services that are gained and lost between `self` and `after`.
+    /// Adds steps to the plan that list the secrets and services that are gained and lost when the access changes from
+    /// `self` to `after`.
     fn add_difference(&self, after: &Self, plan: &mut Plan) {
         let differences = [
             ("gains secrets", &after.secrets - &self.secrets),
@@ -69,6 +71,7 @@ impl Access {
     }
 }
 
+/// Plans `operator add`: how the new operator will authenticate, and which secrets and services they can access.
 pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
     let name = &add.name;
     let role = add.role.label();
@@ -100,6 +103,7 @@ pub fn describe_role_and_team(request: &v1::UpdateOperatorRequest) -> String {
     format!("{role} {team}").trim().to_owned()
 }
 
+/// Plans `operator update`: the new role or team, and the access that the operator gains and loses.
 pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> Result<Plan, Report> {
     let before: v1::Operator = session.look_up(&request.reference).await?;
     let name = &before.name;
@@ -120,6 +124,8 @@ pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> R
     Ok(plan)
 }
 
+/// Plans `operator renew`: the current certificate or token stops working, and a new one is issued. Unless the user
+/// chose a lifetime, the new one is shown with the same lifetime as the old one.
 pub fn renew(existing: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Plan {
     let name = &existing.name;
     let is_runner = existing.role() == OperatorRole::Runner;
@@ -146,6 +152,7 @@ pub fn renew(existing: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Pla
     plan.with_step(PlanAction::Create, format!("a new {what}"), expiry)
 }
 
+/// Plans `operator rm`. Warns if this is the last admin, and lists the values that the operator could read.
 pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> {
     let operator: v1::Operator = session.look_up(reference).await?;
     let name = &operator.name;
@@ -170,7 +177,8 @@ pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> 
     Ok(plan)
 }
 
-/// Returns the sorted names of the secrets whose current value the operator can read, or has set or could read before.
+/// Returns the sorted names of the secrets whose current value the operator may know. The operator can read the value
+/// now, could read it earlier, or set it.
 fn exposed_secrets(view: &ClusterView, operator: &v1::Operator) -> Vec<String> {
     let reach = OperatorAccess::new(view, operator);
     let past = PastAccess::for_operator(&operator.name, history(view), former_operators(view), crate::time::now_ms());
@@ -212,8 +220,10 @@ pub async fn update_team(request: &v1::UpdateTeamRequest, session: &Session) -> 
     Ok(plan)
 }
 
-/// Adds to the plan what the members gain and lose with the team's new patterns. Refuses the plan if one of them
-/// includes, or is included in, a pattern of another team. Partial overlaps are detected later, by the managers.
+/// Adds to the plan what the members of `team` gain and lose through its new name patterns.
+///
+/// A name can't belong to two teams, so the plan is refused if one of the patterns includes another team's pattern, or
+/// is included in it. Partial overlaps aren't detected here, but the managers check for them.
 fn add_new_patterns(mut view: ClusterView, team: v1::Team, plan: &mut Plan) {
     let name = team.name.clone();
     let before = Access::of_team(&view, &name);

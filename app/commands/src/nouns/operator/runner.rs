@@ -1,4 +1,5 @@
-//! Adds a runner or renews its token, with the identity that its jobs have to prove.
+//! Adds a runner or renews its token. A runner is an operator for programs such as CI jobs. It authenticates with a
+//! token, and can additionally be required to prove a CI job's identity.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ use crate::output::CreatedKind;
 use crate::output::Outcome;
 use crate::session::Session;
 
-/// Adds a runner, and prints its token, which is stored nowhere.
+/// Adds a runner (a token-based operator for CI jobs) or renews it, and prints its token. The token isn't stored
+/// anywhere, so this is the only time that it is shown.
 pub(super) async fn add_runner(add: &OperatorAdd, issuance: Issuance<'_>, session: &mut Session) -> Result<(), Report> {
     if add.secrets.is_empty() && add.team.is_none() {
         return Err(Report::usage("a runner requires a list of the secrets it may read")
@@ -101,7 +103,8 @@ fn explain_identity_token(identity: &v1::JobIdentity, session: &Session) {
     );
 }
 
-/// Returns the patterns of the secrets that a runner may read. Without `--secret`, it may read all that its team owns.
+/// Returns the name patterns of the secrets that a runner may read. Without `--secret`, that is `*`, which gives the
+/// runner every secret that its team owns.
 pub fn runner_patterns(add: &OperatorAdd) -> Vec<String> {
     if add.secrets.is_empty() { vec!["*".to_owned()] } else { add.secrets.clone() }
 }

@@ -101,7 +101,8 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
     super::exposure::note_exposed_values(&members, session).await
 }
 
-/// Prints what the team owns after the change, because a pattern can match more names than its author expected.
+/// Prints the team's name, and how many secrets and services it owns after the change. This helps the user notice if a
+/// pattern matches more names than they expected.
 async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(), Report> {
     session.output.line_or_json(name, &json!({ "name": name, "index": index }))?;
     session.output.flush()?;

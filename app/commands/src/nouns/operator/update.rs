@@ -54,7 +54,8 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     session.output.line_or_json(reference, &json!({ "id": answer.id, "index": answer.index }))?;
     session.output.flush()?;
 
-    // Errors are ignored from here on: the change has succeeded, and an admin may have just given up its own rights.
+    // Ignore errors from here on. The change has succeeded, and an admin who has just reduced their own rights may no
+    // longer be allowed to make these calls.
     let Ok(operator) = session.find::<v1::Operator>(&answer.id).await else { return Ok(()) };
     if !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer {
         let _ = exposure::note_exposed_values(&[&operator.name], session).await;
@@ -73,7 +74,8 @@ pub async fn remove(references: &[String], session: &mut Session) -> Result<(), 
         let name = session.look_up::<v1::Operator>(reference).await.map(|operator| operator.name);
         session.call_about(message, Kind::Operator, reference).await?;
         session.output.done(format!("removed {reference}"));
-        // An error is ignored: the removal has succeeded, and an admin that has removed itself can read nothing more.
+        // Ignore any error. The removal has succeeded, and an admin who has just removed themselves can no longer read
+        // anything.
         let _ = exposure::note_exposed_values(&[&name.unwrap_or_default()], session).await;
         Ok(Some(reference.to_owned()))
     })

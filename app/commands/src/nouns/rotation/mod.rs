@@ -159,7 +159,8 @@ pub async fn pause_or_resume(
     .await
 }
 
-/// Asks the cluster to pause, resume or cancel a rotation. Returns `None` if the change was only planned.
+/// Asks the cluster to pause, resume or cancel a rotation. Returns the response, and a `Change` with which the caller
+/// can follow the progress. Returns `None` if the action was only planned.
 async fn request_action(
     reference: &str,
     action: RotationAction,
@@ -183,6 +184,7 @@ async fn request_action(
     Ok(Some((answer, change)))
 }
 
+/// Plans pausing, resuming or cancelling a rotation, with one step for each affected service.
 fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
     let v1::Rotation { secret_name: name, from, to, .. } = rotation;
     let (title, verb) = match action {

@@ -32,6 +32,7 @@ pub struct SecretExposure {
     pub report: Option<PathBuf>,
 }
 
+/// `secret exposure`: reports who had access to one version of a secret, as text, as JSON or as a Markdown file.
 pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<(), Report> {
     let (name, number) = split_version(&arguments.name)?;
     // A missing secret is not an error yet, because the audit log may still describe a secret that was removed.
@@ -48,7 +49,7 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
         Ok(secret) => (secret.name.as_str(), number),
         Err(_) => (name, number),
     };
-    // The report uses the secret from the view, which may be newer than the one from the lookup.
+    // Look the secret up again in the view, which may be newer than the result of the lookup above.
     let Some(leaked) = LeakedVersion::find(&view, name, number, &records) else {
         let secret = lookup?;
         return Err(missing_version_error(&secret, number));
@@ -70,8 +71,8 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
     print(&exposure, has_source, &session.output)
 }
 
-/// Returns the number of the version with this name, such as `db_v2`. Version 1 is ignored, because it has the same
-/// name as the secret.
+/// If `name` is the name of one of the secret's versions, such as `db_v2`, returns that version's number. Version 1
+/// doesn't count, because it has the same name as the secret itself.
 fn later_version_named(secret: &v1::Secret, name: &str) -> Option<u32> {
     let version =
         secret.versions.iter().find(|version| version.number > 1 && version.name.eq_ignore_ascii_case(name))?;
@@ -87,7 +88,8 @@ fn write_new_file(path: &Path, text: &str) -> Result<(), Report> {
     })
 }
 
-/// Prints the report as text. `has_source` says whether a rotation gets its new value from a source.
+/// Prints the exposure report as text. `has_source` says whether the secret gets new values from an external source, in
+/// which case the user needn't supply one to rotate it.
 fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), Report> {
     output.line(&format!(
         "Who had {} {}, {} (UTC):",
@@ -121,6 +123,7 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     exposure.limitations.iter().try_for_each(|sentence| output.line(sentence))
 }
 
+/// Prints the steps to contain the leak, each marked as done or open.
 fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     let done = format!("{} of {} done", exposure.steps_done(), exposure.steps.len());
     output.text(&format!("Steps to contain the leak, {done} ({}):\n", exposure.describe_state()))?;
@@ -196,9 +199,11 @@ fn backup_json(backup: &BackupWithValue) -> Value {
     })
 }
 
-/// Adds to the JSON result of a revocation or rotation the backups that still contain the erased `version` (0 for all
-/// versions). If the secret's values are credentials in another system, also adds and prints the steps to contain a
-/// leak.
+/// Completes the JSON `document` of a revocation or rotation with the backups that still contain the erased value.
+/// `version` is the erased version, or 0 for all versions.
+///
+/// If the secret's values are credentials for another system, such as a database, erasing them isn't enough. In that
+/// case, this also adds the steps to contain a leak to the document, and prints them.
 pub(super) fn report_after_erasure(
     facts: &VerdictInputs<'_>,
     secret: &v1::Secret,
@@ -211,7 +216,8 @@ pub(super) fn report_after_erasure(
         Err(_unknown) => Value::Null,
     };
 
-    // A source that is never polled creates its values itself, as a database does.
+    // An `every_ms` of 0 means that the source isn't polled. Such a source, like a database, creates a new credential
+    // on request.
     let source_creates_values = follow_settings(secret).is_some_and(|follow| follow.every_ms == 0);
     let has_credentials = !secret.credentials.is_empty() || secret.retire_hook.is_some() || source_creates_values;
     if !has_credentials {

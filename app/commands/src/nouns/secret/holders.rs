@@ -22,8 +22,10 @@ pub fn sorted(mut file_records: Vec<v1::FileRecord>, view: &ClusterView) -> Vec<
     file_records
 }
 
-/// The rows as a list of objects: `node` is a hostname, `since` and `read_at` are RFC 3339, `state` is present, erased,
-/// failed or pending. `read` is null if the worker cannot detect reads.
+/// Builds the JSON of `secret holders`, with one object for each file.
+///
+/// `node` is a hostname, and `since` and `read_at` are RFC 3339 times. `state` is `present`, `erased`, `failed` or
+/// `pending`. `read` is null if the worker can't detect reads.
 pub fn json(secret: &v1::Secret, file_records: &[v1::FileRecord], view: &ClusterView) -> Value {
     file_records
         .iter()
@@ -82,7 +84,8 @@ fn swarm_json(copy: &v1::SwarmCopy) -> Value {
     object!(copy => synced_by: copy.service, swarm_id, names, services: services, unreachable, revoked,)
 }
 
-/// One row for a copy in a Docker Swarm. Its holder is the Swarm's store, a service, or an unreachable node.
+/// One row of the `secret holders` table for a value that was synced into a Docker Swarm. `holder` says who has the
+/// value: the Swarm's own store, one of its services, or an unreachable node.
 struct SwarmRow {
     holder: String,
     state: &'static str,
@@ -95,6 +98,8 @@ impl SwarmRow {
     }
 }
 
+/// Returns the table rows for a value that was synced into a Docker Swarm: one for the Swarm's store, one for each
+/// service that uses the value, and one for each unreachable node.
 fn swarm_rows(file_record: &v1::FileRecord, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
     let state = if copy.revoked { "revoked" } else { "synced" };
     let mut rows = Vec::new();
@@ -114,7 +119,8 @@ fn swarm_rows(file_record: &v1::FileRecord, copy: &v1::SwarmCopy) -> Vec<SwarmRo
     rows
 }
 
-/// The file's name in its task, or the paths into which it was rendered.
+/// Returns the text of the TARGET column: the file name under which the task sees the secret. For a value that `render`
+/// has written into other files, it is the paths of those files.
 fn target(file_record: &v1::FileRecord) -> &str {
     match &file_record.copy {
         Some(copy) if copies::is_rendered(file_record) => &copy.rendered_files,
@@ -151,7 +157,8 @@ fn receipt(file_record: &v1::FileRecord) -> String {
     }
 }
 
-/// Summarizes a receipt. Returns `None` for a failed delivery, which only the worker's message describes.
+/// Summarizes what the worker has confirmed about the file. Returns `None` for a failed delivery, for which we show the
+/// worker's own message instead.
 fn receipt_label(file_record: &v1::FileRecord) -> Option<&'static str> {
     if file_record.erasure_pending {
         return Some("erasure not confirmed");
@@ -183,8 +190,8 @@ fn read_at(file_record: &v1::FileRecord) -> Option<String> {
     if is_read(file_record) == Some(true) { Some(time::rfc3339(file_record.read_at_ms)) } else { None }
 }
 
-/// Returns the text of the READ column. It is empty for an unread file that is not present, because nothing can read
-/// that file.
+/// Returns the text of the READ column, which says whether and when the task read the file. The text is empty if the
+/// file was never read and doesn't currently exist.
 fn read_text(file_record: &v1::FileRecord, now_ms: i64) -> String {
     let is_present = file_record.state() == v1::FileRecordState::Present;
     match is_read(file_record) {

@@ -178,7 +178,8 @@ fn note_if_expired(expires: Option<time::Expiry>, output: &Output) {
     }
 }
 
-/// The keys for `secret ls --filter`: those of Docker, and the state that `wardroom status` and the console show.
+/// The keys that `secret ls --filter` accepts. They are Docker's keys plus `state`, which is a secret's state as
+/// `wardroom status` and the console show it.
 const FILTERS: &[&str] = &["id", "name", "label", "state"];
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
@@ -198,7 +199,8 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         let mut secrets: Vec<v1::Secret> = page.objects.into_iter().filter_map(v1::Secret::from_object).collect();
         secrets.retain(|secret| is_listed(secret, &filters, &states));
         printed.is_last = page.next.is_empty();
-        // A list with several pages keeps the manager's alphabetical order, so that it is consistent across pages.
+        // We can only sort the list if it fits on one page. With several pages, we keep the manager's alphabetical
+        // order, which is consistent across pages.
         if printed.is_only_page() {
             secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
         }
@@ -259,8 +261,10 @@ fn state(secret: &v1::Secret) -> &'static str {
     }
 }
 
-/// Returns the secret that the reference names. A version's name is refused, so that a typing error does not change or
-/// revoke all versions.
+/// Returns the secret that `reference` names, for a command that affects all of its versions.
+///
+/// The name of a single version, such as `db_v2`, is refused. A user who types that probably means one version, and
+/// must not change or revoke all of them by accident.
 pub async fn whole_secret(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
     let secret = session.secret(reference).await?;
     refuse_version_name(reference, &secret)?;
@@ -359,6 +363,7 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     let mut view = session.view(&[Kind::Cluster, Kind::Node]).await?;
     view.secrets.insert(secret.id.clone(), secret.clone());
 
+    // Version 0 means all versions. A suspect machine is one that may have any value from before a certain time.
     for machine in Copies::find(&view, &secret.id, 0).suspect_machines {
         session.output.warn(&format!("the secret may also be in {}", machine.location));
     }
@@ -377,8 +382,8 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     session.output.table(&holders::table(&rows, &view, time::now_ms()))
 }
 
-/// Finds the copies of a removed secret whose erasure is not confirmed. Returns them with a placeholder for the secret,
-/// which has only a name, or `None` if there are no such copies.
+/// Looks for copies of a removed secret whose erasure hasn't been confirmed. Returns `None` if there are none.
+/// Otherwise returns the copies, along with a placeholder secret in which only the name is set.
 async fn copies_of_removed_secret(
     name: &str,
     session: &Session,

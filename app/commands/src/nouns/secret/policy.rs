@@ -78,8 +78,9 @@ pub struct SecretPrune {
     pub references: Vec<String>,
 }
 
-/// Summarizes how a secret is rotated, for example `90d, hook vault` or `90d, manual`. The text is empty if the secret
-/// has neither a schedule nor a maximum age.
+/// Summarizes how a secret is rotated. For example, `90d, hook vault` means that the hook `vault` supplies a new value
+/// every 90 days, and `90d, manual` means that the user has to. The text is empty if the secret has neither a schedule
+/// nor a maximum age.
 pub fn schedule_text(secret: &v1::Secret) -> String {
     let age = duration_text(secret.max_age_ms);
     let hours = if secret.rotate_hours.is_empty() { String::new() } else { format!(", {}", secret.rotate_hours) };
@@ -117,11 +118,12 @@ fn duration_text(milliseconds: u64) -> String {
     }
 }
 
-/// Formats a limit for which 0 means that there is none.
+/// Formats a time limit given in milliseconds. 0 means that there is no limit, and is shown as `none`.
 fn limit_text(milliseconds: u64) -> String {
     if milliseconds == 0 { "none".to_owned() } else { duration_text(milliseconds) }
 }
 
+/// `secret prune`: after a confirmation, destroys the old versions of the given secrets, or of all secrets.
 pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Report> {
     session.check_confirmable()?;
     let mut request = prune_request(prune);
@@ -174,7 +176,7 @@ fn prune_summary(destroyed: &[String], only_secret: Option<&v1::Secret>) -> Stri
     format!("{}: {versions} destroyed{current}", secret.name)
 }
 
-/// Lists the settings that the request changes.
+/// Builds the plan of `secret update`, with a step for each setting that the request changes.
 fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     let mut plan = Plan::new(format!("Edit {}", secret.name), "save it", &secret.name);
     let limits = [
@@ -231,8 +233,9 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     plan
 }
 
-/// Warns about old keys that stay valid because the update removes their retire hook, and about a schedule that will
-/// not work after the update.
+/// Returns warnings about side effects of a `secret update`. If it removes the retire hook (the program that revokes
+/// replaced keys at their provider), old keys may stay valid. The update may also leave a rotation schedule that can't
+/// work.
 fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Vec<String> {
     let name = &secret.name;
     let mut warnings = Vec::new();
@@ -293,7 +296,8 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     session.output.line_or_json(&update.reference, &json!({ "id": answer.id, "index": answer.index }))
 }
 
-/// Warns that a new lease does not apply to the workers that are down, because they know only the previous lease.
+/// Warns if the secret's new lease won't apply on some workers because they are down. The lease is the time after which
+/// a disconnected worker erases the secret, and such a worker only knows the old setting.
 async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
     let view = session.view(&[Kind::Node, Kind::FileRecord]).await?;
     let mut files = Copies::find(&view, secret_id, 0).pending;

@@ -132,8 +132,8 @@ pub fn rollback_version(secret: &v1::Secret, requested: Option<u32>) -> Result<u
     Err(Report::new(Exit::Conflict, format!("{} has no earlier value to roll back to", secret.name)).hint(hint))
 }
 
-/// Finds the version that the console's leak screen shows. The number 0 selects the current version, or the newest
-/// version if none is current.
+/// Returns the version with this number, for the console's screen about a leaked secret. The number 0 selects the
+/// current version, or the newest one if none is current.
 pub fn exposed_version(secret: &v1::Secret, number: u32) -> Result<&v1::Version, Report> {
     let version =
         if number == 0 { secret.current_version().or(secret.versions.last()) } else { secret.version(number) };
@@ -157,6 +157,8 @@ pub fn split_version(reference: &str) -> Result<(&str, u32), Report> {
     }
 }
 
+/// Builds the request for `secret write-off`, which gives up on copies whose erasure will never be confirmed. An empty
+/// name selects all secrets, and version 0 selects all versions.
 pub fn write_off_request(arguments: &SecretWriteOff) -> Result<v1::WriteOffCopiesRequest, Report> {
     let (name, version) = match &arguments.name {
         Some(reference) => split_version(reference)?,

@@ -1,4 +1,5 @@
-//! `wardroom secret revoke`: shows the plan, asks for confirmation, revokes the secret, and waits for the verdict.
+//! `wardroom secret revoke`: shows the plan, asks for confirmation, revokes the secret, and waits until its value is
+//! erased.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -41,8 +42,8 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
         reference: secret.id.clone(),
         version,
         shred: arguments.shred,
-        // With --detach, this command does not follow the withdrawal of credentials, so the managers wait for the
-        // first attempt before they answer.
+        // Tell the managers whether we will watch the secret's credentials being withdrawn. With `--detach` we won't,
+        // so they make a first attempt before they answer.
         follows_credentials: !arguments.detach,
         ..Default::default()
     };
@@ -96,8 +97,10 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     verdict.into_result()
 }
 
-/// Adds to the plan where the value will remain after the revocation. If it is already known that some copies will not
-/// be erased, returns the error with which the revocation would end.
+/// Adds to the plan the places where the value will still exist after the revocation, such as backups.
+///
+/// If we can already tell that some copies won't be erased, the result is `Some` with the error that the real
+/// revocation would end in.
 async fn predict_leftovers(
     plan: &mut Plan,
     secret: &v1::Secret,
@@ -169,7 +172,8 @@ fn print_result(
     } else if is_complete {
         output.line(&revocation.erased_text(facts))?;
     }
-    // Until a retire hook has revoked the value, the managers may still store it for that hook in their newest records.
+    // The managers keep the value for the secret's retire hook until that hook has revoked it. Until then, we must not
+    // report that the value is unreadable on their disks.
     let is_withdrawn = wardroom_view::credentials::pending_withdrawals_of_version(view, &secret.id, version).is_empty();
     if let Some((_, managers)) = &revocation.shredding
         && is_withdrawn
@@ -181,8 +185,8 @@ fn print_result(
     Ok(())
 }
 
-/// Says since when a manager's old records, which may contain the value, have been unreadable. Returns `None` if the
-/// manager has not finished shredding.
+/// Returns a line that says since when this manager's old disk records, which may contain the value, have been
+/// unreadable. Returns `None` if the manager hasn't finished replacing its disk key.
 fn shredded_line(progress: &ManagerProgress) -> Option<String> {
     let hostname = &progress.hostname;
     match progress.stage {

@@ -1,5 +1,6 @@
 //! `wardroom secret rotate` and `rollback`: show the plan, ask for confirmation, rotate the secret, and wait for the
-//! tasks. They succeed once every task has confirmed the new version. Otherwise the error names those that have not.
+//! tasks. The commands succeed once every task has confirmed the new version. Otherwise the error names the tasks that
+//! haven't.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -56,26 +57,27 @@ pub struct SecretRollback {
     pub detach: bool,
 }
 
-/// Accepts `3`, and `v3` as lists print it.
+/// Parses a version number. Accepts both `3` and `v3`, since lists print the latter.
 fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
     text.trim_start_matches('v').parse().map(std::num::NonZeroU32::get)
 }
 
 pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), Report> {
-    // The lookup comes first, so that a missing secret is reported instead of a missing confirmation.
+    // Look up the secret before checking that we can ask for confirmation. If both fail, the missing secret is the more
+    // useful error.
     let secret = session.secret(&arguments.name).await?;
     let name = secret::display_name(&arguments.name, &secret);
     session.check_confirmable()?;
     secret::check_expiry_supported(arguments.expires, session).await?;
 
-    // A secret that follows a source gets its new value from there, unless the options provide one.
+    // A secret that is synced from an external source gets its new value from there, unless the user supplies one.
     let source_path = match follow_settings(&secret) {
         Some(follow) if !provides_value(&arguments.source) => Some(follow.from.clone()),
         _ => None,
     };
     let mut request = rotate_request(arguments);
-    // The request for the plan contains the value, because the managers refuse some values. A source's path is added
-    // only after the approval, because reading it could already create new credentials.
+    // A value from the user goes into the request now, so that the plan can say if the managers would refuse it. The
+    // path of a source is only added after approval, because reading from a source can already create new credentials.
     if source_path.is_none() {
         request.value = read_new_value(&arguments.source, &secret, session)?;
     }
@@ -125,7 +127,8 @@ fn provides_value(options: &Source) -> bool {
 /// and the command only shows its plan.
 fn read_new_value(options: &Source, secret: &v1::Secret, session: &Session) -> Result<Option<v1::Value>, Report> {
     let is_config = secret.name.starts_with(CONFIG_PREFIX);
-    // Findings suggest `secret rotate NAME` without a value, so on a terminal the command prompts for one.
+    // `status` suggests running `secret rotate NAME` without a value. To make that work, we prompt for the value on a
+    // terminal.
     let should_prompt = !provides_value(options) && !is_config && session.input.is_terminal();
     let prompt = Source { file: Some("-".into()), ..Source::default() };
     let options = if should_prompt { &prompt } else { options };
@@ -149,7 +152,8 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
     let mut request =
         v1::RotateSecretRequest { reference: reference.to_owned(), value: Some(value), ..Default::default() };
     if session.check_confirmable().is_err() {
-        // The command will fail for lack of a confirmation. If the rollback itself is impossible, report that instead.
+        // We can't ask for confirmation, so the command is going to fail. Fetch the plan anyway: if the rollback itself
+        // is impossible, that is the more useful error.
         session.leader_plan(&request, Kind::Secret, reference).await?;
     }
 

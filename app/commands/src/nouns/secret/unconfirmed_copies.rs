@@ -1,5 +1,7 @@
-//! Implements `wardroom secret write-off`. Also reports the copies of a value that remain after a secret was removed,
-//! or after `secret rotate --erase-old` has found no new value.
+//! Deals with copies of a value whose erasure hasn't been confirmed.
+//!
+//! `wardroom secret write-off` tells the cluster to give up on such copies. This module also reports the copies that
+//! remain after a secret was removed, or after `secret rotate --erase-old` found that the value hasn't changed.
 
 use std::time::Duration;
 
@@ -30,9 +32,12 @@ pub struct SecretWriteOff {
     pub name: Option<String>,
 }
 
-/// How long to wait for erasure receipts after a removal. It is short, because the removal succeeds without them.
+/// How long to wait for workers to confirm that they have erased a removed secret. The wait is short, because the
+/// removal succeeds either way.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// `secret write-off`: after a confirmation, makes the cluster give up on the copies of one secret, or on one node,
+/// whose erasure can't be confirmed.
 pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Result<(), Report> {
     session.check_confirmable()?;
     let mut request = write_off_request(arguments)?;
@@ -65,8 +70,10 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
     answer.written_off.iter().try_for_each(|copy| session.output.line(&format!("written off: {copy}")))
 }
 
-/// Fails if an earlier value of the secret is still stored, or if its erasure is not confirmed. This is for
-/// `--erase-old` when the value has not changed. Each error message begins with the text `done`.
+/// Fails if an earlier value of the secret is still stored, or if its erasure isn't confirmed.
+///
+/// `secret rotate --erase-old` calls this when there was no new value to rotate to, so that its success still means
+/// that old values are gone. Each error message begins with the text `done`.
 pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session) -> Result<(), Report> {
     let view = session.view(copies::KINDS).await?;
     let Some(secret) = view.secrets.get(secret_id) else { return Ok(()) };
@@ -101,13 +108,13 @@ pub struct RemovedSecret {
     pub secret: v1::Secret,
     /// The Raft index of the removal, or 0 if it is unknown.
     index: u64,
-    /// The error if one of the secret's accounts may still have access to its database.
+    /// Set if the secret is gone, but one of its database accounts couldn't be disabled and may still work.
     unfinished: Option<Report>,
 }
 
 impl RemovedSecret {
-    /// Removes the secret. Fails only if it may still exist; an account that could not be disabled is reported later,
-    /// by [`check_removed`].
+    /// Removes the secret. An error means that the secret may still exist. If the secret was removed but one of its
+    /// database accounts couldn't be disabled, this succeeds, and [`check_removed`] reports the problem later.
     pub async fn remove(secret: v1::Secret, reference: &str, session: &Session) -> Result<Self, CallError> {
         match session.call(v1::RemoveSecretRequest { reference: reference.to_owned() }).await {
             Ok(answer) => Ok(Self { secret, index: answer.index, unfinished: None }),
@@ -117,7 +124,8 @@ impl RemovedSecret {
     }
 }
 
-/// Reports what removed secrets have left behind: a copy is a warning, and an account with access is an error.
+/// Reports what the removed secrets have left behind. A copy whose erasure isn't confirmed causes a warning, and a
+/// database account that still works causes an error.
 pub async fn check_removed(mut removed: Vec<RemovedSecret>, session: &mut Session) -> Result<(), Report> {
     let unfinished = removed.iter_mut().filter_map(|removal| removal.unfinished.take()).collect();
     warn_of_copies(removed, session).await;
@@ -156,7 +164,8 @@ async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) 
     }
 }
 
-/// Counts the erasures that the workers have yet to confirm. When there are none, the wait ends with this view.
+/// Checks one view of the cluster while we wait for workers to erase the removed secrets. The progress is the number of
+/// unconfirmed erasures. Once there are none, the wait ends and returns this view.
 fn observe_erasures(removed: &[RemovedSecret], view: &ClusterView) -> Observation<usize, Box<ClusterView>> {
     let pending: usize = removed.iter().map(|removal| Copies::find(view, &removal.secret.id, 0).pending.len()).sum();
     if pending == 0 {

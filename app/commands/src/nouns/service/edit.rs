@@ -1,5 +1,5 @@
-//! Implements the service changes that the console makes from its editor and from its grant matrix. No command line
-//! corresponds to them.
+//! Implements the changes to services that the console makes from its spec editor and from its table of which service
+//! gets which secret. These changes have no equivalent on the command line.
 
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
@@ -9,7 +9,8 @@ use super::retry_on_conflict::grant_edits;
 use crate::output::{Ask, Change, Plan};
 use crate::session::Session;
 
-/// Replaces the spec, unless the service has changed since the version `expected`.
+/// Replaces the spec of the service with this id. `expected` is the version of the service that the user edited, and
+/// the managers refuse the update if the service has changed since then.
 pub async fn replace_spec(id: String, spec: v1::ServiceSpec, expected: u64, session: &Session) -> Result<(), Report> {
     let mut plan = Plan::new(format!("Change {}", spec.name), "change it", &spec.name).with_kind(Kind::Service);
     plan.grants = grant_edits(&session.service(&id).await?, &spec);
@@ -22,7 +23,8 @@ pub async fn replace_spec(id: String, spec: v1::ServiceSpec, expected: u64, sess
     Ok(())
 }
 
-/// Changes the grants of several services at once: either all changes are made, or none. Services are given by id.
+/// Adds and removes grants (uses of a secret) for several services in one atomic request. Each change names its service
+/// by id.
 pub async fn update_grants(changes: Vec<v1::GrantChange>, session: &Session) -> Result<(), Report> {
     let services: Vec<String> = changes.iter().map(|change| change.service.clone()).collect();
     let edits: usize = changes.iter().map(|change| change.add.len() + change.remove.len()).sum();

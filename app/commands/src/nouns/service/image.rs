@@ -50,8 +50,11 @@ pub async fn credentials(
     registry_credentials(&image, &endpoint::environment)
 }
 
-/// Pins `run.image` to the digest that its tag has in the registry. If that fails and the service's `current` image has
-/// the same tag, its digest is kept, so that an unreachable registry does not cause tasks to be replaced.
+/// Replaces the tag in `run.image` with the digest that the tag currently has in the registry.
+///
+/// `current` is the image that the service runs now, or empty for a new service. If the registry can't be reached and
+/// `current` has the same tag, we keep its digest. Otherwise the spec would change, and all tasks would be replaced for
+/// no reason.
 pub async fn resolve(
     run: &mut v1::RunSpec,
     current: &str,
@@ -91,9 +94,9 @@ fn is_pinned_form_of(resolved: &str, image: &str) -> bool {
 struct ClientConfig {
     /// A [`StoredCredentials`] for each registry, in the order of the file.
     auths: Option<Map<String, Value>>,
-    /// The credential helper of each registry that has its own.
+    /// The credential helper program to use for specific registries, by registry address.
     cred_helpers: Option<BTreeMap<String, String>>,
-    /// The credential helper of all other registries.
+    /// The credential helper program for any registry that isn't in `cred_helpers`.
     creds_store: Option<String>,
 }
 
@@ -109,7 +112,7 @@ struct StoredCredentials {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HelperCredentials {
-    /// `<token>` if the secret is an identity token.
+    /// The user name, or the literal text `<token>` if `secret` is an identity token instead of a password.
     username: Option<String>,
     secret: Option<String>,
 }
@@ -117,8 +120,8 @@ struct HelperCredentials {
 /// The address under which Docker's client stores the credentials for Docker Hub.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
-/// Returns the credentials for the registry of `image`, in the engine's format. Having none is not an error, because
-/// public images need none.
+/// Looks up the user's credentials for the registry of `image`, and returns them as the JSON that the Docker Engine
+/// expects. Returns `None` if there are none, which is fine for a public image.
 pub fn registry_credentials(image: &str, variable: EnvLookup<'_>) -> Result<Option<Confidential>, Report> {
     let Some(path) = docker_config_path(variable) else {
         return Ok(None);
@@ -189,7 +192,8 @@ fn stored_credentials(auths: &Map<String, Value>, server: &str) -> Option<Value>
     Some(json!({ "username": name, "password": password.trim_end_matches('\0'), "serveraddress": server }))
 }
 
-/// Runs `docker-credential-NAME get`, which reads the server from standard input and answers with JSON.
+/// Asks a Docker credential helper for the credentials of `server`, by running `docker-credential-NAME get`. Returns
+/// `None` if the helper has none.
 fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
     let program = format!("docker-credential-{helper}");
     let mut child = Command::new(&program)

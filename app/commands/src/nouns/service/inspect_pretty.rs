@@ -26,12 +26,13 @@ pub async fn services(references: &[String], session: &mut Session) -> Result<()
     .await
 }
 
-/// The text of the page. Control characters in values are removed.
+/// The output of `service inspect --pretty`, while it is being built. Values are stripped of control characters as they
+/// are added.
 #[derive(Default)]
 struct Page(String);
 
 impl Page {
-    /// Adds `Name:\t\tweb`, with the values in one column. Adds nothing if the value is empty.
+    /// Adds a line with a name and its value, using tabs to align the values. Adds nothing if the value is empty.
     fn field(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             let tabs = if name.len() < 7 { "\t\t" } else { "\t" };
@@ -132,6 +133,7 @@ fn add_policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
     }
 }
 
+/// Adds the section that says what each task runs, with every setting that differs from its default.
 fn add_task_settings(page: &mut Page, spec: &v1::ServiceSpec, run: &v1::RunSpec) {
     let heading = match spec.executor() {
         Executor::Container => "ContainerSpec",

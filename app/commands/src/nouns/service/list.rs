@@ -22,7 +22,7 @@ use crate::time;
 
 pub const FILTERS: [&str; 4] = ["id", "name", "label", "mode"];
 
-/// The command whose table is printed.
+/// Which command's table of services to print. The commands show different columns.
 #[derive(Clone, Copy)]
 pub enum Layout {
     ServiceLs,
@@ -113,7 +113,7 @@ pub struct ReplicaStatus {
     pub state: &'static str,
     /// Whether the service has finished its work, as a job does.
     pub is_done: bool,
-    /// The cause if tasks are missing.
+    /// If some tasks aren't running, the reason why.
     pub reason: Option<String>,
 }
 
@@ -132,6 +132,7 @@ async fn read_statuses(session: &Session) -> Result<StatusByService, Report> {
     Ok(statuses)
 }
 
+/// Counts the service's running and desired tasks, and works out its overall state.
 fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]) -> ReplicaStatus {
     let verdict = service_status::evaluate(view, service, tasks, None, time::now_ms());
     let desired_tasks = tasks.iter().filter(|task| task.desired() == TaskState::Running);
@@ -177,7 +178,8 @@ pub fn image(spec: &v1::ServiceSpec) -> &str {
     }
 }
 
-/// Lists the granted secrets, each with its target if that has another name: `db_password, tls_key->key.pem`.
+/// Lists the secrets that a service uses. If a secret's file has a different name, that name follows an arrow. For
+/// example, `db_password, tls_key->key.pem`.
 pub fn grants_text(spec: &v1::ServiceSpec) -> String {
     spec.grants.iter().map(grant_text).collect::<Vec<_>>().join(", ")
 }
@@ -204,6 +206,7 @@ fn port_text(port: &v1::Port) -> String {
     }
 }
 
+/// Truncates the text of the COMMAND column to 40 characters, ending it with an ellipsis if it was longer.
 fn abbreviated(text: &str) -> String {
     const CHARACTERS_MAX: usize = 40;
     if text.chars().count() <= CHARACTERS_MAX {

@@ -1,5 +1,5 @@
-//! `wardroom service logs`: prints the output of tasks, each line with Docker's prefix. Control characters are removed
-//! on a terminal, but not in a pipe.
+//! `wardroom service logs`: prints the output of tasks. As in Docker, each line starts with its task and node. Control
+//! characters are removed if the output goes to a terminal, but not if it goes to a pipe.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -114,7 +114,8 @@ struct Prefix<'a> {
     options: &'a ServiceLogs,
     service_id: String,
     nodes: ClusterView,
-    /// The width to which task labels are padded: that of the longest label when the command started.
+    /// The width to which the task labels are padded. It is the length of the longest label at the time the command
+    /// started.
     width: usize,
 }
 
@@ -133,7 +134,7 @@ impl<'a> Prefix<'a> {
         Ok(prefix)
     }
 
-    /// Names a task and its node, such as `web.1.x3rq5abc1234@worker-1`.
+    /// Returns the label that identifies a task and its node in a log line. For example, `web.1.x3rq5abc1234@worker-1`.
     fn task_label(&self, name: &str, task_id: &str, node_id: &str) -> String {
         if self.options.no_resolve {
             format!("{}@{}", self.display_id(task_id), self.display_id(node_id))
@@ -148,6 +149,8 @@ impl<'a> Prefix<'a> {
         if self.options.no_trunc { id.to_owned() } else { tasks::short_id(id).to_owned() }
     }
 
+    /// Returns the prefix for one log line: the task's label, plus the time and ids if the options ask for them. With
+    /// `--raw`, the prefix is empty.
     fn text(&self, line: &v1::LogLine) -> String {
         if self.options.raw {
             return String::new();
@@ -200,7 +203,8 @@ fn print_line(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) ->
         session.output.note(&format!("older lines of {} are no longer available", line.task_name));
     }
     if line.ended {
-        // The flush keeps this message after the lines that are still buffered.
+        // The message goes to standard error. Flush standard output first, so that the task's last lines appear before
+        // it.
         session.output.flush()?;
         session.output.info(&exit_message(line, prefix));
         return Ok(());
@@ -217,7 +221,7 @@ fn print_line(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) ->
     if !line.error || !session.output.frontend.has_streams() {
         return Ok(session.output.frontend.print(&text)?);
     }
-    // The flush keeps the lines of both streams in order.
+    // Flush standard output before writing to standard error, so that the lines appear in their original order.
     session.output.flush()?;
     Ok(io::stderr().write_all(&text)?)
 }

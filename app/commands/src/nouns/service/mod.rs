@@ -172,6 +172,7 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
 
     let run = spec.run.get_or_insert_default();
     if !options.no_resolve_image {
+        // A new service has no current image to fall back on, hence the empty string.
         image::resolve(run, "", credentials.as_ref(), session).await;
     }
     session.note_granted(&spec.grants).await;
@@ -200,7 +201,8 @@ fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::
     }
 
     let run = spec.run.get_or_insert_default();
-    // A `--` that only passes `--plan` on to the program is dropped. Any other `--` reaches the program, as in Docker.
+    // In `IMAGE -- --plan`, the `--` only tells us that `--plan` is meant for the program, so we drop it. Any other
+    // `--` is passed on to the program, as in Docker.
     if trailing_args::plan_option(&create.words).is_some() && run.command.first().is_some_and(|arg| arg == "--") {
         run.command.remove(0);
     }
@@ -229,6 +231,7 @@ fn is_relative_file(path: &Path) -> bool {
     path.is_relative() && path.is_file()
 }
 
+/// Plans `service create`. `is_named` is false if the user gave no `--name`, so that the spec has a random name.
 async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session) -> Result<Plan, Report> {
     let name = &spec.name;
     // A random name is not shown, because the real command would choose a different one than this plan.
@@ -251,7 +254,8 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
         plan.refuse(PlanRefusal::NameTaken { name }.to_string());
         return Ok(plan);
     }
-    // A manager that is too old to rehearse the call may still be able to check the spec.
+    // Have the managers check the spec as well. A manager that is too old for a dry run of the whole call may still
+    // support this check.
     let objects = v1::CheckDeploymentRequest { secrets: Vec::new(), services: vec![spec.clone()] };
     plan.is_checked = session.check_objects(objects).await?;
     Ok(plan)

@@ -1,6 +1,7 @@
-//! Updates a service's spec, and retries when another client has changed another part of it. The managers accept an
-//! update only if the service has not changed since it was read. After a conflict, the change is applied to the new
-//! spec, unless both clients changed the same part.
+//! Updates a service's spec, and retries if another client has changed the service at the same time.
+//!
+//! The managers only accept an update if the service hasn't changed since we read it. After such a conflict, we apply
+//! our change to the new spec and try again, unless both clients changed the same part of the spec.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,8 @@ use crate::output::Ask;
 use crate::output::Plan;
 use crate::session::Session;
 
-/// After this many conflicts, another program is probably changing the service all the time.
+/// How often we try an update. After this many conflicts, some other program is probably changing the service
+/// continuously, and we give up.
 const ATTEMPTS: usize = 10;
 
 /// Applies `change` to the service's spec and sends the result, retrying after conflicts. Returns `None` if the update
@@ -105,7 +107,8 @@ fn diff(one: &v1::ServiceSpec, other: &v1::ServiceSpec) -> BTreeSet<String> {
     one.symmetric_difference(&other).map(|leaf| leaf.path.clone()).collect()
 }
 
-/// A part of a spec that is compared as a whole.
+/// One part of a spec that we compare as a whole when looking for conflicts, such as a single label or environment
+/// variable.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Leaf {
     path: String,
@@ -118,7 +121,8 @@ fn leaves(spec: &v1::ServiceSpec) -> BTreeSet<Leaf> {
     parts
 }
 
-/// Splits the JSON value at `path` into its leaves, and adds them to `parts`.
+/// Breaks the JSON `value` down into individual settings, and adds them to `parts`. `path` is the value's own location
+/// within the spec.
 fn collect_leaves(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
     match value {
         Value::Object(fields) => {
@@ -142,7 +146,8 @@ fn collect_leaves(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
     }
 }
 
-/// Returns the name that identifies an element of a list: its target, the name of a variable, or the element itself.
+/// Returns a name that identifies an element within a list of the spec. That is the target of a mount, port or secret,
+/// the name of an environment variable, or otherwise the whole element.
 fn element_name(element: &Value) -> String {
     let target = match element.get("Target") {
         Some(target) => Some(target),

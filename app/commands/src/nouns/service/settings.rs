@@ -7,7 +7,8 @@ use wardroom_api::v1::ServiceSpec;
 use wardroom_engine::settings::{Form, Part, SETTINGS, Setting};
 use wardroom_spec::setting_text::{choice_names, set_value};
 
-/// What an option does with its values.
+/// What a command line option does with its values. For example, `--env`, `--env-add` and `--env-rm` are the three
+/// kinds of edit for one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Edit {
     /// Sets a value, or appends to a list.
@@ -62,7 +63,8 @@ const IGNORED: &[IgnoredOption] = &[
 /// The ignored options that take lists, and so have an `-add` and an `-rm` form in `service update`.
 const LISTS_WITHOUT_EFFECT: [&str; 2] = ["generic-resource", "placement-pref"];
 
-/// The help for an `-rm` option. Its value differs from that of the `-add` option if it is only a key or a target.
+/// The help for an option that removes a value, such as `--env-rm`. It needs its own placeholder, because it often
+/// takes just a key or a target where the `-add` option takes a whole value.
 struct RemovalHelp {
     option: &'static str,
     value_name: &'static str,
@@ -87,7 +89,7 @@ const REMOVALS: [RemovalHelp; 15] = [
     RemovalHelp { option: "constraint", value_name: "KEY==VALUE", help: "Remove a placement constraint" },
 ];
 
-/// One option of a setting, with all its values.
+/// One option that the user gave for a service setting, such as `--env-add`, with all of its values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GivenSetting {
     /// The setting's key in a stack file.
@@ -96,17 +98,19 @@ pub struct GivenSetting {
     pub values: Vec<String>,
 }
 
-/// The setting options on the command line. `UPDATE` is true for `service update`, where each list has one option that
-/// adds values and one that removes them.
+/// All options for service settings that the user gave on the command line. `UPDATE` is true for `service update`,
+/// where a list setting has one option that adds values and another that removes them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GivenSettings<const UPDATE: bool> {
-    /// All removals come before additions, so that a new secret can have the target of a removed config.
+    /// The options, with all removals sorted before all additions. That order lets one command remove a config and add
+    /// a secret under the same file name.
     pub given: Vec<GivenSetting>,
     /// A note for each option that has no effect.
     pub notes: Vec<String>,
 }
 
-/// Returns the edits for which a setting has an option, in `service update` or else in `service create`.
+/// Returns the kinds of edit for which a setting has a command line option. `update` is true for `service update`, and
+/// false for `service create`.
 fn edits(setting: &Setting, update: bool) -> &'static [Edit] {
     if setting.option.is_empty() {
         return &[];
@@ -168,7 +172,8 @@ fn argument(setting: &'static Setting, edit: Edit) -> Arg {
 /// Makes clap refuse values that are invalid for the setting.
 fn with_value_parser(argument: Arg, setting: &'static Setting) -> Arg {
     match setting.form {
-        // These are parsed later, when they are applied to the spec.
+        // We don't validate environment variables, secrets, mounts and the like here. They are parsed later, when they
+        // are applied to the spec.
         Form::Environment(_) | Form::Part(_) => argument,
         Form::Choice(_, words) => argument.value_parser(PossibleValuesParser::new(choice_names(words))),
         Form::Mode(_) => argument.value_parser(PossibleValuesParser::new(MODES.map(|(word, ..)| word))),
@@ -178,7 +183,8 @@ fn with_value_parser(argument: Arg, setting: &'static Setting) -> Arg {
     }
 }
 
-/// Lists the options that have no effect, each with its name in `service update` or else in `service create`.
+/// Lists the Docker options that we accept but ignore, each with its name on the command line. `update` is true for
+/// `service update`, where some of them have an `-add` and an `-rm` form.
 fn ignored_options(update: bool) -> Vec<(String, &'static IgnoredOption)> {
     let mut options = Vec::new();
     for option in IGNORED {

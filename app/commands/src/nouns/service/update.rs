@@ -99,10 +99,12 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
         ..v1::RunSpec::default()
     };
     if !options.no_resolve_image {
+        // The empty string means that there is no current image to fall back on if the registry can't be reached.
         image::resolve(&mut new_run, "", credentials.as_ref(), session).await;
     }
 
-    // `change` runs again after each conflict. Only the notes of its last run are printed.
+    // `change` runs again whenever another client's update forces a retry. We only want to print the notes from its
+    // last run, so each run replaces them.
     let notes = RefCell::new(Vec::new());
     let change = |spec: &v1::ServiceSpec| {
         let changed = update_spec::apply_update(update, spec, &removed)?;
@@ -114,7 +116,7 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
         Ok(spec)
     };
     let plan = |service: &v1::Service, edits: &[GrantEdit]| update_plan(update, service_name(service), edits);
-    // The future is boxed, because a session and a spec would take too much of the stack.
+    // Box the future, because it holds a session and a spec and would otherwise take up too much stack.
     let accepted = Box::pin(update_with_retry(session, &update.reference, plan, credentials, change)).await?;
     for note in notes.take() {
         session.output.note(&note);
@@ -157,7 +159,8 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
         return Ok(());
     }
     let answer = session.call_about(message, Kind::Service, &rollback.reference).await?;
-    // On a Docker Swarm, the previous spec can bring back old versions of secrets, so the warnings are printed.
+    // On a Docker Swarm, going back to the previous spec can also bring back old versions of secrets. Print the plan's
+    // warnings, so that the user learns of that.
     if session.target.capabilities().backend == Backend::DockerSwarm
         && let Some(plan) = &answer.plan
     {
@@ -171,6 +174,8 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     print_result(document(&change), outcome, session)
 }
 
+/// `service scale`: changes the number of replicas of each service, and then waits for all of them. A failure for one
+/// service doesn't stop the others.
 pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Report> {
     let sizes = scale.sizes.iter().map(|text| parse_scale(text)).collect::<Result<Vec<_>, _>>()?;
     let mut scaled = Vec::new();

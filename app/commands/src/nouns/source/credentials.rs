@@ -1,5 +1,7 @@
-//! Finds the credentials for a new source in the options, the environment and the files of the store's own client. The
-//! result is the same credentials that this client, such as `vault` or `psql`, would use on this machine.
+//! Finds the credentials for a new source, that is, an external store or database.
+//!
+//! We look in the command line options, the environment, and the configuration files of the store's own client, such as
+//! `vault` or `psql`. The aim is to use the same credentials that this client would use on this machine.
 
 use std::path::{Path, PathBuf};
 
@@ -128,7 +130,7 @@ fn read_client_file(path_variable: &str, default_name: &str, variable: Variables
     }
 }
 
-/// Where the database's own client finds the settings that are not on its command line.
+/// Where a database's own client, `psql` or `mariadb`, finds the settings that aren't given on its command line.
 enum DatabaseDefaults<'a> {
     /// `psql` reads environment variables.
     Postgres(Variables<'a>),
@@ -137,7 +139,8 @@ enum DatabaseDefaults<'a> {
 }
 
 impl DatabaseDefaults<'_> {
-    /// Looks up a setting under the name that it has for this database.
+    /// Looks up a connection setting. For PostgreSQL that is the environment variable `postgres_variable`, and for
+    /// MariaDB it is the option `mariadb_name` in `~/.my.cnf`.
     fn get(&self, postgres_variable: &str, mariadb_name: &str) -> Option<Text> {
         match self {
             Self::Postgres(variable) => variable(&[postgres_variable]),
@@ -352,7 +355,8 @@ impl<'a> AwsProfile<'a> {
         self.setting(key)
     }
 
-    /// Fails if the profile has one of these keys, each of which selects a way to log in that wardroom cannot use.
+    /// Fails if the AWS profile sets one of `keys`. Each of these keys selects a login method, such as single sign-on,
+    /// that wardroom doesn't support.
     fn refuse_unsupported(&self, keys: &[&str]) -> Result<(), Report> {
         let Some(key) = keys.iter().find(|key| self.setting(key).is_some()) else { return Ok(()) };
         let name = self.name.as_str();
@@ -379,11 +383,13 @@ fn configure_aws(
     if add.endpoint.is_none() {
         set_optional(definition, Key::Endpoint, variable(&["AWS_ENDPOINT_URL"]));
     }
+    // With `--role`, the managers use their own AWS role, so no keys are needed.
     if add.role.is_some() {
         return Ok(());
     }
 
-    // `aws` does not use a profile's keys if the profile also names a role or a single sign-on.
+    // If a profile names a role or a single sign-on, `aws` ignores the profile's access keys. We can't use those login
+    // methods, so we refuse instead of silently using different credentials.
     let uses_environment = !profile.is_explicit && variable(&["AWS_ACCESS_KEY_ID"]).is_some();
     if !uses_environment {
         profile.refuse_unsupported(&["role_arn", "sso_session", "sso_start_url"])?;
@@ -404,7 +410,8 @@ fn configure_aws(
     Ok(())
 }
 
-/// Sets the credentials for Azure from the environment, unless the managers use their own role.
+/// Reads the credentials for Azure from the environment. None are needed if `--role` tells the managers to use their
+/// own identity.
 fn configure_azure(variable: Variables<'_>, definition: &mut Definition) -> Result<(), Report> {
     if definition.get(Key::Endpoint).is_none() {
         return Err(Report::usage("--endpoint is required").hint("add --endpoint https://NAME.vault.azure.net"));

@@ -33,7 +33,8 @@ pub struct SourceImport {
     pub check_every: Option<Duration>,
 }
 
-/// More values than this suggest a wrong prefix. The managers do not list more values either.
+/// The maximum number of entries in one import. A larger number suggests that the user gave the wrong prefix, and the
+/// managers wouldn't list more anyway.
 const VALUES_MAX: usize = 1_000;
 
 /// The result of reading all entries under the prefix.
@@ -43,13 +44,16 @@ struct Scan {
     secrets: BTreeMap<String, String>,
     /// The entries that could not be read, each with the reason.
     unreadable: Vec<(String, String)>,
-    /// The errors for those entries. The command fails with them after it has imported the others.
+    /// The errors for the entries in `unreadable`. The command first imports all other entries, and then fails with
+    /// these errors.
     errors: Vec<Report>,
 }
 
 impl Scan {
-    /// Adds the secret for a value. If two values would get the same name, drops one that a secret is already
-    /// synced from, because it needs no import. Fails if neither is synced yet.
+    /// Records that the value at `from` should become the secret `name`.
+    ///
+    /// Two values can end up with the same name. If one of them is in `synced_paths`, an existing secret already has
+    /// it, so we drop that one and keep the other. If neither is, this fails.
     fn add_secret(&mut self, name: String, from: &str, synced_paths: &BTreeSet<String>) -> Result<(), Report> {
         let Some(other) = self.secrets.insert(name.clone(), from.to_owned()) else { return Ok(()) };
         if synced_paths.contains(&other) {
@@ -71,6 +75,8 @@ impl Scan {
     }
 }
 
+/// `source import`: reads all entries under a path of the source, asks for confirmation, and creates a synced secret
+/// for each value whose name isn't taken yet.
 pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Report> {
     let Some((_, prefix)) = import.from.split_once(':') else {
         return Err(Report::usage(format!("{} has no path", sanitize(&import.from))).hint("use SOURCE:PREFIX"));
@@ -130,7 +136,8 @@ async fn scan_entries(
         let entry = match call_test(test_request(location), session).await {
             Ok(entry) => entry,
             Err(report) if concerns_value(&report) => {
-                // Only this entry is skipped, unless the source itself fails its test.
+                // The error may concern just this entry, or the whole source. Test the source by itself: if that fails,
+                // we stop, and otherwise we only skip this entry.
                 let source = location.split(':').next().unwrap_or_default();
                 call_test(test_request(source), session).await?;
                 scan.add_unreadable(location, report);
@@ -151,19 +158,21 @@ async fn scan_entries(
     Ok(scan)
 }
 
-/// Returns the part of an entry's `SOURCE:PATH` from which its secrets are named. That is usually the part after the
-/// imported `prefix`.
+/// Returns the part of an entry's `location` (a `SOURCE:PATH`) that its secrets are named after. That is usually the
+/// part of the path that follows the imported `prefix`.
 fn path_for_name<'a>(location: &'a str, prefix: &str, has_fields: bool) -> &'a str {
     let (_, path) = location.split_once(':').unwrap_or_default();
     let path = path.trim_start_matches('/');
     let Some(after_prefix) = path.strip_prefix(prefix.trim_matches('/')) else { return path };
 
-    // For the prefix `prod`, AWS also lists `production/db`. That entry must not be named `uction_db`.
+    // AWS matches prefixes by characters, so it also lists `production/db` for the prefix `prod`. Stripping the prefix
+    // would name that entry `uction_db`, so we keep the whole path.
     let splits_word = prefix.ends_with(char::is_alphanumeric) && after_prefix.starts_with(char::is_alphanumeric);
     if splits_word {
         return path;
     }
-    // An entry at the prefix itself would get an empty name if it has no fields, so the last part of its path is used.
+    // If the entry's path is exactly the prefix and it has no fields, its name would be empty. Use the last component
+    // of the path instead.
     if after_prefix.is_empty() && !has_fields {
         return path.rsplit('/').next().unwrap_or(path);
     }
@@ -193,12 +202,14 @@ fn plan(import: &SourceImport, scan: &Scan, existing: &[v1::Secret]) -> Plan {
     plan
 }
 
-/// Whether the error is the source's answer that it cannot return one value, and not a failure to reach the source.
+/// Whether the error may concern just one value: the source answered, but couldn't or wouldn't return the value. This
+/// is false if the source couldn't be reached at all.
 fn concerns_value(report: &Report) -> bool {
     matches!(report.exit, Exit::Conflict | Exit::NotFound | Exit::Permission)
 }
 
-/// Returns `from` without trailing slashes if it has a value itself. A source's list has only the entries below a path.
+/// Checks whether the path `from` is itself a value, and returns it without trailing slashes if so. We need this
+/// because listing a path only returns the entries below it.
 async fn single_location(from: &str, session: &Session) -> Result<String, Report> {
     let from = from.trim_end_matches('/');
     let has_path = !from.ends_with(':');

@@ -181,7 +181,7 @@ pub struct SourceAdd {
     pub replace: bool,
 }
 
-/// The label that contains the certificate of a source that is a CA.
+/// For a source that is a certificate authority, the label in which its own certificate is stored.
 const CERTIFICATE_LABEL: &str = "certificate";
 
 pub async fn test(references: &[String], session: &mut Session) -> Result<(), Report> {
@@ -216,6 +216,7 @@ pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Repor
     .await
 }
 
+/// Plans the removal of a source. The plan is refused while any secret is still synced from the source.
 async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Report> {
     let name = sources::name(source);
     let mut plan = Plan::new(format!("Remove the source {name}"), "remove it", name);
@@ -238,8 +239,10 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
     Ok(plan)
 }
 
-/// Returns whether to add the source, or to replace the credentials of the `existing` one. A plan must not send
-/// credentials anywhere, so the managers check only the caller's permissions and the name.
+/// Gets approval to add a source, or to replace the credentials of the `existing` one. Returns whether to go ahead.
+///
+/// Making a plan must not send the credentials anywhere. So the managers only check the user's permissions and the
+/// source's name here.
 async fn approve_addition(name: &str, existing: Option<&v1::Secret>, session: &Session) -> Result<bool, Report> {
     let (calls, plan) = if let Some(existing) = existing {
         let plan = Plan::new(format!("New credentials for source {name}"), "test and save them", name);
@@ -255,6 +258,8 @@ async fn approve_addition(name: &str, existing: Option<&v1::Secret>, session: &S
     session.approve(Ask::Never, calls.partial(), async { Ok(plan) }).await
 }
 
+/// `source add`: collects the source's address and credentials, has a manager test them, and stores them. With
+/// `--replace`, an existing source gets the new ones.
 pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     let name = &add.name;
     let existing = all_sources(session).await?.into_iter().find(|source| sources::name(source) == name);
@@ -344,12 +349,14 @@ async fn replace_source(
     session.output.line_or_json(name, &json!({ "name": name, "index": answer.index }))
 }
 
-/// Encodes a definition as the value of the secret that stores the source.
+/// Serializes a source's address and credentials. The cluster stores a source as a secret, and this is that secret's
+/// value.
 fn encode(definition: &Definition) -> v1::Value {
     v1::Value::from_bytes(definition.to_bytes().expose().to_vec())
 }
 
-/// Returns the labels that describe a source. Clients need them, because they cannot read its definition back.
+/// Returns the labels that record a source's kind, address and CA certificate. Clients need these labels for display,
+/// because the source's definition is a secret value that they can't read back.
 fn source_labels(definition: &Definition) -> BTreeMap<String, String> {
     let kind = serde_json::to_value(definition.kind).unwrap_or_default();
     let address = definition.get(Key::Endpoint).or(definition.get(Key::Program));
@@ -380,7 +387,8 @@ struct Row<'a> {
     source: &'a v1::Secret,
     /// The names of the secrets that are synced from the source.
     followers: &'a [String],
-    /// Whether the source changes no credentials until an operator confirms that the old cluster has stopped.
+    /// Whether the source is barred from changing credentials for now. That is the case for database sources after a
+    /// restore, until an operator confirms that the old cluster has stopped.
     is_suspended: bool,
 }
 
@@ -446,7 +454,8 @@ fn label<'a>(source: &'a v1::Secret, key: &str) -> &'a str {
     source.labels.get(key).map_or("", String::as_str)
 }
 
-/// Describes a successful test, for example `vault: the credentials work` or `vault:kv/app#password: 32 bytes`.
+/// Describes a successful `source test`. For example, `vault: the credentials work` for a source, or
+/// `vault:kv/app#password: 32 bytes` for one value.
 fn test_result_text(from: &str, answer: &v1::TestSourceResponse) -> String {
     let has_path = from.contains(':');
     let result = if !has_path {

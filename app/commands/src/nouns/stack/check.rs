@@ -15,14 +15,15 @@ use crate::session::{Calls, Session};
 const SERVICES_IN_REQUEST: usize = 100;
 
 pub struct Checked {
-    /// How each file's value compares with its existing secret. The key is the index in `Stack::secrets`.
+    /// For each of the stack's secrets that already exists, how the value in the stack's files compares with it. The
+    /// key is the index in `Stack::secrets`.
     pub comparisons: BTreeMap<usize, Comparison>,
     /// False if the manager is too old to check new secrets and services.
     pub is_complete: bool,
 }
 
-/// Compares the existing secrets with their files, and asks the managers whether they would accept the new values and
-/// services.
+/// Checks a deployment before anything is changed. This compares each existing secret with the value in the stack's
+/// files, and asks the managers whether they would accept the new secrets and services.
 pub async fn check(
     stack: &Stack,
     steps: &[Step],
@@ -63,7 +64,8 @@ pub async fn check(
     Ok(Checked { comparisons, is_complete })
 }
 
-/// Returns the calls for the steps that [`check`] does not cover, so that the managers can rehearse them for a plan.
+/// Returns the API calls for the steps that [`check`] doesn't cover, which are label changes and removals. The managers
+/// check these calls in a dry run when a plan is made.
 pub fn unchecked_calls(stack: &Stack, steps: &[Step]) -> Calls {
     let mut calls = Calls::default();
     for step in steps {
@@ -107,7 +109,7 @@ async fn check_with_managers(
 ) -> Result<bool, Report> {
     let mut batches: Vec<&[v1::ServiceSpec]> = services.chunks(SERVICES_IN_REQUEST).collect();
     if services.is_empty() && !secrets.is_empty() {
-        // The secrets still need one request.
+        // There are no services and hence no batches, but the secrets still have to be checked. Add one empty batch.
         batches.push(&[]);
     }
     for batch in batches {

@@ -1,5 +1,7 @@
-//! Compares the values in a stack's files with the versions of their secrets, on a wardroom cluster or a Docker Swarm.
-//! This keeps a deployment from silently bringing back a value that was replaced.
+//! Compares the secret values in a stack's files with the versions that the cluster stores.
+//!
+//! Suppose a secret was rotated, and someone then deploys the stack again with the old file. Without this comparison,
+//! the deployment would silently bring back the replaced value.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +15,9 @@ use crate::output::check_runnable;
 use crate::session::Session;
 use crate::time;
 
-/// How a file's value relates to its secret.
+/// How the value in a stack's file compares with the versions of the existing secret.
 pub enum Comparison {
-    /// The current version has the value.
+    /// The secret's current version already has the file's value.
     Current,
     /// The secret was rotated or revoked since the last deployment, and the file is not known to have changed. The
     /// string explains this to the user.
@@ -34,9 +36,11 @@ pub fn subject(name: &str) -> String {
     format!("{} {}", noun(name), display_name(name))
 }
 
-/// Asks the managers to compare a file's value with the versions of its secret, and prints a note if it is an earlier
-/// value. Fails if the rotation would be refused, or if a service uses the secret (`is_used`), the secret is revoked,
-/// and the file still has the old value.
+/// Asks the managers to compare `value`, which comes from a stack's file, with the versions of `secret`. Prints a note
+/// if the file has the value of an earlier version.
+///
+/// Fails if the managers would refuse a rotation to this value. Also fails if the secret is revoked, the file still has
+/// the old value, and one of the stack's services needs the secret (`is_used`).
 pub async fn compare(
     secret: &v1::Secret,
     value: Option<&v1::Value>,
@@ -48,7 +52,7 @@ pub async fn compare(
     let message = v1::RotateSecretRequest { reference, value, plan_only: true, if_changed: true, ..Default::default() };
     let subject = subject(&secret.name);
     let answer = session.call(message).await.map_err(|error| Report::from(error).with_context(&subject))?;
-    // There is no plan if the current version has the value.
+    // The managers return no plan if the current version already has this value.
     let Some(plan) = &answer.plan else { return Ok(Comparison::Current) };
 
     let text = match check_replaced(secret, plan) {
@@ -103,8 +107,10 @@ pub fn value_bytes(value: Option<&v1::Value>) -> Option<&[u8]> {
     }
 }
 
-/// Prints a note for each new secret that has the name of a secret that was rotated or revoked, and then removed. The
-/// file may still contain the old value. Only the audit log shows this, because no version is left to compare with.
+/// Prints a note for each secret that we are about to create, if a secret of that name was earlier rotated or revoked
+/// and then removed. The user's file may still contain the old, replaced value.
+///
+/// We have to search the audit log for this, because the removed secret has no versions left to compare with.
 pub async fn note_recreated_secrets(new_names: &[&str], session: &mut Session) -> Result<(), Report> {
     if new_names.iter().all(|name| name.starts_with(CONFIG_PREFIX)) {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Records the steps that a deployment has completed, for its JSON output, its error message and the wait for results.
+//! Records the steps that a deployment has completed. The record is used for the JSON output, to say what was done if a
+//! later step fails, and to know which changes to wait for.
 
 use serde_json::{Value, json};
 use wardroom_api::v1;
@@ -40,7 +41,7 @@ pub struct CompletedStep {
     pub version: u32,
     /// The id of the rotation that the step started. Empty if it started none.
     pub rotation_id: String,
-    /// For an updated service, the status of the update before this one.
+    /// If the step updated a service, the service's update status from before the step.
     pub previous_update: Option<v1::UpdateStatus>,
 }
 

@@ -30,6 +30,8 @@ use crate::{batch, follow};
 
 const STILL_IN_USE: &str = "a service uses it until its update finishes; the next deployment with --prune removes it";
 
+/// Deploys a stack on a wardroom cluster: loads the files, works out and checks the steps, has the plan approved, runs
+/// the steps, and waits for the result.
 pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
     let (files, mut problems) = files::load(&deploy.files.paths, false, &session.input)?;
@@ -56,8 +58,8 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
         ));
     }
     if !resolves_images {
-        // Unreadable registry credentials must stop the deployment before its first step. Resolving the images would
-        // have read them.
+        // If the registry credentials can't be read, we want to fail before the first step. Resolving the images
+        // normally checks that, but it was skipped, so we read them here and discard the result.
         for run in stack.services.iter().filter_map(|service| service.value.run.as_ref()) {
             read_credentials(&run.image, deploy.with_registry_auth)?;
         }
@@ -128,25 +130,29 @@ fn current_image<'a>(services: &'a [v1::Service], name: &str) -> &'a str {
     ""
 }
 
+/// A deployment of one stack, with its inputs and the steps that it has completed so far.
 struct Deployment<'a> {
     name: &'a str,
     stack: &'a Stack,
     /// The secrets in the cluster before the deployment.
     secrets: &'a [v1::Secret],
-    /// The value of each secret in `stack.secrets`, at the same index. The step that sends a value takes it out.
+    /// The value of each secret in `stack.secrets`, at the same index. A value is replaced with `None` when it is sent
+    /// to the cluster.
     values: Vec<Option<v1::Value>>,
-    /// How each value compares with its existing secret. The key is the index in `stack.secrets`.
+    /// For each secret that already exists, how the stack's value compares with it. The key is the index in
+    /// `stack.secrets`.
     comparisons: BTreeMap<usize, Comparison>,
     completed: Vec<CompletedStep>,
     unchanged_service_ids: Vec<String>,
-    /// Errors about pruned secrets whose accounts may still have access. They are reported at the end, and do not stop
-    /// the deployment.
+    /// Errors about secrets that `--prune` removed, but whose database accounts couldn't be disabled. These don't stop
+    /// the deployment, and are reported at the end.
     deferred_errors: Vec<Report>,
     /// Whether the workers get the caller's registry credentials.
     with_registry_auth: bool,
 }
 
 impl Deployment<'_> {
+    /// Returns a short description of the step, for the plan and for error messages.
     fn describe(&self, step: &Step) -> StepRow {
         match step {
             Step::CreateSecret(index) => self.secret_row(StepAction::Create, *index, ""),
@@ -171,6 +177,8 @@ impl Deployment<'_> {
         StepRow::new(action, format!("service {}", self.stack.services[index].value.name), detail)
     }
 
+    /// Builds the deployment's plan, with a row for each step and for each secret that a service gains or loses. This
+    /// asks the manager what each service update would do.
     async fn plan(&self, steps: &[Step], existing_services: &[v1::Service], session: &Session) -> Result<Plan, Report> {
         let mut rows = Vec::new();
         for step in steps {
@@ -206,8 +214,10 @@ impl Deployment<'_> {
         Ok(super::deployment_plan(self.name, &rows, grants))
     }
 
-    /// Asks the manager for the plan of a service update, and summarizes it. The manager cannot plan the update if a
-    /// granted secret does not exist yet or has no current version.
+    /// Asks the manager what updating a service would do, and summarizes that in one line.
+    ///
+    /// The manager can't answer if the new spec uses a secret that doesn't exist yet or has no current version. In that
+    /// case, we return a generic text.
     async fn summarize_update(
         &self,
         index: usize,
@@ -297,7 +307,8 @@ impl Deployment<'_> {
         batch::combine_errors(errors)
     }
 
-    /// Lists the created and updated services, followed by the unchanged ones, which may not be running either.
+    /// Lists the services to wait for: first those that were created or updated, and then the unchanged ones. We
+    /// include the unchanged ones because they may not be running either.
     fn services_to_wait_for(&self) -> Vec<ServiceChange> {
         let mut changes = Vec::new();
         for step in &self.completed {
@@ -307,13 +318,14 @@ impl Deployment<'_> {
             }
         }
         for id in &self.unchanged_service_ids {
+            // Index 0 means that there is no change to wait for, only the service's current state to check.
             changes.push(ServiceChange { service_id: id.clone(), index: 0, before: None });
         }
         changes
     }
 
-    /// Prints the machines on which the services of each network run, and any findings about their placement. Services
-    /// can reach each other only on the same machine.
+    /// Prints, for each of the stack's networks, the machines on which its services run. Also prints any problems with
+    /// their placement. This matters because services can only reach each other on the same machine.
     async fn note_network_hosts(&self, session: &mut Session) -> Result<(), Report> {
         let view = session.view(&[Kind::Cluster, Kind::Task, Kind::Node, Kind::Service]).await?;
         let findings = placement_findings(&view);
@@ -331,6 +343,7 @@ impl Deployment<'_> {
         Ok(())
     }
 
+    /// Carries out one step of the deployment, and records any change in `self.completed`.
     async fn run_step(&mut self, step: &Step, session: &mut Session) -> Result<(), Report> {
         match step {
             Step::CreateSecret(index) => self.create_secret(*index, session).await,
@@ -390,7 +403,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Creates a new version of the secret if its file has a new value. Docker would refuse the changed value instead.
+    /// Rotates the secret if the stack's file has a new value for it. This differs from Docker, which refuses to deploy
+    /// a stack whose secret has changed.
     async fn rotate_secret_if_changed(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
         let name = &self.stack.secrets[index].name;
         let Some(existing) = self.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(name)) else {
@@ -411,6 +425,7 @@ impl Deployment<'_> {
             ..Default::default()
         };
         let response = session.call(message).await.map_err(failed_to("update secret", name))?;
+        // Version 0 means that the value was the same, so no version was created.
         if response.version == 0 {
             return Ok(());
         }
@@ -475,7 +490,7 @@ impl Deployment<'_> {
     }
 }
 
-/// Converts the state in which the wait for a secret's rotation ended into a result.
+/// Converts the final state of a secret's rotation into a result for the deployment.
 fn rotation_result(state: State, secret_name: &str) -> Result<(), Report> {
     match state {
         State::Failed(error) => Err(error.hint(format!(
@@ -516,8 +531,8 @@ fn update_request(spec: &v1::ServiceSpec, id: &str, expected: u64) -> v1::Update
     }
 }
 
-/// Labels the secret with the version that has the file's value, so that the next deployment can tell whether the file
-/// has changed.
+/// Records, in a label on the secret, which version has the value from the user's file. The next deployment or import
+/// uses the label to tell whether the file has changed.
 pub async fn record_deployed_version(name: &str, version: u32, session: &Session) -> Result<(), Report> {
     let message = v1::UpdateSecretRequest {
         reference: name.to_owned(),

@@ -1,6 +1,7 @@
-//! Deploys a stack on a Docker Swarm with Docker's own client, and gives changed secrets new versions. Docker's client
-//! supports every key of a compose file, but cannot change a secret. wardroom therefore passes it a second compose
-//! file, which overrides the name of each changed secret with the name of a new version.
+//! Deploys a stack on a Docker Swarm by running Docker's own client, and gives changed secrets new versions.
+//!
+//! Docker's client supports every key of a compose file, but it can't change a secret. We therefore pass it a second
+//! compose file, which replaces the name of each changed secret with the name of a new version.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
@@ -32,13 +33,16 @@ const FIRST_WITH_DETACH: u32 = 26;
 /// The first version of Docker's client that has `docker stack config`.
 const FIRST_WITH_CONFIG: u32 = 23;
 
+/// Deploys the stack on the Docker Swarm at `host`: chooses a version for each secret, has the plan approved, and runs
+/// `docker stack deploy`.
 pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
     let client_version = client_major_version()?;
     let mut stdin_copy = copy_stdin(deploy, &session.input)?;
     let (files, mut problems) = files::load(&deploy.files.paths, false, &session.input)?;
     problems.check()?;
-    // Problems with other keys are ignored here, because Docker's client checks them.
+    // Discard any problems that this conversion finds. The files may use keys that only Docker supports, and Docker's
+    // client checks them anyway.
     let stack = files.to_stack(&deploy.name, &mut Problems::default())?;
     let values = files::read_values(&stack.secrets, &files.directory, &mut problems, &session.input, &session.output);
     files::note_warnings(&problems, &session.output);
@@ -74,6 +78,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
         docker.arg("-c").arg(format!("/proc/self/fd/{}", file.as_raw_fd()));
     }
     if session.output.is_json() && session.output.frontend.has_streams() {
+        // Keep Docker's output out of our JSON by sending it to standard error.
         docker.stdout(Stdio::from(io::stderr()));
     }
     let exit_status = run_client(docker.arg(&deploy.name), &session.output)?;
@@ -97,7 +102,8 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     Ok(())
 }
 
-/// Adds the changed grants and Docker's own deployment to `steps`, and returns the plan with all steps.
+/// Completes `steps` with a row for each secret that a service gains or loses, and a final row for running Docker's
+/// client. Returns the plan with all steps.
 fn complete_plan(
     deploy: &StackDeploy,
     stack: &Stack,
@@ -148,7 +154,8 @@ fn run_client(docker: &mut Command, output: &Output) -> Result<ExitStatus, Repor
     if output.frontend.has_streams() {
         return docker.status().map_err(|error| client_start_error(&error));
     }
-    // A separate process group keeps the client from stopping halfway when the terminal hangs up.
+    // Run the client in its own process group. Otherwise closing the terminal would kill it in the middle of a
+    // deployment.
     let captured = docker.stdin(Stdio::null()).process_group(0).output().map_err(|error| client_start_error(&error))?;
     output.frontend.print(&captured.stdout)?;
     for line in String::from_utf8_lossy(&captured.stderr).lines() {
@@ -211,7 +218,8 @@ fn client_start_error(error: &io::Error) -> Report {
     .hint("install the package docker-ce-cli, or docker-cli from your distribution")
 }
 
-/// Writes the text to an anonymous file in memory, which needs no cleanup. The file is not wiped.
+/// Writes the text to an anonymous in-memory file (a memfd), which disappears when it is closed. Its memory isn't
+/// wiped.
 fn create_memory_file(text: &str) -> Result<File, Report> {
     // The descriptor has no CLOEXEC flag, because Docker's client must inherit it.
     let descriptor =
@@ -229,8 +237,10 @@ fn stdin_error(error: &io::Error) -> Report {
     Report::failure(format!("cannot read standard input: {error}"))
 }
 
-/// If a compose file comes from standard input, replaces standard input with a copy that can be rewound, because both
-/// wardroom and Docker's client have to read it.
+/// Lets both us and Docker's client read a compose file that comes from standard input.
+///
+/// This copies the input to an in-memory file, and makes that file our standard input. The file is returned so that the
+/// caller can rewind it before starting Docker's client. Returns `None` if no compose file is `-`.
 fn copy_stdin(deploy: &StackDeploy, input: &Input) -> Result<Option<File>, Report> {
     if !deploy.files.paths.iter().any(|path| path.as_os_str() == "-") {
         return Ok(None);
@@ -240,7 +250,8 @@ fn copy_stdin(deploy: &StackDeploy, input: &Input) -> Result<Option<File>, Repor
     }
 
     let mut text = String::new();
-    // This limit is above that of a compose file, so the parser refuses an input that was cut off here.
+    // This limit is higher than the size limit for a compose file. So if the input is cut off here, the parser still
+    // refuses it as too large.
     io::stdin().take(2 * 1024 * 1024).read_to_string(&mut text).map_err(|error| stdin_error(&error))?;
     let mut file = create_memory_file(&text)?;
     file.rewind().map_err(|error| stdin_error(&error))?;

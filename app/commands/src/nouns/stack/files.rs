@@ -45,7 +45,8 @@ impl LoadedFiles {
     }
 }
 
-/// Reads and merges the files. A file that cannot be opened is an immediate error; errors in the files are collected.
+/// Reads and merges the compose files. A file that can't be read is an immediate error. Mistakes inside the files are
+/// collected in the returned `Problems`, so that they can all be reported at once.
 pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Result<(LoadedFiles, Problems), Report> {
     let mut problems = Problems::default();
     let mut trees = Vec::new();
@@ -62,7 +63,7 @@ pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Resul
     }
 
     let all_parsed = trees.len() == paths.len();
-    // The parsed files are merged in any case, so that their problems are reported, too.
+    // Even if one file couldn't be parsed, we merge the others in order to report their problems too.
     let merged = merge(trees, &mut problems);
     let tree = if all_parsed { merged } else { None };
     Ok((LoadedFiles { tree, directory: base_directory(paths.first())? }, problems))
@@ -133,8 +134,8 @@ pub fn note_warnings(problems: &Problems, output: &Output) {
     }
 }
 
-/// Reads the value of each secret, in the same order. An external secret has `None`, and so has a secret whose value
-/// cannot be read, which is added to `problems`.
+/// Reads the value of each secret, and returns the values in the same order. The value is `None` for an external
+/// secret. It is also `None` if it can't be read, in which case the error is added to `problems`.
 pub fn read_values(
     secrets: &[StackSecret],
     directory: &Path,
@@ -145,6 +146,8 @@ pub fn read_values(
     secrets.iter().map(|secret| read_value(secret, directory, problems, input, output)).collect()
 }
 
+/// Reads the value of one secret or config from its file, variable or inline text. Returns `None` for an external
+/// secret, or after adding a read error to `problems`.
 fn read_value(
     secret: &StackSecret,
     directory: &Path,

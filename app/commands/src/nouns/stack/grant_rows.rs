@@ -1,4 +1,5 @@
-//! Lists the grants that a deployment adds and removes, for its plan on a wardroom cluster or a Docker Swarm.
+//! Works out which secrets each service gains or loses in a deployment, so that the plan can show them. A service's use
+//! of a secret is called a grant.
 
 use wardroom_api::v1;
 use wardroom_spec::compose::Stack;
@@ -7,7 +8,8 @@ use wardroom_view::plan_text::GrantEdit;
 use super::compare::subject;
 use super::{StepAction, StepRow};
 
-/// Lists the grants that the deployment adds and removes, including those of the services that it removes.
+/// Lists the secrets that each service gains or loses in the deployment. A service in `removed_services` loses all of
+/// its secrets.
 pub fn edits<'a>(
     stack: &Stack,
     existing_services: &[v1::Service],

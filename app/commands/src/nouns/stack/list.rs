@@ -16,7 +16,7 @@ use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::tasks;
 
-/// Lists the stacks. A stack without services is listed as long as it has secrets.
+/// `stack ls`: lists the stacks with their number of services. A stack that has only secrets is listed too.
 pub async fn stacks(session: &mut Session) -> Result<(), Report> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for secret in session.secrets().await? {

@@ -138,13 +138,14 @@ pub async fn deploy(deploy: &StackDeploy, session: &mut Session) -> Result<(), R
     }
 }
 
-/// Prints the merged files as YAML, with absolute paths. Files that could not be deployed are refused.
+/// `stack config`: prints the merged compose files as YAML, with all paths made absolute. Fails if the files have
+/// errors.
 pub fn config(config: &StackConfig, input: &Input, output: &Output) -> Result<(), Report> {
     let (files, mut problems) = files::load(&config.files.paths, config.skip_interpolation, input)?;
     if !config.skip_interpolation
         && let Some(tree) = &files.tree
     {
-        // This call only adds the problems in the structure of the files.
+        // We don't need the result. The call checks the structure of the files, and adds any mistakes to `problems`.
         read_compose(tree, &mut problems);
     }
     files::note_warnings(&problems, output);
@@ -203,6 +204,7 @@ impl StepAction {
         }
     }
 
+    /// Returns the more general kind of action under which a plan shows this step.
     fn effect(self) -> PlanAction {
         match self {
             Self::Create => PlanAction::Create,

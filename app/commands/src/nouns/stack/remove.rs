@@ -82,6 +82,8 @@ async fn remove_stack(stack: &str, removed: &mut Vec<Value>, session: &mut Sessi
     Err(Report::new(exit, text).hint("everything else was removed; fix the errors above, then remove the stack again"))
 }
 
+/// Plans `stack rm`, and has the managers check its calls in a dry run. If something can't be removed, the plan has a
+/// warning about it and records the error that the command will end with.
 async fn removal_plan(
     stack: &str,
     services: &[v1::Service],
@@ -131,7 +133,8 @@ async fn removal_plan(
         Err(refusal) if obstacles.is_empty() => obstacles.push(refusal.message),
         Err(_) => plan.is_checked = true,
     }
-    // An obstacle is a warning and does not refuse the plan, because, like Docker, the command removes all that it can.
+    // Something that can't be removed only causes a warning, and doesn't make us refuse the plan. Like Docker, the
+    // command removes as much as it can.
     for obstacle in &obstacles {
         plan.warn(format!("{obstacle}: everything else will be removed, and then the command will fail"));
     }
@@ -168,8 +171,10 @@ fn network_names(cluster: &v1::Cluster, stack: &str) -> Vec<String> {
     names
 }
 
-/// Removes the networks that `docker stack deploy` has created for a stack, and returns a JSON entry for each. Networks
-/// from `wardroom stack deploy` are part of the service specs, so the workers remove those.
+/// Removes the networks that `docker stack deploy` has created for a stack, and returns a JSON entry for each.
+///
+/// Networks that come from `wardroom stack deploy` aren't handled here. They are part of the service specs, so the
+/// workers remove them.
 async fn remove_networks(stack: &str, session: &mut Session) -> Result<Vec<Value>, Report> {
     let networks = if session.target.capabilities().backend == Backend::DockerSwarm {
         let engine = session.target.engine()?;

@@ -14,23 +14,25 @@ use super::{belongs_to_stack, labels};
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     CreateSecret(usize),
-    /// Creates a new version if the value has changed. Only the manager can compare the values.
+    /// Creates a new version of an existing secret if its value has changed. A client can't read values, so only the
+    /// manager can tell whether it has.
     CompareSecret(usize),
     LabelSecret(usize, LabelChange),
     CreateService(usize),
     UpdateService {
         index: usize,
         id: String,
-        /// The version of the service that the new spec is based on.
+        /// The version of the service that we read. The managers refuse the update if the service has changed since.
         expected: u64,
-        /// The status of the previous update.
+        /// The service's update status from before this deployment.
         before: Option<v1::UpdateStatus>,
     },
     /// The service with this id needs no change.
     KeepService(usize, String),
     RemoveService(String),
     RemoveSecret(String),
-    /// The files no longer define this secret, but a service uses it until the service's update has finished.
+    /// `--prune` would remove this secret, because the files no longer define it. It is kept for now, since a service
+    /// still uses it until that service's update has finished.
     KeepSecret(String),
 }
 
@@ -45,7 +47,8 @@ pub struct ExistingObjects<'a> {
     pub secrets: &'a [v1::Secret],
 }
 
-/// Lists the steps. Secrets come first, because services need them; removals come last.
+/// Lists the steps that deploy `stack` under `name`. Secrets come first, because services need them, and removals come
+/// last. Anything that can't be deployed is added to `problems`.
 pub fn list_steps(
     stack: &mut Stack,
     name: &str,
@@ -128,8 +131,11 @@ fn label_change(before: &BTreeMap<String, String>, after: &BTreeMap<String, Stri
     }
 }
 
-/// Returns the step for one service of the stack, or adds a problem if the service cannot be deployed. If the service
-/// exists, `definition` inherits the settings that the compose files leave open.
+/// Returns the step that creates, updates or keeps one service of the stack. If the service can't be deployed, adds a
+/// problem and returns `None`.
+///
+/// If the service exists already, this also modifies `definition`: some settings that the compose files don't specify
+/// are copied from the existing service.
 fn service_step(
     index: usize,
     definition: &mut Located<v1::ServiceSpec>,
@@ -166,8 +172,8 @@ fn service_step(
     })
 }
 
-/// Copies the settings that only the cluster knows into the new spec: the counter of forced updates, and the
-/// `on-change` action of each grant for which the files set none.
+/// Copies two settings that compose files may not specify from the service's old spec to the new one. They are the
+/// counter of forced updates, and each secret's `on-change` action if the files don't set it.
 fn inherit_settings(spec: &mut v1::ServiceSpec, before: &v1::ServiceSpec) {
     if let (Some(run), Some(old_run)) = (&mut spec.run, &before.run) {
         run.force = old_run.force;
@@ -182,14 +188,16 @@ fn inherit_settings(spec: &mut v1::ServiceSpec, before: &v1::ServiceSpec) {
     }
 }
 
-/// Returns a copy of the spec for comparison, without the differences that the cluster causes when it stores a spec.
+/// Returns a copy of the spec that is suitable for comparing. It omits details that may differ between a spec from the
+/// files and the same spec as the cluster stores it, such as secret ids.
 fn normalized(spec: &v1::ServiceSpec) -> v1::ServiceSpec {
     let mut spec = spec.clone();
     for grant in &mut spec.grants {
         grant.secret_id.clear();
     }
     spec.grants.sort_by(|a, b| a.target.cmp(&b.target));
-    // Earlier releases did not label the networks of a stack. The label alone is no reason to restart the tasks.
+    // Earlier releases didn't put the stack's label on its networks. Ignore the label, so that adding it doesn't count
+    // as a change and restart the tasks.
     if let Some(run) = &mut spec.run
         && let Some(options) = &mut run.options
     {
@@ -246,7 +254,8 @@ fn granted_names(spec: &v1::ServiceSpec) -> impl Iterator<Item = &str> {
     spec.grants.iter().map(|grant| grant.secret_name.as_str())
 }
 
-/// The first state format in which a cluster stores networks. With older formats, only the engines know which exist.
+/// The first version of the cluster's state format that records networks. In an older cluster, only each worker's
+/// container engine knows which networks exist.
 const FIRST_FORMAT_WITH_NETWORKS: u32 = 5;
 
 /// Returns the external networks that the cluster has no record of. The engines of the workers may still have them.

@@ -1,5 +1,7 @@
-//! Chooses the version of each secret and config for a deployment on a Docker Swarm. Docker's client knows only fixed
-//! names, so on its own it would switch the services back to the first version.
+//! Chooses which version of each secret and config a deployment on a Docker Swarm should use.
+//!
+//! On a Docker Swarm, each version is a separate Docker secret with its own name. Docker's client only knows the name
+//! in the compose file, so on its own it would switch the services back to the first version.
 
 use std::collections::BTreeMap;
 
@@ -23,11 +25,13 @@ pub type Versions = BTreeMap<(&'static str, String), Version>;
 struct Choice {
     action: StepAction,
     detail: String,
-    /// `None` if Docker's client may use the entry as it is written.
+    /// The version to use instead of the name in the compose file. `None` if Docker's client can use that name as it
+    /// is.
     version: Option<Version>,
 }
 
-/// Chooses the version of each secret and config. Also returns a row of the plan for each choice.
+/// Chooses the version to deploy for each of the stack's secrets and configs. Also returns a row for the plan that
+/// describes each choice.
 pub async fn choose(
     stack: &Stack,
     values: &[Option<v1::Value>],
@@ -59,8 +63,10 @@ pub async fn choose(
     Ok((versions, steps))
 }
 
-/// Chooses the version of an external secret. This is the current version, even if the entry names an older one. The
-/// older one is kept only if the stack also uses the current version, for example to verify older signatures.
+/// Chooses the version to deploy for an external secret, which is one that the stack uses but doesn't define.
+///
+/// We choose the current version, even if the compose file names an older one. The exception is a stack that uses the
+/// current version as well. It presumably wants both, for example to verify older signatures.
 fn choose_external(
     definition: &StackSecret,
     stack: &Stack,
@@ -111,8 +117,8 @@ fn choose_external(
     })
 }
 
-/// Finds the secret with this name and its current version, if it has one. If there is no such secret, finds the
-/// version with this name and its secret.
+/// Looks up `name`, which may be the name of a secret or of one of its versions. Returns the secret together with the
+/// named version, or with its current version (if any) when `name` is the secret's own name.
 fn find_secret_or_version<'a>(
     secrets: &'a [v1::Secret],
     name: &str,

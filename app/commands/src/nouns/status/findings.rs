@@ -1,4 +1,5 @@
-//! Prints the findings of `wardroom status`, and its checklist.
+//! Formats the findings of `wardroom status`, which are the problems that its checks have found, and the checklist of
+//! `status --all`.
 
 use serde_json::{Value, json};
 use wardroom_api::{ClusterView, v1};
@@ -10,7 +11,8 @@ use crate::advice::Advice;
 use crate::output::Table;
 use crate::{object, time};
 
-/// Returns the findings that need attention: those that are visible, and more severe than advice.
+/// Returns the findings that need the user's attention. That leaves out hidden findings, such as muted ones, and those
+/// that are mere advice.
 pub fn attention<'a>(
     view: &'a ClusterView,
     findings: &'a [ClusterFinding],

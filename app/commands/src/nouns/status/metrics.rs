@@ -21,16 +21,16 @@ use super::metrics_page::{page, up_metric};
 use crate::nouns::status;
 use crate::session::Session;
 
-/// Only the owner of a unix socket and its group may read the metrics.
+/// The file mode of the Unix socket that we listen on. It lets only the socket's owner and group read the metrics.
 const SOCKET_MODE: u32 = 0o660;
 /// How many connections to a unix socket may wait to be accepted.
 const BACKLOG: u32 = 128;
-/// The deadline of one connection.
+/// How long one HTTP connection may last, from accepting it to sending the response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The deadline for reading the cluster. Shorter than [`CONNECTION_TIMEOUT`], so that the client still receives the
-/// error if a manager is unreachable.
+/// How long we wait for the cluster's state. This is shorter than [`CONNECTION_TIMEOUT`], so that the HTTP client still
+/// gets a response if the manager is unreachable.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// The limit of simultaneous connections. Further ones wait.
+/// The maximum number of connections that we serve at once. Further connections wait to be accepted.
 const CONNECTIONS_MAX: usize = 64;
 const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -87,11 +87,13 @@ impl Listener {
             return TcpListener::bind(address).await.map(Self::Tcp);
         }
         let is_socket = std::fs::symlink_metadata(address).is_ok_and(|existing| existing.file_type().is_socket());
-        // A socket on which nothing listens was left behind by a process that was killed.
+        // If the socket file exists but nothing listens on it, it was left behind by a killed process. Remove it, so
+        // that we can bind.
         if is_socket && UnixStream::connect(address).await.is_err() {
             std::fs::remove_file(address)?;
         }
-        // The mode is set before the socket listens, so that no other user connects first, whatever the umask is.
+        // Set the mode after binding but before listening. Otherwise, with a permissive umask, another user could
+        // connect before the mode is set.
         let socket = UnixSocket::new_stream()?;
         socket.bind(address)?;
         std::fs::set_permissions(address, std::fs::Permissions::from_mode(SOCKET_MODE))?;

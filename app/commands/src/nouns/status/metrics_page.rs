@@ -16,7 +16,7 @@ use wardroom_view::{copies, members, rotations};
 use super::{ClusterStatus, findings};
 use crate::time;
 
-/// Returns the metric `wardroom_up`. It is the whole page if the cluster is unreachable.
+/// Formats the metric `wardroom_up`. If the cluster is unreachable, this is the only metric that we serve.
 pub fn up_metric(is_up: bool) -> String {
     let mut page = String::new();
     gauge(&mut page, "up", "Whether the cluster is responding.", &[("", usize::from(is_up))]);
@@ -88,8 +88,10 @@ fn add_object_counts(page: &mut String, view: &ClusterView) {
     gauge(page, "rotations_running", "Unfinished rotations.", &[("", rotations)]);
 }
 
-/// Whether an unconfirmed copy counts as lost. A copy that was made on purpose counts only if all that remains of it is
-/// on unreachable nodes of a Docker Swarm.
+/// Whether a copy of a value whose erasure nobody will confirm counts as lost in the metrics.
+///
+/// Normally it does. The exception is a copy that was made on purpose, such as one synced into a Docker Swarm. That is
+/// only lost if all that remains of it is on unreachable nodes of the Swarm.
 fn is_lost(copy: &FileRecord) -> bool {
     copies::swarm::copy_of(copy).is_some_and(copies::swarm::is_only_on_unreachable_nodes)
         || !copies::is_intentional(copy)
@@ -127,8 +129,8 @@ fn add_dates(page: &mut String, view: &ClusterView, now_ms: i64) {
     family(page, "backup_age_seconds", "gauge", "Age of the newest recorded backup.", age);
 }
 
-/// Whether the calendar item expires and has to be renewed by a person. Items about a secret are excluded, because
-/// their date may be the secret's maximum age, which is a policy and not an expiry.
+/// Whether this upcoming date is an expiry that a person has to handle by renewing something. Dates of secrets are
+/// excluded, because such a date may only be the secret's maximum age, after which the value still works.
 fn is_manual_expiry(due: &DueItem) -> bool {
     !matches!(due.about, About::Secret(_)) && due.renewal == Renewal::Manual
 }
@@ -184,8 +186,8 @@ fn gauge(page: &mut String, name: &str, help: &str, samples: &[(&str, usize)]) {
     family(page, name, "gauge", help, samples.iter().copied());
 }
 
-/// Writes one metric with its help text and type. Each sample is a pair of its labels and its value. The labels include
-/// their braces, or are empty.
+/// Writes one Prometheus metric with its help text, its type (`kind`) and its samples. Each sample is a pair of labels
+/// and a value. The labels are written out with their braces, as in `{state="ready"}`, or are empty.
 fn family(
     page: &mut String,
     name: &str,

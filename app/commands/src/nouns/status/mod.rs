@@ -1,5 +1,6 @@
-//! `wardroom status` and `raft status`: print the state of the cluster with everything that needs attention, and each
-//! manager's position in the Raft log. [`metrics`] and [`version`] describe the whole cluster, too.
+//! `wardroom status` and `raft status`. The first prints the state of the cluster and everything that needs attention.
+//! The second prints each manager's position in the Raft log. [`metrics`] and [`version`] are here too, because they
+//! also describe the whole cluster.
 
 pub mod findings;
 pub mod metrics;
@@ -66,7 +67,8 @@ pub struct ClusterStatus {
     pub findings: Vec<ClusterFinding>,
 }
 
-/// Reads the state from the connected manager, even if the cluster has no leader.
+/// Reads the cluster's state from the connected manager, and works out its findings. This works even if the cluster has
+/// no leader: it then sets `session.stale`, which allows outdated answers.
 pub async fn read(session: &mut Session) -> Result<ClusterStatus, Report> {
     let status = session.status().await?;
     session.stale = may_be_stale(&status);
@@ -101,7 +103,8 @@ pub async fn run(arguments: &Status, session: &mut Session) -> Result<(), Report
     Ok(())
 }
 
-/// Adds the managers' status to the view. The console receives it as events; this command requests it once.
+/// Adds the status of each manager to a view of the cluster. The console gets this status as a stream of events, but a
+/// command has to request it and add it here.
 pub fn with_managers(mut view: ClusterView, status: &v1::StatusResponse) -> ClusterView {
     view.managers = status.managers.iter().map(|manager| (manager.node_id.clone(), manager.clone())).collect();
     view.unreachable_managers = status.lost.iter().map(|lost| (lost.node_id.clone(), lost.reason.clone())).collect();
@@ -129,7 +132,8 @@ fn present_files(view: &ClusterView) -> impl Iterator<Item = &v1::FileRecord> {
     view.file_records.values().filter(|file_record| file_record.state() == FileRecordState::Present)
 }
 
-/// Returns the text of `wardroom status`. `findings` are its last lines, and `address` is that of the cluster.
+/// Returns the text that `wardroom status` prints. `findings` are the lines at the end, as pairs of label and text.
+/// `address` is the cluster's address.
 fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, String)], address: &str) -> String {
     let name = view.cluster.as_ref().map_or("", |cluster| cluster.name.as_str());
     let reachable_managers = status.managers.len();
@@ -231,7 +235,8 @@ pub fn may_be_stale(status: &v1::StatusResponse) -> bool {
     status.leader.is_empty() || connected_manager.is_some_and(|manager| !manager.troubles.is_empty())
 }
 
-/// Fails if the cluster has no leader. Commands call this after printing, so that they show the status in either case.
+/// Fails if the cluster has no leader. Commands call this after printing their output, so that the user sees the status
+/// even then.
 pub fn check_leader(status: &v1::StatusResponse) -> Result<(), Report> {
     if !status.leader.is_empty() {
         return Ok(());
@@ -324,7 +329,8 @@ fn log_json(log: &v1::LogStatus) -> Value {
     )
 }
 
-/// Describes a manager's keys by their epochs, ages and check values. The API never returns the keys themselves.
+/// Builds the JSON about a manager's keys: their epochs (sequence numbers), ages and check values (short fingerprints).
+/// The API doesn't return the keys themselves.
 fn keys_json(keys: &v1::KeyStatus) -> Value {
     object!(keys =>
         kek_epoch, autolock, kek_check, dek_epoch,

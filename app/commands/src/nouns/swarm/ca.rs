@@ -1,5 +1,5 @@
-//! `wardroom swarm ca`: shows the root certificate, or replaces it and waits for the nodes. Nodes that are down are
-//! listed, but the command does not wait for them. They get new certificates when they reconnect.
+//! `wardroom swarm ca`: shows the root certificate, or replaces it and waits until the nodes have new certificates. The
+//! command lists nodes that are down, but doesn't wait for them. They get new certificates when they reconnect.
 
 use std::time::Duration;
 
@@ -119,7 +119,8 @@ struct Progress {
 }
 
 impl Progress {
-    /// Measures the progress. A certificate counts as renewed if its issuer is one of `new_issuers`.
+    /// Counts the nodes and operators by whether they already have a certificate from the new root. `new_issuers` holds
+    /// the identifiers by which a certificate may name the new root as its issuer.
     fn of(view: &ClusterView, new_issuers: &[String]) -> Self {
         let mut progress = Self::default();
         for node in view.nodes.values() {
@@ -151,7 +152,7 @@ impl Progress {
     }
 }
 
-/// Joins the first few names and counts the others, as in `w1, w2, w3, w4 and 2 more`.
+/// Joins the first four names, and counts the rest. For example, `w1, w2, w3, w4 and 2 more`.
 fn abbreviated(names: &[String]) -> String {
     const NAMES_MAX: usize = 4;
     let first_names = names.iter().take(NAMES_MAX).cloned().collect::<Vec<_>>().join(", ");
@@ -161,8 +162,8 @@ fn abbreviated(names: &[String]) -> String {
     }
 }
 
-/// Waits until every node that is up has a certificate of the new root. There is no deadline. If the command is
-/// interrupted, the rotation continues.
+/// Waits until every node that is up has a certificate from the new root. There is no deadline. If the user interrupts
+/// the command, the rotation continues in the cluster.
 async fn wait_for_rotation(
     ca: &SwarmCa,
     response: &v1::RotateRootResponse,

@@ -1,6 +1,8 @@
-//! `wardroom swarm dek`: rotates the DEKs of all managers, or lists them with the log and snapshots that each one
-//! encrypts. Each manager reports its own keys. For an unreachable manager, the list shows the keys that the cluster
-//! last recorded.
+//! `wardroom swarm dek`: lists or rotates the managers' DEKs. A DEK (data encryption key) is the key with which a
+//! manager encrypts its Raft log and snapshots on disk.
+//!
+//! Each manager reports its own keys. For an unreachable manager, the list shows the keys that the cluster last
+//! recorded.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -34,6 +36,7 @@ pub async fn run(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     if dek.rotate {
         return rotate(dek, session).await;
     }
+    // `false` says that `--rotate` wasn't given, so this refuses `--plan`.
     super::check_plan_has_rotate(false, session)?;
     show(session).await
 }
@@ -52,6 +55,8 @@ async fn show(session: &mut Session) -> Result<(), Report> {
     Ok(())
 }
 
+/// `swarm dek --rotate`: tells every manager to switch to a new disk encryption key. Unless detached, waits for them,
+/// and fails if any doesn't finish.
 async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     let mut request = v1::RotateDekRequest::default();
     let plan = Plan::for_cluster("New disk keys on every manager", "rotate its disk keys")
@@ -96,16 +101,17 @@ pub struct Deks<'a> {
 
 /// Where the information about a manager's keys comes from.
 enum Source<'a> {
-    /// The manager has reported it just now.
+    /// The manager is reachable, and has just reported its keys.
     Manager(&'a v1::KeyStatus),
-    /// The manager is unreachable, so this is the cluster's last record.
+    /// The manager is unreachable, so we use the keys that the cluster last recorded for it.
     Cluster(&'a v1::ManagerKeys),
     /// The manager is unreachable, and the cluster has no record.
     Unknown,
 }
 
 impl Deks<'_> {
-    /// Builds a table with one row for each manager, and one more for each old or upcoming DEK of that manager.
+    /// Builds the table of `swarm dek`. Each manager has a row for its current disk key (DEK), plus one for each old or
+    /// upcoming key.
     pub fn table(&self, now_ms: i64) -> Table {
         let mut table = Table::new(HEADINGS);
         for node in self.managers() {
@@ -131,6 +137,7 @@ impl Deks<'_> {
         table
     }
 
+    /// Adds the rows for a reachable manager: one for its current disk key, and one for each old or upcoming key.
     fn add_manager_rows(&self, node: &v1::Node, keys: &v1::KeyStatus, now_ms: i64, table: &mut Table) {
         let current_usage = dek_usage(keys, keys.dek_epoch);
         table.row([
@@ -153,7 +160,7 @@ impl Deks<'_> {
         }
     }
 
-    /// Describes the unfinished DEK rotations, each in a sentence.
+    /// Returns one sentence for each disk key (DEK) rotation that some manager hasn't finished.
     pub fn unfinished_rotation_notes(&self) -> Vec<String> {
         self.dek_orders().iter().filter_map(|order| swarm::describe_unfinished_rotation(order, self.view)).collect()
     }
@@ -243,6 +250,7 @@ impl Deks<'_> {
         managers
     }
 
+    /// Returns the best available information about the keys of the manager on `node`.
     fn source(&self, node: &v1::Node) -> Source<'_> {
         if let Some(manager) = self.status.managers.iter().find(|manager| manager.node_id == node.id)
             && let Some(keys) = &manager.keys
@@ -262,7 +270,8 @@ impl Deks<'_> {
         self.dek_orders().last().map_or(0, |order| order.number)
     }
 
-    /// Formats the number of the last DEK rotation that a manager has finished: `3`, or `2 of 3` if it is behind.
+    /// Formats the ORDER column, given the number of the last disk key rotation that a manager has finished. For
+    /// example, `3` if the manager is up to date, or `2 of 3` if it is behind.
     fn order_text(&self, finished: u64) -> String {
         let newest = self.newest_order();
         if finished < newest {
@@ -311,12 +320,13 @@ fn age_text(created_at_ms: i64, now_ms: i64) -> String {
     }
 }
 
-/// Returns how much data the DEK of this epoch encrypts.
+/// Returns how much of a manager's log and snapshots is encrypted with the disk key (DEK) that has this epoch number.
 fn dek_usage(keys: &v1::KeyStatus, epoch: u32) -> v1::DekUse {
     keys.uses.iter().find(|usage| usage.epoch == epoch).copied().unwrap_or_default()
 }
 
-/// Returns the usage of each DEK except the current one, newest first. This includes a new DEK that is not used yet.
+/// For each of a manager's disk keys (DEKs) except the current one, returns how much data it encrypts. The newest key
+/// comes first. A new key that isn't in use yet is included, with no data.
 fn other_deks(keys: &v1::KeyStatus) -> Vec<v1::DekUse> {
     let mut others: Vec<v1::DekUse> = keys.uses.iter().copied().filter(|usage| usage.epoch != keys.dek_epoch).collect();
     let pending = keys.pending_dek_epoch;

@@ -12,7 +12,8 @@ use crate::nouns::swarm;
 use crate::session::Session;
 use crate::time;
 
-/// Whether this machine's manager is locked. The daemon's `InfoResponse` lacks these details.
+/// Whether this machine's manager is locked, with the details to show for each case. We have to request these
+/// separately, because the daemon's `InfoResponse` doesn't include them.
 enum Lock {
     Unknown,
     Locked(v1::LockStatus),

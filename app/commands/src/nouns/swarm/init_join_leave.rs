@@ -72,6 +72,8 @@ pub struct SwarmJoin {
 /// The maximum size of a token file, which is far more than any join token needs.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
 
+/// `swarm init`: has this machine's daemon create a cluster, and prints how to join it. With `--autolock`, also prints
+/// and activates the unlock key, unless the output is JSON.
 pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report> {
     let message = v1::InitRequest {
         listen: init.addresses.listen_addr.clone().unwrap_or_default(),
@@ -104,7 +106,8 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
 
 /// Sends the init or join request to the daemon, and prints a note if the new node could not use the default port.
 async fn enter_cluster<M: Method>(message: M, addresses: &Addresses, session: &Session) -> Result<M::Answer, Report> {
-    // A node that rejoins or recovers its cluster already has a port, so it needs no note.
+    // A node that is rejoining or recovering its cluster keeps the port that it already has. Only a new node needs the
+    // note about its port.
     let is_new = listen_port(session).await.is_none();
     let answer = session.call_daemon(message).await?;
     if is_new {
@@ -122,13 +125,15 @@ pub async fn note_chosen_port(addresses: &Addresses, session: &Session) {
     }
 }
 
+/// Asks the daemon which port its node listens on. Returns `None` if the node has no port yet, or if the call fails.
 async fn listen_port(session: &Session) -> Option<u16> {
     let info = session.call(v1::InfoRequest {}).await.ok()?;
     let address: SocketAddr = info.listen.parse().ok()?;
     Some(address.port())
 }
 
-/// Prints the cluster's first unlock key, and activates it.
+/// Prints the new cluster's unlock key, and activates it, so that the managers require it from now on. If the daemon's
+/// response had no `key`, it is requested first.
 async fn show_unlock_key(key: Option<&v1::Confidential>, session: &mut Session) -> Result<(), Report> {
     let Some(key) = key else { return unlock_key::show_and_activate_new_key(session).await.map(drop) };
     let printed = session.output.text(&unlock_key::unlock_text(swarm::key_text(key)?));
@@ -177,8 +182,8 @@ fn parse_remotes(texts: &[String]) -> Result<Vec<String>, Report> {
     Ok(addresses)
 }
 
-/// Adds a hint to an error about an address that was given without a port. A manager uses another port if the default
-/// is taken, so the default may be the wrong one.
+/// If joining failed at an address for which the user gave no port, adds a hint about that to the error. We tried the
+/// default port, but a manager uses a different one if the default is taken on its machine.
 fn explain_default_port(report: Report, remotes: &[String]) -> Report {
     let failed_at_default_port = remotes.iter().any(|remote| {
         let Some(address) = manager_address(remote) else { return false };

@@ -92,7 +92,8 @@ pub async fn dispatch(command: &Swarm, session: &mut Session) -> Result<(), Repo
     }
 }
 
-/// Returns an unlock key, a share or a token as text. Fails unless it is printable ASCII, as all valid ones are.
+/// Converts an unlock key, one share of a split key, or a join token to text for printing. Fails unless it is printable
+/// ASCII, as all valid ones are.
 pub fn key_text(key: &v1::Confidential) -> Result<&str, Report> {
     match std::str::from_utf8(&key.bytes) {
         Ok(text) if text.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(text),
@@ -121,14 +122,15 @@ pub fn autolock_text(cluster: &v1::Cluster) -> String {
     }
 }
 
-/// Returns the epoch of a new unlock key that has not been shown and activated yet. No manager requires that key.
+/// If a new unlock key was created but hasn't been shown to the user and activated yet, returns its epoch (sequence
+/// number). No manager requires such a key yet.
 pub fn inactive_key_epoch(cluster: &v1::Cluster) -> Option<u32> {
     let keys = cluster.keys.as_ref()?;
     let is_inactive = keys.unlock_key_epoch > 1 && keys.unlock_key_kept_at_ms == 0;
     if cluster.autolock && is_inactive { Some(keys.unlock_key_epoch) } else { None }
 }
 
-/// Describes an unfinished DEK rotation; `None` if all managers have finished it.
+/// Describes a disk key (DEK) rotation, and names the managers that haven't finished it. Returns `None` if all have.
 pub fn describe_unfinished_rotation(order: &v1::DekOrder, view: &ClusterView) -> Option<String> {
     if order.owing.is_empty() {
         return None;
@@ -142,6 +144,7 @@ pub fn describe_unfinished_rotation(order: &v1::DekOrder, view: &ClusterView) ->
     ))
 }
 
+/// `swarm step-down`: transfers leadership to the manager `to`, or to any other manager, and prints the new leader.
 pub async fn step_down(to: Option<&str>, session: &mut Session) -> Result<(), Report> {
     let reference = to.unwrap_or_default();
     let message = v1::StepDownRequest { to: reference.to_owned() };

@@ -1,4 +1,5 @@
-//! Builds the plans for `swarm step-down`, `join-token --rotate`, `lock` and `leave`, which the leader does not plan.
+//! Builds the plans for `swarm step-down`, `join-token --rotate`, `lock` and `leave`. The leader doesn't compute plans
+//! for these commands, so the client does.
 
 use wardroom_api::v1::{self, Kind, PlanAction, Role};
 use wardroom_api::{CallError, ClusterView, Labeled};
@@ -23,6 +24,8 @@ pub async fn managers_view(kinds: &[Kind], session: &Session) -> Result<(Cluster
     Ok((with_managers(ClusterView::from_snapshot(snapshot), &status), status.answered_by))
 }
 
+/// Plans the transfer of leadership to the manager `to`, or to any other manager. The plan is refused if no suitable
+/// manager is reachable.
 pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Report> {
     let (view, _) = managers_view(&[Kind::Node], session).await?;
     let mut plan = Plan::new("Transfer leadership to another manager", "transfer leadership", "");
@@ -84,6 +87,8 @@ pub async fn lock(session: &Session) -> Result<Plan, Report> {
     Ok(lock_plan(&view, &connected_id, is_embedded))
 }
 
+/// Builds the plan of `swarm lock`. It lists the managers and tasks that stop, and warns if the cluster will lose its
+/// quorum. `connected_id` is the id of the manager that we are connected to.
 fn lock_plan(view: &ClusterView, connected_id: &str, is_embedded: bool) -> Plan {
     let cluster = members::cluster_name(view);
     let subject =
@@ -120,10 +125,12 @@ fn lock_plan(view: &ClusterView, connected_id: &str, is_embedded: bool) -> Plan 
     plan
 }
 
-/// Plans `swarm leave` from the information of this machine's daemon, because a worker cannot read the cluster's state.
+/// Plans `swarm leave`. The plan is based on what this machine's daemon knows, because the machine may be a worker,
+/// which can't read the cluster's state.
 pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
     let info = session.call_daemon(v1::InfoRequest {}).await?;
-    // Only a running manager can check the caller's role. Other errors are ignored, because any machine can leave.
+    // Use a dry run to check that the user may do this. It only works if this machine runs a manager, so we ignore all
+    // errors except a denial: any machine must be able to leave.
     if let Err(refusal) = session.rehearse(Calls::of(&v1::LeaveRequest { force })).await
         && refusal.exit == Exit::Permission
     {

@@ -1,5 +1,7 @@
-//! `wardroom swarm unlock` and `lock`. An unlock takes a key or shares until all managers behind the socket are
-//! unlocked. Malformed keys, wrong keys, too many attempts and unlocked managers have different errors and exit codes.
+//! `wardroom swarm unlock` and `lock`.
+//!
+//! `unlock` keeps reading keys, or shares of a split key, until all managers that the local socket serves are unlocked.
+//! A malformed key, a wrong key, too many attempts and an already unlocked manager each get their own error.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -35,6 +37,8 @@ pub struct SwarmUnlock {
 const NOT_LOCKED: &str = "swarm is not locked";
 const NOT_PART: &str = "this node is not part of a swarm";
 
+/// `swarm unlock`: reads keys or shares one at a time and sends them to the local managers, until none of them is
+/// locked.
 pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Report> {
     let mut source = KeySource::open(unlock)?;
     let mut status = lock_status(session).await?;
@@ -52,15 +56,16 @@ pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Repo
         let message = v1::UnlockRequest { key: Some(v1::Confidential::new(key.expose().to_vec())) };
         match session.client.call_within(LONG_DEADLINE, message).await {
             Ok(next) => {
-                // On a terminal, the next prompt shows the accepted shares.
+                // On a terminal, the next prompt already says how many shares were accepted, so we don't print a note
+                // as well.
                 let prompt_shows_progress = source.is_interactive() && next.shares_have > status.shares_have;
                 if !prompt_shows_progress && let Some(note) = progress_note(&status, &next) {
                     session.output.info(&note);
                 }
                 status = next;
             }
-            // After the first accepted share, a typing error does not end the command, because other people may have
-            // entered their shares already.
+            // Once a share has been accepted, a typo shouldn't end the command, because other people may already have
+            // entered their shares. Report the mistake and prompt again.
             Err(CallError::Invalid(text)) if source.is_interactive() && status.shares_have > 0 => {
                 session.output.info(&text);
             }
@@ -76,7 +81,7 @@ pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Repo
     Ok(())
 }
 
-/// Reads the lock status of the managers behind the socket.
+/// Reads the lock status of the managers that the session's local socket serves.
 pub async fn lock_status(session: &Session) -> Result<v1::LockStatus, Report> {
     session.call_lock(v1::GetLockRequest {}).await
 }
@@ -92,7 +97,7 @@ fn check_locked(status: &v1::LockStatus) -> Result<(), Report> {
     Err(Report::new(Exit::Conflict, NOT_LOCKED).hint("`wardroom swarm info` shows the state of this machine"))
 }
 
-/// Describes which managers wait for which key, for example
+/// Describes which locked managers are waiting for which unlock key. For example,
 /// `manager-1, manager-2 wait for the unlock key of epoch 2 (check 0a1b2c3d)`.
 pub fn describe_waiting(status: &v1::LockStatus) -> String {
     let mut by_key: BTreeMap<(u32, &str), Vec<&str>> = BTreeMap::new();
@@ -123,7 +128,8 @@ fn accepted_shares_text(status: &v1::LockStatus) -> String {
     format!("share {} of {} accepted", status.shares_have, status.shares_need)
 }
 
-/// Describes what an accepted key or share has changed. Returns `None` once all managers are unlocked.
+/// Describes the effect of a key or share that was just accepted, by comparing the lock status `before` and `now`.
+/// Returns `None` once all managers are unlocked.
 fn progress_note(before: &v1::LockStatus, now: &v1::LockStatus) -> Option<String> {
     if !now.locked {
         return None;
@@ -186,7 +192,7 @@ fn explain_refusal(error: CallError, status: &v1::LockStatus) -> Report {
 }
 
 fn too_many_attempts_text(status: &v1::LockStatus) -> String {
-    // The time is rounded up to whole seconds, so that an attempt after that time is accepted.
+    // Round the time up to whole seconds. Otherwise a user who waits exactly as long as we say would still be refused.
     let left_ms = status.wait_ms.saturating_add(999);
     let left = time::duration(i64::try_from(left_ms).unwrap_or(i64::MAX)).to_lowercase();
     format!("swarm could not be unlocked: too many wrong keys; try again in {left}")
@@ -208,7 +214,8 @@ pub fn lock_status_json(facts: &v1::LockStatus) -> Value {
     )
 }
 
-/// `wardroom swarm lock`: locks the managers behind this socket until an operator gives the unlock key.
+/// `wardroom swarm lock`: locks the managers that the local socket serves. They stay locked until an operator enters
+/// the unlock key.
 pub async fn lock(session: &mut Session) -> Result<(), Report> {
     if !session.approve(Ask::OnTerminal, Calls::of(&v1::CloseRequest {}), super::plans::lock(session)).await? {
         return Ok(());

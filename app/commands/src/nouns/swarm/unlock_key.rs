@@ -1,5 +1,5 @@
-//! `wardroom swarm unlock-key`: shows the unlock key, whole or in shares, or rotates it. Keys are written only to
-//! standard output.
+//! `wardroom swarm unlock-key`: shows or rotates the unlock key. The key can be shown whole, or split into shares for
+//! several people. Keys are written only to standard output.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -39,10 +39,13 @@ pub struct SwarmUnlockKey {
     pub detach: bool,
 }
 
-/// The note that is printed after autolock is turned on with JSON output, which does not contain the new unlock key.
+/// The note that we print when autolock is turned on with JSON output. That output doesn't contain the new unlock key,
+/// so the user still has to display and activate it.
 pub const UNLOCK_KEY_NOTE: &str =
     "autolock takes effect once the unlock key is active; `wardroom swarm unlock-key` shows and activates it";
 
+/// `swarm unlock-key`: prints the unlock key, or rotates it. If the printed key is new and not active yet, printing it
+/// also activates it.
 pub async fn run(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
     super::check_plan_has_rotate(arguments.rotate, session)?;
     check_threshold(arguments)?;
@@ -63,7 +66,8 @@ pub async fn run(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<()
     Ok(())
 }
 
-/// Activates a key that was created by an interrupted command or in the console, and has now been shown.
+/// Activates a key that was created earlier but never shown, now that we have printed it. Such a key is left over from
+/// an interrupted command or from the console.
 async fn activate_shown_key(epoch: u32, arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
     if session.read_only {
         session.output.note("this key is not active yet; run the command without --read-only to activate it");
@@ -94,6 +98,8 @@ async fn read_key(arguments: &SwarmUnlockKey, session: &Session) -> Result<v1::G
     session.call(message).await
 }
 
+/// Creates a new unlock key, prints it, and only then activates it. That order ensures that the managers don't require
+/// a key that nobody has seen.
 async fn rotate(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
     let mut request = v1::RotateUnlockKeyRequest::default();
     let plan = Plan::for_cluster("New unlock key", "rotate its unlock key")
@@ -145,7 +151,8 @@ fn unlock_program(target: &ClusterEndpoint) -> &'static str {
     target.capabilities().cli_name
 }
 
-/// Prints the unlock key after autolock was turned on, and activates it.
+/// Prints the unlock key after autolock was turned on, and then activates it. Returns the key state that every manager
+/// must reach, for the caller to wait on.
 pub async fn show_and_activate_new_key(session: &mut Session) -> Result<KeyTarget, Report> {
     let message = v1::GetUnlockKeyRequest::default();
     let answer = session.call(message).await.map_err(|error| key_not_shown_error(error.into()))?;
@@ -207,7 +214,7 @@ pub async fn activate(epoch: u32, session: &Session) -> Result<KeyTarget, Report
     Ok(KeyTarget { index: response.index, dek_order: response.order, unlock_key_epoch: epoch, locks: Some(true) })
 }
 
-/// Activates the key like [`activate`], and waits until every manager needs it.
+/// Activates the key like [`activate`]. Unless `detach` is set, then waits until every manager requires the key.
 pub async fn activate_and_wait(epoch: u32, detach: bool, quiet: bool, session: &mut Session) -> Result<(), Report> {
     let target = activate(epoch, session).await?;
     if detach {
@@ -217,7 +224,8 @@ pub async fn activate_and_wait(epoch: u32, detach: bool, quiet: bool, session: &
     follow::keys::check("the unlock key is active", &parts, session)
 }
 
-/// Explains that a new key could not be read or printed. The key is not active, so no operator is locked out.
+/// Rewords an error that kept a new unlock key from being read or printed. The message explains that the key isn't
+/// active, so nobody is locked out.
 pub fn key_not_shown_error(mut report: Report) -> Report {
     if report.quiet {
         report = Report::failure("the output is closed");
@@ -245,6 +253,7 @@ fn key_instructions(program: &str, key: &str, when: &str) -> Zeroizing<String> {
     ))
 }
 
+/// An unlock key, or its shares, ready to be printed.
 pub struct PrintedKey<'a> {
     /// The key, or its shares.
     lines: Vec<&'a str>,

@@ -1,5 +1,5 @@
-//! Reads unlock keys and shares from a prompt, file, descriptor or standard input. They never come from arguments or
-//! the environment.
+//! Reads unlock keys, or shares of a split key, from a prompt, a file, a file descriptor or standard input. They never
+//! come from arguments or the environment.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -21,7 +21,7 @@ pub enum KeySource {
     Lines(Lines),
 }
 
-/// Text that is read line by line, and the keys found in it.
+/// A file or stream that we read line by line, looking for unlock keys and shares.
 pub struct Lines {
     reader: Box<dyn Read>,
     /// What error messages call the source.
@@ -46,8 +46,8 @@ impl KeySource {
             (Some(path), _) if path.as_os_str() == "-" => Self::stdin_unless_terminal(),
             (Some(path), _) => Self::file(path, sanitize(&path.to_string_lossy()).into_owned()),
             (None, Some(0)) => Self::stdin_unless_terminal(),
-            // Opens the caller's descriptor again by its path instead of taking ownership of a descriptor of unknown
-            // origin.
+            // Reopen the descriptor through `/proc`. That way, we don't take ownership of a raw descriptor that we know
+            // nothing about.
             (None, Some(number)) => {
                 Self::file(&PathBuf::from(format!("/proc/self/fd/{number}")), format!("descriptor {number}"))
             }
@@ -103,6 +103,7 @@ impl Lines {
     /// Reads the next key, and skips any text around it. A line with a single word is returned even if it is not a
     /// valid key, so that the manager can explain what is wrong with it.
     fn next(&mut self) -> io::Result<Option<SecretBytes>> {
+        // Keep reading lines until we have a key to return or the input ends.
         loop {
             if let Some(key) = self.queued_keys.pop_front() {
                 return Ok(Some(key));
@@ -132,7 +133,8 @@ impl Lines {
     }
 }
 
-/// Standard input without the buffer of the standard library, because that buffer is not wiped.
+/// Reads standard input directly. The standard library's `Stdin` has a buffer that isn't wiped, and would keep a copy
+/// of the key.
 struct Stdin;
 
 impl Read for Stdin {
@@ -145,7 +147,8 @@ fn trimmed(line: &SecretBytes) -> SecretBytes {
     SecretBytes::new(line.expose().trim_ascii().to_vec())
 }
 
-/// Reads the next line that is not blank. It reads one byte at a time, so that it does not wait for text after the key.
+/// Reads the next line that isn't blank, or returns `None` at the end of the input. We read one byte at a time, so that
+/// we neither consume nor wait for anything after the line.
 fn next_line(reader: &mut dyn Read) -> io::Result<Option<SecretBytes>> {
     loop {
         let mut line = Vec::new();

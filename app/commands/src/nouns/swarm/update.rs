@@ -1,6 +1,7 @@
-//! `wardroom swarm update`: changes the cluster's settings, and asks before it turns autolock on or off. The question
-//! protects against surprises: with autolock, each restarted manager needs the unlock key; without it, a stolen disk
-//! can be decrypted.
+//! `wardroom swarm update`: changes the cluster's settings.
+//!
+//! On a terminal, the command asks before it turns autolock on or off, because both have consequences. With autolock, a
+//! restarted manager needs the unlock key. Without it, a stolen disk can be decrypted.
 
 use std::time::Duration;
 
@@ -120,7 +121,8 @@ async fn autolock_change(update: &SwarmUpdate, session: &Session) -> Result<Opti
 
 /// Returns the change that brings autolock to the requested setting, or `None` if it has that setting already.
 fn change_towards(cluster: &v1::Cluster, turn_on: bool) -> Option<AutolockChange> {
-    // Autolock is not in effect until its key has been shown, so turning it on again shows and activates the key.
+    // Autolock only takes effect once its key has been shown and activated. Until then we treat it as off, so that
+    // turning it on again shows and activates the key.
     let is_in_effect = cluster.autolock && swarm::inactive_key_epoch(cluster).is_none();
     if turn_on && !is_in_effect {
         Some(AutolockChange::On)

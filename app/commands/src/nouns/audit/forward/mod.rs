@@ -1,8 +1,8 @@
 //! `wardroom audit forward`: sends each audit record to a file, syslog or webhook.
 //!
-//! A failure never blocks the cluster. Records that could not be sent are reported, and sent later. A record that the
-//! receiver will never accept is stored in a file instead. The forwarder reports its progress to the cluster, so that
-//! the cluster can raise an alert if forwarding stops.
+//! A failure never blocks the cluster. If a record can't be sent, we report that and try again later. If the receiver
+//! rejects a record for good, we save the record in a file and move on. The forwarder also reports its progress to the
+//! cluster, so that the cluster can raise an alert if forwarding stops.
 
 mod progress;
 mod sink;
@@ -46,14 +46,17 @@ pub struct AuditForward {
     pub name: Option<String>,
 }
 
-/// The forwarder stops reading new records while this many are waiting. The cluster keeps the same number of records.
+/// The maximum length of the queue of unsent records. While the queue is full, the forwarder reads no new records. The
+/// cluster itself keeps this many records.
 const UNSENT_MAX: usize = 10_000;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(FIRST_PAUSE, Duration::from_secs(60));
 const SEND_TIMEOUT: Duration = Duration::from_secs(15);
-/// A receiver that has accepted a record within this time may be restarting, so its refusal is not taken as final.
+/// If a receiver suddenly refuses all records but accepted one within this time, we assume that it is restarting. We
+/// then retry instead of giving up.
 const RESTART_WINDOW: Duration = Duration::from_secs(15 * 60);
 
+/// `audit forward`: sends the stored audit records, and then each new one, until the command is interrupted or fails.
 pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Report> {
     let sink = Sink::of(forward)?;
     let position_file = position_file(forward, &sink)?;
@@ -93,7 +96,8 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
     }
 }
 
-/// Returns the file in which the forwarder saves its position. It has a default only if the destination is a file.
+/// Returns the file in which the forwarder remembers the last record that it sent. If the destination is a file, this
+/// defaults to that file's path plus `.position`. Other destinations require `--position`.
 fn position_file(forward: &AuditForward, sink: &Sink) -> Result<PathBuf, Report> {
     match (&forward.position, sink) {
         (Some(path), _) => Ok(path.clone()),
@@ -103,7 +107,8 @@ fn position_file(forward: &AuditForward, sink: &Sink) -> Result<PathBuf, Report>
     }
 }
 
-/// Sends the records in order, and saves its position after each one.
+/// Sends audit records in order. After each record, it saves its position in a file, so that the next run can continue
+/// from there.
 struct Forwarder<'a> {
     /// The destination as the user has typed it, for messages.
     destination: &'a str,
@@ -113,7 +118,8 @@ struct Forwarder<'a> {
     refused: Sink,
     unsent: UnsentRecords,
     position_file: PathBuf,
-    /// The position of a record that was sent, while that position is not saved yet. The next record waits for that.
+    /// Set if a record was sent, but writing its position to `position_file` hasn't succeeded yet. No further record is
+    /// sent until it has.
     unsaved_position: Option<Position>,
     /// When the receiver last accepted a record.
     last_accepted_at: Option<Instant>,
@@ -126,8 +132,8 @@ impl Forwarder<'_> {
         self.unsaved_position.is_some() || !self.unsent.records.is_empty()
     }
 
-    /// Sends the next record and stores its position. After a failure, the same step is repeated later. Fails only if
-    /// the receiver refuses all records.
+    /// Sends the next record, and saves that record's position. If either step fails, it is scheduled to be retried.
+    /// This only returns an error if the receiver refuses all records.
     async fn send_next(&mut self, session: &mut Session) -> Result<(), Report> {
         let destination = self.destination;
         if self.unsaved_position.is_none() {
@@ -213,8 +219,8 @@ enum Attempt {
     Retry(String),
 }
 
-/// A position in the chain. The number alone is not enough, because a restored cluster uses the same numbers for other
-/// records.
+/// Identifies one record in the audit log. The sequence number alone isn't enough, because a cluster that was restored
+/// from a backup reuses the same numbers for different records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Position {
     sequence: u64,
@@ -227,6 +233,8 @@ impl Position {
         Self { sequence: record.sequence, hash: record.hash.clone() }
     }
 
+    /// Whether this is the position of the record with this sequence number and hash. A position without a hash only
+    /// compares the number.
     fn matches(&self, sequence: u64, hash: &str) -> bool {
         self.sequence == sequence && (self.hash.is_empty() || self.hash == hash)
     }
@@ -236,7 +244,8 @@ impl Position {
 #[derive(Debug, Default)]
 struct UnsentRecords {
     records: VecDeque<AuditRecord>,
-    /// The newest waiting record, or else the last one that was sent.
+    /// The position of the newest record in the queue. If the queue is empty, the position of the last record that was
+    /// sent.
     last: Position,
 }
 
@@ -251,8 +260,8 @@ impl UnsentRecords {
         self.records.push_back(record);
     }
 
-    /// Adds records as long as each follows the previous one. Returns false at a gap; the missing records must then be
-    /// requested.
+    /// Queues records for as long as each one directly follows the previous one. Returns `false` at the first gap, in
+    /// which case the caller has to fetch the missing records.
     fn add_consecutive(&mut self, records: impl Iterator<Item = AuditRecord>) -> bool {
         for record in records {
             if !self.last.matches(record.sequence.saturating_sub(1), &record.previous) {
@@ -263,8 +272,10 @@ impl UnsentRecords {
         true
     }
 
-    /// Takes all records that the cluster stores, and adds those that are newer than the queue's last position. Returns
-    /// a warning if records are lost, or if the cluster was restored and all of its records have to be sent.
+    /// Given all records that the cluster stores, queues those that we haven't queued or sent yet.
+    ///
+    /// Returns a warning in two cases: the cluster has already deleted some records that we never sent, or it was
+    /// restored from a backup, so that we have to send all of its records again.
     fn add_stored(&mut self, stored: Vec<AuditRecord>) -> Option<String> {
         let mut warning = None;
         if self.is_different_chain(&stored) {
@@ -288,7 +299,8 @@ impl UnsentRecords {
         warning
     }
 
-    /// Whether the cluster's records end before the queue's last position, or have another record at that position.
+    /// Whether the cluster's log is no longer the one that we were forwarding, as happens after a restore. That is so
+    /// if the log ends before our last position, or has a different record at that position.
     fn is_different_chain(&self, stored: &[AuditRecord]) -> bool {
         let newest = stored.last().map_or(0, |newest| newest.sequence);
         if newest < self.last.sequence {
@@ -299,8 +311,10 @@ impl UnsentRecords {
     }
 }
 
-/// Requests the records that the feed has skipped, and returns a new feed. A failure is only reported: the new feed
-/// then begins with a snapshot, which leads to another attempt.
+/// Fetches the records that are missing from the live feed, and returns a new feed that continues after them.
+///
+/// If the request fails, we only print a note. The new feed then starts with a snapshot, in which the caller finds the
+/// gap again and so retries.
 async fn fill_gap(unsent: &mut UnsentRecords, session: &mut Session) -> WatchFeed {
     match catch_up(unsent, session).await {
         Ok(feed) => feed,
@@ -312,7 +326,8 @@ async fn fill_gap(unsent: &mut UnsentRecords, session: &mut Session) -> WatchFee
     }
 }
 
-/// Requests the records that the cluster stores, and queues the new ones. Returns a feed of the records after them.
+/// Fetches the records that the cluster stores, and queues the ones that are new to us. Returns a live feed of the
+/// records that are written from then on.
 async fn catch_up(unsent: &mut UnsentRecords, session: &mut Session) -> Result<WatchFeed, Report> {
     let (index, stored) = newest_records(session).await?;
     if let Some(text) = unsent.add_stored(stored) {
@@ -321,7 +336,7 @@ async fn catch_up(unsent: &mut UnsentRecords, session: &mut Session) -> Result<W
     Ok(WatchFeed::new(session.client.clone(), &[Kind::Audit], false).resume_from(index))
 }
 
-/// Reports a message to standard error, and to systemd, whose `systemctl status` shows it.
+/// Prints a note on standard error. Also sends the text to systemd, so that `systemctl status` shows it.
 fn notify(text: &str, session: &mut Session) {
     let text = sanitize(text);
     session.output.note(&text);
@@ -329,6 +344,7 @@ fn notify(text: &str, session: &mut Session) {
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Status(&text)]);
 }
 
+/// Reads the position that an earlier run has saved. If the file doesn't exist, we start at the beginning of the log.
 fn read_position(path: &Path) -> Result<Position, Report> {
     match std::fs::read_to_string(path) {
         Ok(text) => parse_position(&text).ok_or_else(|| {

@@ -1,4 +1,5 @@
-//! Reports the forwarder's position to the cluster. This runs in a background task, so it never delays a record.
+//! Tells the cluster which audit record the forwarder sent last. This runs in a background task, so that it never
+//! delays the forwarding itself.
 
 use std::io::Write;
 use std::time::Duration;
@@ -17,7 +18,8 @@ const PAUSE: Duration = Duration::from_secs(5);
 pub struct Progress(watch::Sender<u64>);
 
 impl Progress {
-    /// Starts to report under `name`, unless the session is read-only or the cluster has no monitoring.
+    /// Starts a background task that reports the forwarder's position under `name`, beginning with `sequence`. Nothing
+    /// is reported if the session is read-only or the cluster has no monitoring.
     pub fn start(session: &Session, name: String, sequence: u64) -> Self {
         let (sender, receiver) = watch::channel(sequence);
         if !session.read_only && session.target.capabilities().has_monitoring {
@@ -55,6 +57,7 @@ async fn report_continuously(client: Client, name: String, mut last_sent: watch:
         }
 
         tokio::time::sleep(PAUSE).await;
+        // Wait for a new sequence number. `changed` fails once `Progress` is dropped, which ends this task.
         if result.is_ok() && last_sent.changed().await.is_err() {
             return;
         }

@@ -20,7 +20,7 @@ use crate::time;
 
 const LOCAL_SYSLOG: &str = "/dev/log";
 
-/// Facility `authpriv`, severity `notice`.
+/// The syslog priority of our messages: facility `authpriv` (10) and severity `notice` (5).
 const PRIORITY: u32 = 10 * 8 + 5;
 
 /// A destination for audit records. A file or a connection is opened when the first record is sent.
@@ -74,7 +74,8 @@ impl Sink {
             Self::File(path, open_file) => send_to_file(path, open_file, &line),
             Self::LocalSyslog => send_to_local_syslog(&line),
             Self::Syslog(address, connection) => {
-                // A write to a connection that the server has closed would seem to succeed, so that is checked first.
+                // Writing to a connection that the server has closed would appear to succeed, and the record would be
+                // lost. So we drop such a connection first, and open a new one.
                 connection.take_if(|stream| is_closed_by_peer(stream));
                 let mut stream = match connection.take() {
                     Some(stream) => stream,
@@ -111,7 +112,8 @@ fn send_to_file(path: &Path, open_file: &mut Option<File>, line: &str) -> io::Re
     }
 
     let file = open_file.insert(OpenOptions::new().append(true).create(true).mode(0o600).open(path)?);
-    // The previous run may have ended after it wrote this line, but before it saved the position.
+    // The previous run may have written this line and then stopped before it saved its position. In that case, don't
+    // write the line twice.
     if ends_with_line(path, line) { file.sync_data() } else { append(file, line) }
 }
 
@@ -136,7 +138,8 @@ fn send_to_local_syslog(line: &str) -> io::Result<()> {
     }
 }
 
-/// Appends the whole line or nothing. Otherwise, on a full disk, the next line would continue half a line.
+/// Appends a line to the file, and removes it again if it couldn't be written completely. Otherwise a full disk would
+/// leave half a line, to which the next record would be glued.
 fn append(file: &mut File, line: &str) -> io::Result<()> {
     let before = file.metadata()?;
     let mut result = file.write_all(format!("{line}\n").as_bytes());
@@ -164,7 +167,8 @@ fn ends_with_line(path: &Path, line: &str) -> bool {
     file.read_exact_at(&mut tail, start).is_ok() && tail == line.as_bytes()
 }
 
-/// Whether the server has closed the connection. Syslog servers never send data.
+/// Whether the server has closed the connection. We find out by trying to read, which is harmless because syslog
+/// servers never send data.
 fn is_closed_by_peer(stream: &TcpStream) -> bool {
     match stream.try_read(&mut [0; 256]) {
         Ok(length) => length == 0,

@@ -1,6 +1,7 @@
-//! Builds the spec of a new service from the options of `service create`. An image with arguments makes a container, as
-//! in Docker. A command after two dashes without an image makes a process on the worker. A service without a name gets
-//! a random one.
+//! Builds the spec of a new service from the options of `service create`.
+//!
+//! If the user names an image, the tasks are containers, as in Docker. If there is only a command after `--`, the tasks
+//! are plain processes on the workers. A service without a name gets a random one.
 
 use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor};
@@ -61,7 +62,8 @@ fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
     }
 }
 
-/// Refuses an image name that starts with a hyphen. It is an unknown option that the parser has taken for the image.
+/// Fails if the image name starts with a hyphen. Such a name is really an unknown option that clap has taken for the
+/// image.
 fn check_options(create: &ServiceCreate) -> Result<(), Report> {
     match create.words.first() {
         Some(arg) if arg.starts_with('-') => Err(grammar::unknown_option_error("service create", arg)),

@@ -23,8 +23,8 @@ use crate::nouns::service::settings::GivenSetting;
 const MOUNT_EXAMPLE: &str = "--mount type=bind,source=/srv/data,target=/data,readonly";
 const NETWORK_EXAMPLE: &str = "--network NAME, or --network name=NAME,alias=OTHER";
 const PORT_KEYS: [&str; 4] = ["published", "target", "protocol", "mode"];
-/// Mount keys that are accepted but ignored. The engine decides how a directory is shared with a virtual machine, and
-/// whether the mounts below it are included.
+/// Keys of `--mount` that we accept for compatibility with Docker, but ignore. They control how a directory is shared
+/// with a virtual machine, and whether nested mounts are included. We leave both to the container engine.
 const MOUNT_WITHOUT_EFFECT: [&str; 2] = ["consistency", "bind-nonrecursive"];
 
 /// Splits the value of an option into arguments, as a shell does.
@@ -36,8 +36,8 @@ pub fn split_arguments(option: &str, text: &str) -> Result<Vec<String>, Report> 
     })
 }
 
-/// Parses fields such as `source=a,target=b` into `object`, with one entry of `settings` for each valid key. `noun` and
-/// `example` are for error messages.
+/// Parses comma-separated fields such as `source=a,target=b`, and stores their values in `object`. `settings` describes
+/// the valid keys. `noun` and `example` are only used in error messages.
 fn parse_fields<O>(
     noun: &str,
     settings: &[Setting<O>],
@@ -56,7 +56,7 @@ fn parse_fields<O>(
                 settings.iter().map(|setting| setting.option).filter(|name| !name.is_empty()).collect();
             return Err(unknown_key_error(noun, key, &valid_keys, example));
         };
-        // A switch without a value is turned on.
+        // A boolean key without a value, such as `readonly`, means true.
         let value = if matches!(setting.form, Form::Switch(_)) && value.is_empty() { "true" } else { value };
         set_value(&setting.form, value, object)
             .map_err(|error| Report::usage(format!("invalid {noun} {key}: {error}")).hint(example))?;
@@ -98,8 +98,8 @@ fn mount_error(message: &str) -> Report {
     Report::usage(message).hint(MOUNT_EXAMPLE)
 }
 
-/// Parses a port such as `8080:80/tcp` or `80`, a range, or the long form. Ports are published on the node that runs
-/// the container.
+/// Parses a value of `--publish`: `80`, `8080:80/tcp`, a range of ports, or Docker's long form such as
+/// `published=8080,target=80`. The ports are published on the node that runs the container.
 pub fn parse_ports(text: &str) -> Result<Vec<v1::Port>, Report> {
     if !text.contains('=') {
         return parse_short_ports(text).map_err(|error| port_error(format!("invalid port '{text}': {error}")));
@@ -173,7 +173,8 @@ pub fn parse_variable(text: &str, lookup: &dyn Fn(&str) -> Option<String>) -> Re
 
 const ENV_FILES_BYTES_MAX: usize = 1024 * 1024;
 
-/// Reads the files of `--env-file`, in the same format as in stacks. A variable without a value gets it from `lookup`.
+/// Reads the files given with `--env-file`, and returns their variables as `NAME=value`. The format is the same as for
+/// `env_file` in a stack. A variable without a value gets one from `lookup`.
 pub fn read_env_files(
     paths: &[PathBuf],
     input: &Input,
@@ -204,7 +205,8 @@ pub fn read_env_files(
     Ok(variables)
 }
 
-/// Keeps the last value of each variable, at the position where its name appeared first.
+/// Removes duplicates from a list of `NAME=value` strings. Each variable keeps its last value, but stays at the
+/// position where it first appeared.
 pub fn deduplicate_variables(variables: Vec<String>) -> Vec<String> {
     let mut index_by_name: BTreeMap<String, usize> = BTreeMap::new();
     let mut unique_variables: Vec<String> = Vec::with_capacity(variables.len());
@@ -227,7 +229,8 @@ pub fn variable_name(variable: &str) -> &str {
     }
 }
 
-/// Applies the options to the spec. Returns a note for each element that could not be removed because it did not exist.
+/// Applies the command line options to the spec. If an option such as `--env-rm` names something that the spec doesn't
+/// have, that isn't an error, but the returned list gets a note about it.
 pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec<String>, Report> {
     let mut notes = Vec::new();
     let is_container = spec.executor() == Executor::Container;
@@ -242,6 +245,7 @@ pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec
                 .hint("omit --replicas; a global service has one task on every node that its constraints allow"));
         }
 
+        // The given log options replace the existing ones, instead of being added to them.
         if option == "log-opt" {
             spec.run.get_or_insert_default().options.get_or_insert_default().log_options.clear();
         }
@@ -289,7 +293,8 @@ fn apply_setting_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1
     }
 }
 
-/// Adds a grant, network, mount or port. With [`Edit::Add`], a mount or port replaces one that has the same target.
+/// Parses a secret, config, network, mount or port from `text`, and adds it to the spec. With [`Edit::Add`], a mount or
+/// port replaces an existing one with the same target.
 fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
     let run = spec.run.get_or_insert_default();
     match part {
@@ -314,11 +319,12 @@ fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> R
     Ok(())
 }
 
-/// Adds the grant of a secret or config. Fails if another grant already has its target.
+/// Parses a `--secret` or `--config` value, and gives the service that secret or config. Fails if the service already
+/// has another one under the same file name.
 fn add_grant(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
     let base_option = if part == Part::Configs { "--config" } else { "--secret" };
     let option = edit.name(base_option);
-    // The parser's hints give examples with `--secret`, but should name the option that the user typed.
+    // The hints from `grant::parse` use `--secret` in their examples. Change that to the option that the user typed.
     let mut grant = grant::parse(text).map_err(|report| Report {
         hint: report.hint.map(|hint| hint.replace("--secret ", &format!("{option} "))),
         ..report
@@ -346,7 +352,8 @@ fn remove_named(form: &Form<v1::ServiceSpec>, name: &str, spec: &mut v1::Service
     match form {
         Form::Environment(_) => remove_from(&mut run.env, name, |variable| variable_name(variable).to_owned()),
         Form::Part(Part::Secrets | Part::Configs) => {
-            // Only configs are removed here. They share the list with secrets, so the name needs the config prefix.
+            // We only get here for `--config-rm`, since `--secret-rm` is handled elsewhere. Configs are stored in the
+            // same list as secrets, under a prefixed name.
             let result =
                 remove_from(&mut spec.grants, &format!("{CONFIG_PREFIX}{name}"), |grant| grant.secret_name.clone());
             result.map_err(|names| config_names(&names))
@@ -406,7 +413,8 @@ pub fn container_only_error(option: &str) -> Report {
         .hint("specify an image to run the tasks as containers")
 }
 
-/// Sets the reload hook of a files service, if one of the `--reload-*` options or `--restart-unit` was given.
+/// Sets how programs on the host are told that a service's files have changed, if the user gave a `--reload-*` option
+/// or `--restart-unit`. Fails unless the service uses the `files` executor.
 pub fn set_reload_hook(hook: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), Report> {
     let how = if let Some(path) = &hook.reload_pidfile {
         let signal = normalize_signal(hook.reload_signal.as_deref().unwrap_or("SIGHUP"));

@@ -15,7 +15,8 @@ pub struct UpdatedSpec {
     pub notes: Vec<String>,
 }
 
-/// Applies the options to a copy of `before`. `removed` has the secret for each `--secret-rm`, in the same order.
+/// Applies the options of `service update` to a copy of the spec `before`. The caller has looked up the secrets named
+/// by `--secret-rm`, and passes them in `removed`, in the same order as the options.
 pub fn apply_update(
     update: &ServiceUpdate,
     before: &v1::ServiceSpec,
@@ -45,8 +46,8 @@ pub fn apply_update(
     Ok(UpdatedSpec { spec, notes })
 }
 
-/// Removes the grants of a secret. If `reference` names one of its versions, only grants pinned to that version are
-/// removed.
+/// Takes a secret away from the service. If `reference` is the name of one version, such as `db_v2`, only the grants
+/// that are pinned to that version are removed. Fails if nothing was removed.
 fn remove_grants(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secret) -> Result<(), Report> {
     let names_secret = secret.name.eq_ignore_ascii_case(reference) || secret.id.starts_with(reference);
     let old_length = spec.grants.len();
@@ -66,6 +67,8 @@ fn remove_grants(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secre
     Ok(())
 }
 
+/// Checks that the command suits the executor: a process needs one, and the `files` and `swarm` executors must not have
+/// one.
 fn check_command(run: &v1::RunSpec) -> Result<(), Report> {
     match run.executor() {
         executor @ (Executor::Files | Executor::Swarm) => {
