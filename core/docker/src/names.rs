@@ -49,7 +49,7 @@ pub fn is_internal_label(label: &str) -> bool {
 /// The label that groups several Docker secrets or configs into versions of one wardroom secret. Its value is the name
 /// of that secret.
 pub(crate) const SECRET_LABEL: &str = "com.wardroom.secret";
-/// The label that says which version of its wardroom secret a Docker secret or config is. Its value is a number.
+/// The label that says which version of its secret in wardroom a Docker secret or config is. Its value is a number.
 pub(crate) const VERSION_LABEL: &str = "com.wardroom.version";
 
 /// Returns the labels that make a Docker secret or config the version `number` of the secret `secret_name`.

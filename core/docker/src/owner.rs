@@ -8,7 +8,7 @@ use crate::names::display_name;
 
 pub(crate) const OWNER_LABEL: &str = "com.wardroom.sync";
 
-/// The wardroom service that syncs a secret into the Swarm. It is identified by its name, so that it still owns its
+/// The service in wardroom that syncs a secret into the Swarm. It is identified by its name, so that it still owns its
 /// secrets after it has been removed and created again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owner {

@@ -165,7 +165,7 @@ impl Filters {
 }
 
 /// Converts an entry of `Secrets` or `Configs` in a client's service spec into a grant. The id in the entry is that of
-/// a wardroom secret as a whole, not that of one version.
+/// a secret in wardroom as a whole, not that of one version.
 fn parse_grant(reference: &Reference) -> Grant {
     let file = service_spec::file_from_reference(reference);
     let is_config = file.secret_name.starts_with(CONFIG_PREFIX);

@@ -139,7 +139,7 @@ async fn unlock(request: &ApiRequest, client: &Client) -> ApiResult {
 /// that status to tell "nothing to do" from a real failure.
 fn membership_error(error: CallError) -> ErrorResponse {
     match error.kind() {
-        // Only a wardroom daemon implements init, join and leave. If the call is unknown, the cluster must be one that
+        // Only wardroom's daemon implements init, join and leave. If the call is unknown, the cluster must be one that
         // runs inside a single `wardroom` process, such as the demo.
         CallKind::Invalid if matches!(error, CallError::UnknownCall(_)) => {
             ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, EMBEDDED)
@@ -302,7 +302,7 @@ async fn manager_info(node_id: &str, client: &Client) -> Result<(String, Value),
 async fn non_manager_info(status_error: &CallError, client: &Client) -> (String, Value) {
     let info = match client.call(v1::InfoRequest {}).await {
         Ok(info) => info,
-        // No wardroom daemon answers either, so all that can be reported is the error of the status request.
+        // No daemon of wardroom answers either, so all that can be reported is the error of the status request.
         Err(_) => v1::InfoResponse { error: status_error.to_string(), ..Default::default() },
     };
     let state = match info.state() {

@@ -24,7 +24,7 @@ use crate::service_spec;
 /// The placeholder for the fingerprint of a new root certificate, which Docker does not show until the rotation ends.
 pub(crate) const NEW_ROOT: &str = "new";
 
-/// Maps the id of each Docker secret or config to the wardroom secret that it is a version of, and to its version
+/// Maps the id of each Docker secret or config to the secret in wardroom that it is a version of, and to its version
 /// number.
 pub(super) type VersionIndex<'a> = BTreeMap<&'a str, (&'a VersionedSecret, u32)>;
 

@@ -1,4 +1,4 @@
-//! Decides whether a wardroom service that syncs secrets into a Docker Swarm may use a given name there.
+//! Decides whether a service in wardroom that syncs secrets into a Docker Swarm may use a given name there.
 
 use super::SyncedFile;
 use crate::names::{CONFIG_PREFIX, SECRET_LABEL, display_name};

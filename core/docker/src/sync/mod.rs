@@ -1,7 +1,7 @@
 //! Syncs secrets and configs from a wardroom cluster into a Docker Swarm.
 //!
-//! A wardroom service that uses the swarm executor runs no program. Instead, its task (the *sync task*) stores each of
-//! its files as a Docker secret or config, and keeps the Swarm's services on the current value. It works in rounds:
+//! A service in wardroom that uses the swarm executor runs no program. Instead, its task (the *sync task*) stores each
+//! of its files as a Docker secret or config, and keeps the Swarm's services on the current value. It works in rounds:
 //!
 //! ```text
 //! read the Swarm ──> take one step for each secret ──> report where each value is ──> wait for a change

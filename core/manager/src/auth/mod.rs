@@ -16,7 +16,8 @@
 //!
 //! # Assumptions
 //!
-//! - The identity of a connection is authentic. `crate::net` takes it from a verified certificate or from the kernel.
+//! - The identity of a connection is authentic. The `net` module takes it from a verified certificate or from the
+//!   kernel.
 //! - Managers are trusted to name the original caller truthfully. They hold the cluster's keys, so a lie would gain
 //!   them nothing.
 //! - Other modules run these checks. `manager/access_check.rs` runs `authorize` for every call, and refuses removed

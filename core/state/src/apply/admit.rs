@@ -11,7 +11,7 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
-/// The maximum length of the wardroom version that a node reports. Longer text is cut.
+/// The maximum length of the program version that a node reports. Longer text is cut.
 pub(super) const VERSION_LENGTH_MAX: usize = 64;
 
 /// Lets a node join the cluster, if the join token with the digest `token_digest` is valid.

@@ -132,7 +132,7 @@ pub(super) fn set_address(transaction: &mut Transaction<'_>, id: &NodeId, addres
     Ok(())
 }
 
-/// Records the hostname and the wardroom version that a node reports when it registers.
+/// Records the hostname and the program version that a node reports when it registers.
 pub(super) fn describe(
     transaction: &mut Transaction<'_>,
     id: &NodeId,

@@ -55,7 +55,7 @@ pub enum Holder {
 /// service, which is a service with the swarm executor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmCopy {
-    /// The name of the wardroom service that syncs the value into the Swarm. If that service is removed and created
+    /// The name of the service in wardroom that syncs the value into the Swarm. If that service is removed and created
     /// again under the same name, the new service takes over the copy.
     pub service: String,
     /// Docker's id of the Swarm. It is empty until the first report about the copy.

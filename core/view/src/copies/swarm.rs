@@ -1,5 +1,5 @@
 //! Finds the copies that sync services have put into Docker Swarms, and the Swarm services that use those copies. A
-//! sync service is a wardroom service with the swarm executor. wardroom cannot verify what Docker reports here.
+//! sync service is a service in wardroom with the swarm executor. wardroom cannot verify what Docker reports here.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Executor, FileRecord, Service, SwarmCopy, SwarmService};

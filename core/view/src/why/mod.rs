@@ -231,7 +231,7 @@ pub fn explain_swarm_service(view: &ClusterView, name: &str, secret_id: &str) ->
     let sync_service = copies::swarm::sync_service_of(view, user.copy)?;
     let mut explanation = explain(view, &sync_service.id, secret_id, None);
     // The explanation covers every Swarm service that has the secret. Keep only the requested one, plus the tasks of
-    // the wardroom service that does the syncing (only those have a task id).
+    // the service in wardroom that does the syncing (only those have a task id).
     explanation.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task_name == name);
     Some(explanation)
 }

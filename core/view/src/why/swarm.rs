@@ -1,4 +1,4 @@
-//! Follows a secret into a Docker Swarm. Once the wardroom service that syncs the Swarm has received the value, this
+//! Follows a secret into a Docker Swarm. Once the service in wardroom that syncs the Swarm has received the value, this
 //! checks whether Docker stores it and whether the Swarm's services have it.
 
 use std::collections::BTreeMap;
@@ -36,8 +36,8 @@ pub(super) fn check_docker_store(view: &ClusterView, task: &Task, file: &FileRec
     link.with_command(format!("wardroom service ps --no-trunc {sync_service}"))
 }
 
-/// Checks each Docker Swarm service that has received the secret from the wardroom service named `synced_by`. Returns
-/// one list of results per Swarm service.
+/// Checks each Docker Swarm service that has received the secret from the service in wardroom named `synced_by`.
+/// Returns one list of results per Swarm service.
 pub(super) fn check_swarm_services(
     view: &ClusterView,
     synced_by: &str,
@@ -93,7 +93,7 @@ fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rot
 
 /// Explains how the Docker Swarm service `name` can get a secret that it does not have.
 ///
-/// Returns `None` if the service has no other synced secret either. We then cannot tell which wardroom service syncs
+/// Returns `None` if the service has no other synced secret either. We then cannot tell which service in wardroom syncs
 /// its Swarm.
 pub(super) fn explain_missing_secret(view: &ClusterView, name: &str, secret: &Secret) -> Option<Why> {
     let sync_spec = swarm::users(view.unconfirmed_copies.values())
