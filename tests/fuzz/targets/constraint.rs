@@ -10,13 +10,13 @@ libfuzzer_sys::fuzz_target!(|input: &str| run_limited(input, run));
 
 fn run(input: &str) {
     let (text, actual) = input.split_once('\n').unwrap_or((input, ""));
-    let of_client = wardroom_engine::settings::constraint(text);
+    let of_client = wardroom_engine::settings::normalize_constraint(text);
     let constraint = match Constraint::parse(text) {
         Ok(constraint) => constraint,
         Err(refusal) => return assert_printable(&refusal.to_string()),
     };
     assert_eq!(constraint.to_string(), text);
-    let plain = constraint.plain();
+    let plain = constraint.normalized();
     assert_eq!(Constraint::parse(&plain.to_string()).as_ref(), Ok(&plain));
     assert_eq!(of_client, Some(plain.to_string()), "client and manager disagree");
 

@@ -34,10 +34,10 @@ async fn check(method: &str, path: &str, body: &[u8]) -> Option<()> {
         assert_no_value(body, &answer);
     }
     // Docker's clients update a service by sending back the spec that they have read.
-    let shown = api::service_spec(&specs.lock().unwrap().pop()?);
+    let shown = api::service_spec_json(&specs.lock().unwrap().pop()?);
     let (status, answer) = send(&client, "POST", "/services/create", shown.to_string().as_bytes()).await.unwrap();
     assert!(status.is_success(), "{shown} is refused: {}", String::from_utf8_lossy(&answer));
-    let shown_again = api::service_spec(&specs.lock().unwrap().pop().unwrap());
+    let shown_again = api::service_spec_json(&specs.lock().unwrap().pop().unwrap());
     assert!(is_same(&shown, &shown_again), "a spec has changed by being sent back:\n{shown}\n{shown_again}");
     Some(())
 }
@@ -66,7 +66,7 @@ async fn with_version(client: &Client, path: &str) -> Option<String> {
 async fn send(client: &Client, method: &str, path: &str, body: &[u8]) -> Option<(StatusCode, Bytes)> {
     let request = Request::builder().method(method).uri(path).body(Full::new(Bytes::copy_from_slice(body))).ok()?;
     let (near, far) = tokio::io::duplex(64 * 1024);
-    tokio::spawn(api::answer(Box::new(far), client.clone(), None, Access::Full));
+    tokio::spawn(api::serve_connection(Box::new(far), client.clone(), None, Access::Full));
     let (mut sender, connection) = http1::handshake(TokioIo::new(near)).await.unwrap();
     tokio::spawn(connection);
     let response = sender.send_request(request).await.ok()?;

@@ -11,7 +11,7 @@ fn run(text: &str) {
         Ok(lesson) => {
             assert!(!lesson.title.is_empty() && !lesson.goals.is_empty());
             for step in lesson.goals.iter().flat_map(|goal| &goal.show) {
-                assert!(!file::keys(step).is_empty(), "{step:?}");
+                assert!(!file::step_to_keys(step).is_empty(), "{step:?}");
             }
             for (name, _) in &lesson.files {
                 assert!(!name.contains('/') && name != "..", "{name:?} leaves the lesson's folder");

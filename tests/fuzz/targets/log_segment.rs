@@ -10,7 +10,7 @@ use std::sync::Arc;
 use wardroom_fuzz::run_limited;
 use wardroom_fuzz::storage::{self, CLUSTER, NODE};
 use wardroom_keys::{SegmentCipher, TAG_LEN};
-use wardroom_log::{Cut, Disk, LOG_FORMAT, Log, LogOptions, Record, RecoverError};
+use wardroom_log::{Disk, ErasedBatch, LOG_FORMAT, Log, LogOptions, Record, RecoverError};
 use wardroom_log_testing::MemDisk;
 use wardroom_state::{decode_proposal, encode_proposal};
 
@@ -44,7 +44,7 @@ fn run(input: &[u8]) {
     assert!(entries.ends_with(&self::entries(&reopened)));
 }
 
-fn open(disk: &MemDisk) -> Result<(Log, Option<Cut>), RecoverError> {
+fn open(disk: &MemDisk) -> Result<(Log, Option<ErasedBatch>), RecoverError> {
     // The small cache makes the reader decrypt most entries again.
     let options = LogOptions { segment_bytes: SEGMENT_BYTES as u64, cache_bytes: 64 };
     Log::open(Arc::new(disk.clone()), storage::identity(), storage::keyring(), storage::random(), options)

@@ -10,7 +10,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use tar::{Builder, Header};
 use wardroom_fuzz::run_limited;
-use wardroom_scan::{Search, each_encoding};
+use wardroom_scan::{Search, for_each_decoding};
 
 const VALUE: &[u8] = b"Zq8-vT2mB_x4Kd";
 const BLOCK: usize = 512;
@@ -37,12 +37,12 @@ fn run(input: &[u8]) {
         if searched_bytes > SEARCHED_BYTES_MAX {
             return Err(io::ErrorKind::Interrupted.into());
         }
-        each_encoding(piece, &mut |_, text| assert!(text.len() <= piece.len()));
+        for_each_decoding(piece, &mut |_, text| assert!(text.len() <= piece.len()));
         is_found |= piece.ends_with(VALUE);
         Ok(())
     };
     let mut search = Search::new(&mut look);
-    let is_complete = search.input("file", &mut file.as_slice()).is_ok() && search.missed.is_empty();
+    let is_complete = search.search_input("file", &mut file.as_slice()).is_ok() && search.failures.is_empty();
     assert!(is_found || !is_complete, "the value was missed without a word");
 }
 

@@ -69,7 +69,7 @@ fn read_file(file: Vec<u8>) {
 fn decode_state(bytes: &[u8], piece_bytes: usize) {
     let Ok(state) = State::decode_pieces(&mut bytes.chunks(piece_bytes).map(<[u8]>::to_vec)) else { return };
     // It may break invariants, but finding them must not panic.
-    state.check();
+    state.invariant_violations();
     let again = State::decode(&state.encode()).unwrap();
     assert_eq!(again.digest(), state.digest());
     assert!(again == state);
