@@ -2,7 +2,7 @@
 //! Swarm and clients all use this module.
 
 use crate::CONFIG;
-use crate::audit::{Encoded, Event, Receipt, Versions};
+use crate::audit::{Encoded, Event, Outcome, Receipt, Versions};
 use crate::v1::{AuditFilter, AuditRecord};
 
 impl From<Event<'_>> for AuditRecord {
@@ -37,7 +37,7 @@ impl AuditRecord {
 
     /// Returns whether the record reports a call that was denied.
     pub fn is_refusal(&self) -> bool {
-        self.outcome == "denied"
+        self.outcome == Outcome::Denied.as_str()
     }
 
     /// Returns whether `who` names the record's actor, ignoring case. It may be the whole actor (`admin:ada`), the name
@@ -92,8 +92,9 @@ impl AuditFilter {
     ///
     /// Records contain only the id of a node, so `find_hostname` must return the hostname for a node id.
     pub fn matches<'a>(&self, record: &AuditRecord, find_hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
+        let has_end_time = self.before_ms != 0;
         record.at_ms >= self.since_ms
-            && (self.before_ms == 0 || record.at_ms < self.before_ms)
+            && (!has_end_time || record.at_ms < self.before_ms)
             && (!self.refused || record.is_refusal())
             && (self.object.is_empty() || record.is_about(&self.object))
             && (self.who.is_empty() || record.is_by(&self.who, find_hostname))

@@ -111,7 +111,7 @@ impl Client {
         channel::control(self.channel.clone())
     }
 
-    /// Returns a client of the Daemon service. Only the daemon of this machine offers it; other managers refuse it.
+    /// Returns a client of the Daemon service, which is available only on a daemon's local socket.
     pub fn daemon(&self) -> DaemonClient<Channel> {
         channel::daemon(self.channel.clone())
     }

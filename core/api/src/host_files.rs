@@ -20,8 +20,7 @@ pub const SELF_TEST_CONTENT: &[u8] = b"the daemon has delivered this file to tes
 /// The maximum size of a node fact (an attribute that a node reports about itself), counting its name and its value.
 /// Managers drop longer facts.
 const FACT_BYTES_MAX: usize = 256;
-/// The abilities that a daemon tests when it starts. Each is paired with the node attribute in which the daemon reports
-/// a failure of that test.
+/// The abilities that a daemon tests when it starts, each with the node attribute in which it reports a failed test.
 const PROBLEM_FACTS: [(Ability, &str); 5] = [
     (Ability::Files, "problem.files"),
     (Ability::Host, "problem.host"),
@@ -48,7 +47,7 @@ impl Ability {
 
 impl Trial {
     /// Returns the name and the value of the node fact that reports the failure of this self-test. Returns `None` if
-    /// the test has succeeded, or if there is no fact for its ability.
+    /// the test has succeeded, if there is no fact for its ability, or if even the last word of the text is too long.
     pub fn problem_fact(&self) -> Option<(String, String)> {
         let &(_, name) = PROBLEM_FACTS.iter().find(|(ability, _)| *ability == self.ability())?;
         let mut problem = self.problem.as_str();

@@ -84,7 +84,7 @@ enum ClaimEffect {
     Unknown,
 }
 
-/// Determines the effect of requiring that the claim `name` matches `pattern`.
+/// Determines whether only the jobs of one owner or project can have a claim `name` that matches `pattern`.
 fn claim_effect(name: &str, pattern: &str) -> ClaimEffect {
     if name != "sub" {
         return simple_claim_effect(name, pattern);
@@ -97,14 +97,16 @@ fn claim_effect(name: &str, pattern: &str) -> ClaimEffect {
     if first_name.starts_with('*') { ClaimEffect::AllowsAnyOwner } else { simple_claim_effect(first_name, first_value) }
 }
 
-/// Determines the effect of a claim that has a single value, which is any claim except `sub`.
+/// Determines whether only the jobs of one owner or project can have a claim `name` that matches `pattern`. This is for
+/// claims with a single value, so not for `sub`.
 fn simple_claim_effect(name: &str, pattern: &str) -> ClaimEffect {
     let before_wildcard = pattern.split('*').next().unwrap_or_default();
     let is_exact = !pattern.contains('*');
     let pins_owner = if OWNER_CLAIMS.contains(&name) {
         is_exact
     } else if PATH_CLAIMS.contains(&name) {
-        // The owner's name ends at a slash. For newer repositories, GitHub writes the owner as `NAME@ID`.
+        // The owner's whole name must come before the first wildcard. The name ends at a slash, or at the `@` of
+        // `NAME@ID`, which GitHub uses for newer repositories.
         is_exact || before_wildcard.contains(['/', '@'])
     } else if NON_OWNER_CLAIMS.iter().any(|claim| is_claim_or_variant(name, claim)) {
         false

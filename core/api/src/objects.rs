@@ -97,8 +97,8 @@ pub struct Insertion<'a> {
 }
 
 impl Insertion<'_> {
-    /// Joins the two file names into one string. It cannot occur inside either name, because no path component of a
-    /// target may start with `..`.
+    /// The text between the two file names in [`Self::target`]. It cannot occur inside either name, because no path
+    /// component of a target may start with `..`.
     const SEPARATOR: &'static str = "/../";
 
     /// Returns the pseudo file name, such as `app.conf/../db_password`, under which this insertion appears in workers'
@@ -147,12 +147,14 @@ impl Secret {
 impl Version {
     /// Returns the number of the oldest version with the same value, which may be this version itself.
     pub fn first_with_value(&self) -> u32 {
-        if self.same_as == 0 { self.number } else { self.same_as }
+        let repeats_earlier_value = self.same_as != 0;
+        if repeats_earlier_value { self.same_as } else { self.number }
     }
 
     /// Returns the number of the oldest version with the same value, ignoring what `--trim` removes.
     fn first_with_trimmed_value(&self) -> u32 {
-        if self.same_trimmed_as == 0 { self.first_with_value() } else { self.same_trimmed_as }
+        let matches_earlier_when_trimmed = self.same_trimmed_as != 0;
+        if matches_earlier_when_trimmed { self.same_trimmed_as } else { self.first_with_value() }
     }
 
     /// Returns whether the managers still store the value of this version.

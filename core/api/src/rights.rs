@@ -17,7 +17,8 @@ pub struct Rights {
 
 /// Who may call a method. A role includes the higher roles, so `Viewers` also admits operators and admins.
 ///
-/// Admins cannot be in a team, so only `Viewers` and `Operators` carry a [`TeamRule`] for callers that are.
+/// The [`TeamRule`] further restricts callers who are members of a team. `Admins` has none, because an admin cannot be
+/// in a team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Callers {
     Viewers(TeamRule),
@@ -33,8 +34,8 @@ pub enum Callers {
     Joiners,
 }
 
-/// What the member of a team may do with a method. Except for `AnyRequest`, the manager's `auth/team_rules.rs` says
-/// which fields of the request are checked.
+/// Which requests of a method the member of a team may make. The manager's `auth/team_rules.rs` says which fields of
+/// each request are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TeamRule {
     /// The request is not checked. The method itself omits from its answer whatever the member may not see.

@@ -25,12 +25,14 @@ pub const PASSAGES_MAX: usize = 4_000;
 /// The label that excludes a secret from searches for leaked values.
 pub const NOT_SENSITIVE: &str = "wardroom.sensitive=false";
 
-/// We search for a password by its most distinctive eight bytes. If those have fewer than this many different bytes, as
-/// a row of dots does, we assume that the text is not a password.
+/// A text counts as a password only if some eight consecutive bytes of it have at least this many different values.
+/// That excludes filler such as a row of dots.
 const DISTINCT_BYTES_MIN: usize = 6;
 /// The minimum length of a password that consists only of lower-case words. Shorter texts of that kind, such as
 /// `postgres`, `verify-full` or `service_account`, are taken for ordinary words.
 const SECRET_LETTERS_MIN: usize = 16;
+/// The setting name for text that is not the value of any named setting or JSON field.
+const NO_NAME: &str = "";
 /// The names of settings that often appear next to a password, but are not secret. Searching for their values would
 /// report many unrelated files.
 const PUBLIC_SETTINGS: [&str; 31] = [
@@ -95,9 +97,9 @@ pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
 pub fn extract_pieces(value: &[u8]) -> Vec<Piece> {
     let mut pieces = Vec::new();
     match (serde_json::from_slice(value), std::str::from_utf8(value)) {
-        (Ok(json @ (Value::Object(_) | Value::Array(_))), _) => collect_from_json("", json, &mut pieces),
-        (_, Ok(text)) => collect_from_text("", text, &mut pieces),
-        _ => {
+        (Ok(json @ (Value::Object(_) | Value::Array(_))), _) => collect_from_json(NO_NAME, json, &mut pieces),
+        (_, Ok(text)) => collect_from_text(NO_NAME, text, &mut pieces),
+        (_, Err(_not_utf8)) => {
             for line in value.split(|byte| *byte == b'\n') {
                 collect_piece(line, &mut pieces);
             }
@@ -126,7 +128,7 @@ fn collect_from_json(name: &str, value: Value, pieces: &mut Vec<Piece>) {
 }
 
 /// Adds the passwords and keys in `text` to `pieces`. The text may be a single line, a configuration file or a PEM
-/// file. `name` is the name of the JSON field that contains the text, or empty.
+/// file. `name` is the name of the JSON field that contains the text, or [`NO_NAME`].
 fn collect_from_text(name: &str, text: &str, pieces: &mut Vec<Piece>) {
     // Only files have comments and sections. A single line is the secret itself, whatever it looks like.
     let is_file = text.trim().contains('\n');
@@ -155,6 +157,7 @@ fn collect_from_text(name: &str, text: &str, pieces: &mut Vec<Piece>) {
                 collect_from_setting(setting_name, value, pieces);
             }
         }
+        // Headers such as `Proc-Type: 4,ENCRYPTED` come before the data of a PEM block, and are not counted.
         let is_pem_header = line.contains(": ");
         if !line.is_empty() && !is_pem_header {
             line_index += 1;
@@ -163,6 +166,7 @@ fn collect_from_text(name: &str, text: &str, pieces: &mut Vec<Piece>) {
 }
 
 const ALL_LINES: Range<usize> = 0..usize::MAX;
+const NO_LINES: Range<usize> = 0..0;
 
 /// Returns which lines after a PEM boundary such as `BEGIN PRIVATE KEY` are secret, as a range of line numbers counted
 /// from 0.
@@ -173,7 +177,7 @@ fn secret_lines_after(boundary: &str) -> Range<usize> {
         "BEGIN OPENSSH PRIVATE KEY" => 1..usize::MAX,
         // The private key is in the first line. The other lines hold the public key.
         "BEGIN EC PRIVATE KEY" => 0..1,
-        _ if boundary.starts_with("BEGIN") && is_public_block => 0..0,
+        _ if boundary.starts_with("BEGIN") && is_public_block => NO_LINES,
         _ => ALL_LINES,
     }
 }
@@ -198,6 +202,7 @@ fn is_alphanumeric_or(text: &str, punctuation: &str) -> bool {
 /// `skip-name-resolve`.
 fn has_no_value(line: &str, is_in_section: bool) -> bool {
     if line.starts_with("# ") || line.starts_with("; ") {
+        // A comment has a value only if it is a setting that was commented out.
         return parse_setting(uncomment_setting(line)).is_none();
     }
     let name = line.strip_prefix("- ").unwrap_or(line).trim_end_matches([':', '=', ' ']);
@@ -277,8 +282,8 @@ fn is_public_setting(name: &str) -> bool {
         return true;
     }
 
-    // Otherwise we go by the last word, so `db_host` is public. If the name also mentions a secret, as
-    // `db_password_user` does, we play safe, unless the last word is `name`, as in `secret_name`.
+    // Otherwise the last word decides, so `db_host` is public. But a name that also mentions a secret, such as
+    // `db_password_user`, is not public. The exception is a name like `secret_name`, which only refers to a secret.
     let last_word = name.rsplit(['_', '-', '.', ' ']).next().unwrap_or_default();
     let mentions_secret = ["pass", "pwd", "secret", "token"].iter().any(|word| name.contains(word));
     PUBLIC_SETTINGS.contains(&last_word) && (last_word == "name" || !mentions_secret)
@@ -295,8 +300,10 @@ fn collect_from_setting(name: &str, value: &str, pieces: &mut Vec<Piece>) {
     }
 }
 
-/// Adds the password of a URL. If it has none, adds the secrets in its path and its query. `is_public` says whether the
-/// URL is the value of a setting that is usually not secret.
+/// Adds the password of a URL to `pieces`. If the URL has none, adds the secrets in its path and its query.
+///
+/// `is_public` says whether the URL is the value of a setting that is usually not secret, such as `host`. If so, plain
+/// path segments are skipped.
 fn collect_from_url(scheme: &str, after_scheme: &str, is_public: bool, pieces: &mut Vec<Piece>) {
     let is_http = scheme.starts_with("http");
     let path_start = after_scheme.find(['/', '?', '#']).unwrap_or(after_scheme.len());
@@ -357,6 +364,7 @@ fn cut_piece(text: &[u8]) -> Option<Piece> {
         return None;
     }
 
+    // Keep less context than clients send with a match, so that the whole piece lies inside their excerpt.
     let start = window_start.saturating_sub(CONTEXT_BYTES / 2);
     let end = (window_start + WINDOW + CONTEXT_BYTES / 2).min(text.len());
     Some(Piece { text: Zeroizing::new(text[start..end].to_vec()), window: window.try_into().ok()? })

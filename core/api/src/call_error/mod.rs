@@ -52,8 +52,8 @@ pub enum CallError {
     ReadTimeout(String),
     /// A change was sent, but the client cannot tell whether it has been applied or will still be applied.
     OutcomeUnknown(String),
-    /// A secret was removed or revoked, but disabling its database account or key has not succeeded yet, so that may
-    /// still work.
+    /// A secret was removed or revoked, but its database account or key could not be disabled yet. The account or key
+    /// may therefore still work.
     Unfinished(String),
     /// The connection could not be made.
     #[error(transparent)]
@@ -134,6 +134,7 @@ pub fn source_error(source: &str, cause: impl Display) -> String {
 /// Extracts the cause from a message that [`source_error`] has formatted. Returns `None` for any other message.
 pub fn cause_at_source(text: &str) -> Option<&str> {
     let (source, cause) = text.strip_prefix("source ")?.split_once(": ")?;
+    // A source's name has no spaces. With one, this is another sentence that happens to contain a colon.
     if source.contains(' ') { None } else { Some(cause) }
 }
 
@@ -185,7 +186,8 @@ impl CallError {
 
     /// Returns the specific cause of the error, if it is one that callers handle specially.
     ///
-    /// The cause is derived from the text. Each crate that writes one of these texts tests that it is recognized here.
+    /// Managers send only a code and a text, so the cause has to be recognized by the text. Each crate that writes one
+    /// of these texts has a test for that.
     pub fn cause(&self) -> Option<Cause> {
         Some(match self {
             Self::NotFound(text) | Self::PermissionDenied(text) if is_source_error(text) => Cause::AtSource,
@@ -215,11 +217,12 @@ impl CallError {
         }
     }
 
-    /// Adapts the error to a call that changes something. After a timeout or an interrupted call, the change may have
+    /// Adjusts the error for a call that changes something. After a timeout or an interrupted call, the change may have
     /// been applied anyway, so these errors become [`Self::OutcomeUnknown`].
     #[must_use]
     pub fn for_change(self) -> Self {
         match self {
+            // The manager's text already says that the outcome is unknown, so it needs no addition.
             Self::Timeout(text) | Self::NoQuorum(text) | Self::Unavailable(text) if text.contains(UNCONFIRMED) => {
                 Self::OutcomeUnknown(text)
             }
@@ -266,6 +269,7 @@ impl CallError {
             Self::PermissionDenied(text) if is_source_error(text) => {
                 Some("grant the permission to the source's credentials, or add the source again with other credentials")
             }
+            // The text already names a command that lists the existing objects.
             Self::NotFound(text) if text.contains("` lists") => None,
             // For these errors the managers use Docker's wording, which does not include a next step.
             Self::Invalid(text) if text.starts_with("invalid name, only ") => {
@@ -313,6 +317,7 @@ impl From<Status> for CallError {
         let text = status.message().to_owned();
         match status.code() {
             Code::DeadlineExceeded => Self::Timeout(text),
+            // This is how tonic reports that the request's own timeout has passed.
             Code::Cancelled if text == "Timeout expired" => Self::Timeout("the manager did not respond in time".into()),
             _ if was_never_sent(&status) => {
                 Self::Unavailable(format!("cannot connect to the manager: {}", root_cause(&status)))

@@ -150,7 +150,8 @@ fn serve(
     })
 }
 
-/// Serves a call of a method that returns one answer. The generated servers call this function.
+/// Serves a call that has one answer: decodes the request, passes it to `method`, and encodes what that returns. The
+/// generated servers call this function.
 pub(crate) fn unary<B, M, A>(
     request: http::Request<B>,
     limits: Limits,
@@ -163,9 +164,10 @@ where
     A: Message + 'static,
 {
     let handler: Handler = Box::new(|request| {
-        let call = decode_request(request).map(method);
+        let call_or_decode_error = decode_request(request).map(method);
         Box::pin(async move {
-            let answer = call?.await?;
+            let call = call_or_decode_error?;
+            let answer = call.await?;
             let encoded_answer = answer.map(|message| message.encode_to_vec());
             Ok(into_single_message_stream(encoded_answer))
         })
@@ -177,8 +179,8 @@ where
 fn into_single_message_stream(mut answer: Response<Vec<u8>>) -> Response<BoxStream<Bytes>> {
     let more_fields = answer.extensions_mut().remove::<MoreFields>();
     answer.map(|mut message| -> BoxStream<Bytes> {
-        // Concatenating encoded protobuf messages merges their fields, in any order. The extra fields can be large, so
-        // we append the small message to them instead of copying them.
+        // In protobuf, concatenating two encoded messages merges their fields. The extra fields can be large, so we
+        // append the small message to their buffer, and not the other way around.
         if let Some(MoreFields(mut all_fields)) = more_fields {
             all_fields.append(&mut message);
             message = all_fields;
@@ -187,7 +189,8 @@ fn into_single_message_stream(mut answer: Response<Vec<u8>>) -> Response<BoxStre
     })
 }
 
-/// Serves a call of a method that returns a stream of answers. The generated servers call this function.
+/// Serves a call that has a stream of answers: decodes the request, passes it to `method`, and encodes each message of
+/// the returned stream. The generated servers call this function.
 pub(crate) fn server_streaming<B, M, A, S>(
     request: http::Request<B>,
     limits: Limits,
@@ -201,9 +204,10 @@ where
     S: Stream<Item = Result<A, Status>> + Send + 'static,
 {
     let handler: Handler = Box::new(|request| {
-        let call = decode_request(request).map(method);
+        let call_or_decode_error = decode_request(request).map(method);
         Box::pin(async move {
-            let answers = call?.await?;
+            let call = call_or_decode_error?;
+            let answers = call.await?;
             Ok(answers.map(encode_stream))
         })
     });

@@ -40,7 +40,8 @@ impl LogFeed {
         Ok(Self { client, request, lines, last_lines: BTreeMap::new(), backoff: BACKOFF })
     }
 
-    /// Returns the next line, or `None` at the end. After an error there are no more lines.
+    /// Returns the next line, or `None` at the end. Reopens a broken stream if possible, and skips lines that were
+    /// already returned. After an error there are no more lines.
     pub async fn next_line(&mut self) -> Option<Result<LogLine, CallError>> {
         loop {
             let error = match self.lines.message().await {
@@ -58,7 +59,8 @@ impl LogFeed {
         }
     }
 
-    /// Records the line as the newest one of its task. Returns `false` if the line was already received.
+    /// Records the line as the newest one of its task, and resets the backoff, because the stream works. Returns
+    /// `false`, and changes nothing, if the line was already received.
     fn record_if_new(&mut self, line: &LogLine) -> bool {
         // Messages from the manager itself have no line number, and are always passed on.
         if line.number == 0 {
@@ -90,8 +92,8 @@ impl LogFeed {
         Err(error)
     }
 
-    /// Builds the request with which we resume a broken stream. It has one start time for all tasks, so we use that of
-    /// the task which is furthest behind. `record_if_new` drops the lines that this repeats.
+    /// Builds the request that resumes a broken stream. A request has only one start time, so we resume at the last
+    /// line of the task that is furthest behind. Lines of other tasks then arrive again, and `next_line` skips them.
     fn resume_request(&self) -> LogsRequest {
         let mut request = self.request.clone();
         if let Some(oldest_ms) = self.last_lines.values().map(|last| last.at_ms).min() {

@@ -42,9 +42,8 @@ type Opening = Pin<Box<dyn Future<Output = Result<Streaming<WatchMessage>, CallE
 enum Stage {
     Idle,
     Opening(Opening),
-    /// We have received a summary of the secrets, and are opening a new stream for the changes that follow it. The
-    /// caller does not get a second `Connected` event for that stream.
-    Continuing(Opening),
+    /// We have received a summary of the secrets, and are opening a new stream for the changes that follow it.
+    ReopeningAfterSummary(Opening),
     Open(Box<Streaming<WatchMessage>>),
     Waiting(Pin<Box<Sleep>>),
 }
@@ -52,7 +51,9 @@ enum Stage {
 impl WatchFeed {
     /// Watches all kinds of objects and the status of the managers. The first message is a snapshot.
     pub fn everything(client: Client) -> Self {
-        Self::new(client, &[], true)
+        let all_kinds = &[];
+        let with_managers = true;
+        Self::new(client, all_kinds, with_managers)
     }
 
     /// Watches objects of these kinds, or of all kinds if the list is empty. With `with_managers`, it also watches the
@@ -95,7 +96,8 @@ impl WatchFeed {
                     }
                     Err(reason) => return self.schedule_retry(reason),
                 },
-                Stage::Continuing(opening) => match opening.as_mut().await {
+                // This stream only replaces the one that sent a summary, so there is no new connection to report.
+                Stage::ReopeningAfterSummary(opening) => match opening.as_mut().await {
                     Ok(stream) => self.stage = Stage::Open(Box::new(stream)),
                     Err(reason) => return self.schedule_retry(reason),
                 },
@@ -127,11 +129,12 @@ impl WatchFeed {
 
     fn open(&self) -> Opening {
         let mut control = self.client.control();
+        let starts_with_snapshot = self.resume_index == 0;
         let request = WatchRequest {
             resume_index: self.resume_index,
             kinds: self.kinds.clone(),
             managers: self.with_managers,
-            summary_first: self.summary_first && self.resume_index == 0,
+            summary_first: self.summary_first && starts_with_snapshot,
         };
         // We enforce the timeout ourselves, and only for opening the stream. If we set it on the gRPC request, the
         // server would also cut off the stream when it expires.
@@ -145,7 +148,8 @@ impl WatchFeed {
         FeedEvent::Lost(reason)
     }
 
-    /// Remembers the Raft index of `message`, so that we can resume from there if the stream breaks.
+    /// Resets the backoff, and remembers the Raft index of `message`, so that we can resume from there if the stream
+    /// breaks. If the message is a summary, also starts to replace the stream.
     ///
     /// Only snapshots and changes advance the index. A manager's status message may carry a higher index than changes
     /// that we have not received yet, and resuming from it would skip them.
@@ -160,7 +164,7 @@ impl WatchFeed {
         if is_summary {
             // After a summary, this stream would go on to send a full snapshot with every secret, which we do not want.
             // Replace it with a stream that sends only the changes since the summary.
-            self.stage = Stage::Continuing(self.open());
+            self.stage = Stage::ReopeningAfterSummary(self.open());
         }
     }
 }

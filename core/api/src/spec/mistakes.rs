@@ -88,12 +88,14 @@ fn check_range(setting: &'static str, text: &str, mistakes: &mut Vec<Mistake>) {
 /// Returns a mistake if the secret file `target` would have the same path as another of the service's secret files, or
 /// would lie inside one of its mounts.
 fn find_in_target(run: &RunSpec, target: &str, all_targets: &[&str]) -> Option<Mistake> {
-    // Relative targets are in `/run/secrets`, so `/var/run/secrets/NAME` is the same path as `NAME`.
+    // Relative targets are in `/run/secrets`, and `/var/run` is usually a link to `/run`. So the target
+    // `/var/run/secrets/NAME` collides with the relative target `NAME`, and with targets below it.
     if let Some(name) = name_in_var_run(target)
         && let Some(other) = all_targets.iter().find(|other| other.split('/').next() == Some(name))
     {
         return Some(Mistake::SamePath { target: target.to_owned(), other: (*other).to_owned() });
     }
+    // An anonymous volume is removed with its container, so a target inside it cannot replace a file of the node.
     let mount =
         run.mounts.iter().find(|mount| !is_anonymous_volume(mount) && Path::new(target).starts_with(&mount.target))?;
     Some(Mistake::TargetInMount { target: target.to_owned(), mount: mount.target.clone() })

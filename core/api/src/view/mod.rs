@@ -65,7 +65,7 @@ impl ClusterView {
     }
 
     /// Applies a watch message to the view. Returns `false` and changes nothing if the message is empty, or if its
-    /// changes are older than the view. That can happen after reconnecting to a manager that lags behind.
+    /// changes are older than the view, as they can be after reconnecting to a manager that lags behind.
     pub fn apply(&mut self, message: &WatchMessage) -> bool {
         self.apply_owned(message.clone())
     }
@@ -101,19 +101,17 @@ impl ClusterView {
     /// Replaces all objects with those of a snapshot. The statuses of managers arrive in separate messages, so they are
     /// kept, unless the snapshot shows that the manager's node was removed.
     fn replace_objects(&mut self, snapshot: Snapshot) {
-        let managers = std::mem::take(&mut self.managers);
-        let lost_managers = std::mem::take(&mut self.unreachable_managers);
-        let left_out = snapshot.left_out.unwrap_or_default();
         *self = Self {
-            left_out,
+            left_out: snapshot.left_out.unwrap_or_default(),
             caller: snapshot.caller,
-            managers,
-            unreachable_managers: lost_managers,
+            managers: std::mem::take(&mut self.managers),
+            unreachable_managers: std::mem::take(&mut self.unreachable_managers),
             ..Self::default()
         };
         for object in snapshot.objects {
             self.put(object);
         }
+        // A watch may leave out nodes altogether. Its snapshot then says nothing about which managers were removed.
         if !self.nodes.is_empty() {
             let nodes = &self.nodes;
             self.managers.retain(|id, _| nodes.contains_key(id));
@@ -163,6 +161,7 @@ impl ClusterView {
     fn put_file_record(&mut self, file_record: FileRecord) {
         let id = file_record.id();
         if file_record.never_confirmed {
+            // The record may have been in one of the other maps while a confirmation was still expected.
             self.file_records.remove(&id);
             self.insertions.remove(&id);
             self.unconfirmed_copies.insert(id, file_record);
@@ -237,10 +236,10 @@ impl ClusterView {
         in_view + saturating_usize(self.left_out.current)
     }
 
-    /// Counts the secrets in `secret_ids`, plus the omitted secrets that they represent.
+    /// Returns how many secrets have some problem, given the ids of those in the view that have it.
     ///
-    /// In a large cluster, the view may list only a few examples of the secrets with some problem, each with the number
-    /// of omitted secrets that have the same problem.
+    /// In a large cluster, the view may contain only a few examples of the secrets with a problem. For each example,
+    /// `left_out.alike` counts the omitted secrets with the same problem, and these are added.
     pub fn count_with_omitted(&self, secret_ids: &BTreeSet<String>) -> usize {
         let omitted_counts = self.left_out.alike.iter().filter(|(id, _)| secret_ids.contains(*id));
         let omitted: usize = omitted_counts.map(|(_, count)| saturating_usize(*count)).sum();
@@ -297,6 +296,7 @@ impl ClusterView {
     }
 
     fn is_learner(&self, node_id: &str) -> bool {
+        // A manager that has not contacted the cluster yet reports the role "learner" with term 0, even if it can vote.
         self.managers.get(node_id).is_some_and(|status| status.role == "learner" && status.term > 0)
     }
 
