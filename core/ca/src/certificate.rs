@@ -12,7 +12,7 @@ use crate::serial;
 
 /// The maximum length of a name in a certificate's subject (RFC 5280, ub-common-name).
 const NAME_CHARACTERS_MAX: usize = 64;
-/// The maximum number of certificates in one PEM text. A cluster's chains and bundles have fewer.
+/// The maximum number of certificates in one PEM text. A cluster's real chains and lists of roots are shorter.
 const CERTIFICATES_MAX: usize = 32;
 
 /// A certificate's data, except for the identity of its holder.
@@ -114,8 +114,11 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, IdentityError> {
     }
 }
 
-/// Returns the value of a subject attribute that must occur exactly once and be a valid name. A repeated attribute is
-/// refused, because parsers could disagree on which value counts. `attribute` names it in the error.
+/// Returns the value of an attribute in a certificate's subject, given all its occurrences as `values`. `attribute` is
+/// the attribute's name for the error.
+///
+/// Fails unless there is exactly one value and that is a valid name. With several, parsers could disagree on which
+/// one counts.
 pub(crate) fn single_attribute<'a>(
     attribute: &'static str,
     mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,

@@ -58,6 +58,7 @@ impl Credentials {
         let chain = parse_pem_certificates(certificate_pem).map_err(CredentialError::Certificate)?;
         let (certificate, intermediates) = chain.split_first().expect("`parse_pem_certificates` returns at least one");
         let (_, info) = Identity::from_der(certificate).map_err(CredentialError::Certificate)?;
+        // The identity has just been parsed successfully, so a foreign cluster is the only refusal to expect here.
         let identity = trust.identify_member(certificate).map_err(|refusal| match refusal {
             PeerRefusal::OtherCluster { expected, found } => CredentialError::OtherCluster { expected, found },
             _ => CredentialError::Certificate(IdentityError::Malformed),

@@ -56,7 +56,7 @@ impl KeyRequest {
         let request = params.serialize_request(&*pair).map_err(|_| CredentialError::Key)?;
         let csr_pem = request.pem().map_err(|_| CredentialError::Key)?;
         let key_fingerprint = key_fingerprint(&*pair);
-        drop(pair);
+        drop(pair); // wipes the parsed copy of the private key
         Ok(Self { csr_pem, key, key_fingerprint })
     }
 }
@@ -76,6 +76,7 @@ pub(crate) fn requested_key(csr_pem: &str) -> Result<SubjectPublicKeyInfo, Reque
     let (Some(Ok(der)), None) = (blocks.next(), blocks.next()) else {
         return Err(RequestError::Malformed);
     };
+    // The empty slice pattern rejects any bytes after the request.
     let Ok(([], request)) = X509CertificationRequest::from_der(&der) else {
         return Err(RequestError::Malformed);
     };

@@ -34,8 +34,7 @@ fn write_atomically(
     sync_parent_dir(path)
 }
 
-/// Returns the path of the temporary file that is written first, and then replaces the file at `path`. A crash may
-/// leave that file behind.
+/// Returns `path` with `.new` appended. New content is written to that file first, and a crash may leave it behind.
 pub fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");

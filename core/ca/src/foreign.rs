@@ -19,8 +19,10 @@ const BEGIN: &str = "-----BEGIN ";
 const LABELS: [&str; 4] = ["CERTIFICATE", "TRUSTED CERTIFICATE", "X509 CERTIFICATE", "PKCS7"];
 /// The maximum number of certificates that are read from a value. A system's list of trusted CAs has fewer.
 const CERTIFICATES_MAX: usize = 500;
-/// The maximum length of the path from a leaf to its root. It also ends the search if issuers form a cycle.
-const PATH_MAX: usize = 8;
+/// The maximum number of positions at which we try to parse a certificate, which limits the time spent on other data.
+const PARSE_ATTEMPTS_MAX: usize = 4 * CERTIFICATES_MAX;
+/// The maximum number of certificates in a chain. The limit also ends the search if issuers form a cycle.
+const CHAIN_LEN_MAX: usize = 8;
 /// How far in the future a certificate's start date may lie before it is reported as not valid yet. This allows for an
 /// issuer whose clock is slightly ahead.
 const SKEW_MS: i64 = 60_000;
@@ -163,7 +165,8 @@ impl Certificates {
         for body in blocks.take(CERTIFICATES_MAX) {
             let count_before = certificates.list.len();
             certificates.add_der(&decode_base64(body));
-            if certificates.list.len() == count_before && count_before < CERTIFICATES_MAX {
+            let was_list_full = count_before >= CERTIFICATES_MAX;
+            if certificates.list.len() == count_before && !was_list_full {
                 certificates.has_unreadable = true;
             }
         }
@@ -181,8 +184,9 @@ impl Certificates {
         let candidates = sequence_starts.filter(|&start| starts_like_certificate(&bytes[start..]));
 
         let mut previous_end = 0;
-        for start in candidates.take(4 * CERTIFICATES_MAX) {
-            if start >= previous_end
+        for start in candidates.take(PARSE_ATTEMPTS_MAX) {
+            let is_inside_previous = start < previous_end;
+            if !is_inside_previous
                 && self.list.len() < CERTIFICATES_MAX
                 && let Ok((unparsed, parsed)) = X509Certificate::from_der(&bytes[start..])
             {
@@ -199,9 +203,9 @@ impl Certificates {
 
     /// Returns the certificates of servers or clients, as opposed to their issuers. A bundle of CAs has none.
     fn leaves(&self) -> Vec<&Certificate> {
-        let chain_ends: Vec<&Certificate> =
+        let candidates: Vec<&Certificate> =
             self.list.iter().filter(|certificate| !self.has_issued_another(certificate)).collect();
-        let non_cas: Vec<&Certificate> = chain_ends.iter().copied().filter(|certificate| !certificate.is_ca).collect();
+        let non_cas: Vec<&Certificate> = candidates.iter().copied().filter(|certificate| !certificate.is_ca).collect();
         if !non_cas.is_empty() {
             return non_cas;
         }
@@ -209,11 +213,11 @@ impl Certificates {
         // Only CAs are left, but `openssl req` marks even a server's certificate as a CA by default. So a CA still
         // counts as the leaf if it is the only candidate, or the only candidate that is not self-signed.
         let non_roots: Vec<&Certificate> =
-            chain_ends.iter().copied().filter(|certificate| !certificate.is_root()).collect();
+            candidates.iter().copied().filter(|certificate| !certificate.is_root()).collect();
         if non_roots.len() == 1 {
             return non_roots;
         }
-        if chain_ends.len() == 1 { chain_ends } else { Vec::new() }
+        if candidates.len() == 1 { candidates } else { Vec::new() }
     }
 
     /// Maps each subject name to its certificate. If several certificates have the same subject, the one that expires
@@ -265,23 +269,24 @@ impl Certificates {
 
 /// Returns the certificate that expires first among `leaf` and its chain of issuers.
 fn first_to_expire<'a>(leaf: &'a Certificate, by_subject: &BTreeMap<&[u8], &'a Certificate>) -> &'a Certificate {
-    let mut path = vec![leaf];
+    let mut chain = vec![leaf];
     let mut top = leaf;
-    while path.len() < PATH_MAX
+    while chain.len() < CHAIN_LEN_MAX
         && !top.is_root()
         && let Some(&issuer) = by_subject.get(top.issuer.as_slice())
     {
-        path.push(issuer);
+        chain.push(issuer);
         top = issuer;
     }
 
     // Some CAs end their chains with a cross-signed copy of their root, even though that copy had expired before the
     // leaf was issued. Ignore such a copy: clients have the self-signed root in their trust store, and never use it.
-    let ends_with_stale_cross_signature = path.len() >= 3 && !top.is_root() && top.not_after_ms < leaf.not_before_ms;
-    if ends_with_stale_cross_signature {
-        path.pop();
+    let is_above_direct_issuer = chain.len() >= 3;
+    let is_stale_cross_signature = is_above_direct_issuer && !top.is_root() && top.not_after_ms < leaf.not_before_ms;
+    if is_stale_cross_signature {
+        chain.pop();
     }
-    path.into_iter().min_by_key(|certificate| certificate.not_after_ms).unwrap_or(leaf)
+    chain.into_iter().min_by_key(|certificate| certificate.not_after_ms).unwrap_or(leaf)
 }
 
 /// Returns whether `bytes` start as a DER certificate does: with a sequence tag (0x30), a length of one or two bytes in
@@ -294,6 +299,7 @@ fn starts_like_certificate(bytes: &[u8]) -> bool {
 /// the block's `-----BEGIN `.
 fn certificate_block_body(text: &[u8]) -> Option<&[u8]> {
     let body = LABELS.iter().find_map(|label| text.strip_prefix(label.as_bytes())?.strip_prefix(b"-----"))?;
+    // Base64 has no dashes, so the body ends at the first one, where the `-----END` line begins.
     body.split(|byte| *byte == b'-').next()
 }
 

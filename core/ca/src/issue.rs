@@ -66,8 +66,7 @@ impl Root {
         let key = new_key(random);
         let certificate = {
             let key_pair = key_pair(&key).map_err(IssueError::Sign)?;
-            // The role does not come from the replicated state, so there is no Raft index to record (0).
-            self.sign_leaf(request, &*key_pair, 0)?
+            self.sign_leaf(request, &*key_pair, serial::NO_STATE_INDEX)?
         };
         Ok(Issued { certificate_pem: certificate.pem(), certificate_der: certificate.der().clone(), key })
     }
@@ -113,7 +112,8 @@ impl Root {
     /// Builds the fields of a node's or operator's certificate. Only a node's certificate may be used by a server.
     fn leaf_params(&self, request: &IssueRequest<'_>) -> Result<CertificateParams, IssueError> {
         let mut params = base_params(self.cluster_id(), request.node_id, request.now_ms, request.lifetime)?;
-        params.not_after = params.not_after.min(date_from_ms(self.certificate_info().not_after_ms)?);
+        let root_expiry = date_from_ms(self.certificate_info().not_after_ms)?;
+        params.not_after = params.not_after.min(root_expiry);
         params.distinguished_name.push(DnType::OrganizationalUnitName, request.role.organizational_unit());
 
         params.is_ca = IsCa::ExplicitNoCa;

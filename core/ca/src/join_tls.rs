@@ -42,12 +42,8 @@ impl JoinTls {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let verifier = Arc::new(PinVerifier { pin: self.pin, provider: Arc::clone(&self.provider) });
-        let config = client_config(
-            &self.provider,
-            &self.clock,
-            verifier,
-            rustls::ConfigBuilder::<rustls::ClientConfig, _>::with_no_client_auth,
-        );
+        let own_certificate = None;
+        let config = client_config(&self.provider, &self.clock, verifier, own_certificate);
         let stream = with_handshake_deadline(TlsConnector::from(config).connect(manager_name(), stream)).await?;
 
         let (_, connection) = stream.get_ref();
@@ -118,6 +114,7 @@ impl ServerCertVerifier for PinVerifier {
         };
 
         let result = verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        // The server has sent the pinned root, but its own certificate may not come from that root.
         result.map_err(|error| match error {
             rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
                 into_tls_error(PeerRefusal::NotUnderPin(self.pin))

@@ -152,8 +152,9 @@ fn from_base36(digits: &[u8], out: &mut [u8]) -> Result<(), TokenError> {
         // Multiply the number by 36 in place, and add the digit.
         for byte in out.iter_mut().rev() {
             let value = u16::from(*byte) * 36 + carry;
-            [_, *byte] = value.to_be_bytes();
-            carry = value >> 8;
+            let [high_byte, low_byte] = value.to_be_bytes();
+            *byte = low_byte;
+            carry = u16::from(high_byte);
         }
         if carry != 0 {
             return Err(TokenError);

@@ -8,16 +8,16 @@ use wardroom_keys::{Random, SecretBytes, hex};
 use zeroize::Zeroizing;
 
 /// The PKCS#8 version 1 prefix of a 32-byte Ed25519 seed (RFC 8410, section 7).
-const PKCS8: [u8; 16] =
+const PKCS8_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 const SEED_BYTES: usize = 32;
 
 /// Creates a private key, as PKCS#8 DER.
 pub(crate) fn new_key(random: &dyn Random) -> SecretBytes {
-    let mut der = Vec::with_capacity(PKCS8.len() + SEED_BYTES);
-    der.extend_from_slice(&PKCS8);
-    der.resize(PKCS8.len() + SEED_BYTES, 0);
-    random.fill(&mut der[PKCS8.len()..]);
+    let mut der = vec![0; PKCS8_PREFIX.len() + SEED_BYTES];
+    let (prefix, seed) = der.split_at_mut(PKCS8_PREFIX.len());
+    prefix.copy_from_slice(&PKCS8_PREFIX);
+    random.fill(seed);
     SecretBytes::new(der)
 }
 

@@ -16,7 +16,7 @@ use crate::issue::{base_params, date_from_ms};
 use crate::key::{key_pair, new_key};
 
 /// How long a root certificate is valid: 20 years.
-pub(crate) const ROOT_LIFETIME: Duration = Duration::from_secs(630_720_000);
+pub(crate) const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 /// The prefix of every root certificate's common name.
 ///
 /// The first digits of the root's key id are appended, so that each root has a different name and a certificate's
@@ -113,8 +113,8 @@ impl Root {
     /// Lets this root vouch for the root that replaces it. Returns a certificate (PEM) with the name and key of `next`,
     /// signed by this root.
     ///
-    /// With it, clients that trust only this root also accept certificates that `next` has issued. It is valid only
-    /// while both roots are.
+    /// With that certificate in the chain, clients that trust only this root also accept certificates that `next` has
+    /// issued, as long as both roots are valid.
     pub fn cross_sign(&self, next: &Self) -> Result<String, IssueError> {
         let current = &self.info;
         let successor = &next.info;
@@ -124,9 +124,10 @@ impl Root {
             return Err(IssueError::OtherCluster { expected, found });
         }
 
-        // The time (0) and the lifetime passed to `base_params` do not matter. Both dates are replaced below, so that
-        // the certificate is valid only while both roots are.
-        let mut params = with_ca_rights(base_params(&successor.cluster_id, &successor.common_name, 0, ROOT_LIFETIME)?);
+        // Replace the dates that `base_params` computes with the period in which both roots are valid.
+        let any_time_ms = 0;
+        let mut params =
+            with_ca_rights(base_params(&successor.cluster_id, &successor.common_name, any_time_ms, ROOT_LIFETIME)?);
         params.not_before = date_from_ms(successor.certificate.not_before_ms.max(current.certificate.not_before_ms))?;
         params.not_after = date_from_ms(successor.certificate.not_after_ms.min(current.certificate.not_after_ms))?;
         params.use_authority_key_identifier_extension = true;

@@ -50,7 +50,8 @@ impl RunnerToken {
         let prefix = if needs_identity { IDENTITY_PREFIX } else { RUNNER_PREFIX };
         let body = text.strip_prefix(prefix).ok_or(RunnerTokenError::Unknown)?;
 
-        // Addresses may contain `-`, so find the join token by its fixed length from the end.
+        // The body is `ADDRESSES-TAIL`, where the tail is a join token without its prefix. Addresses may contain `-`,
+        // so find the tail by its fixed length.
         let addresses_len = body.len().checked_sub(TAIL_BYTES + 1).ok_or(RunnerTokenError::Damaged)?;
         let (addresses, after_addresses) = body.split_at(addresses_len);
         let join_tail = after_addresses.strip_prefix(b"-").ok_or(RunnerTokenError::Damaged)?;

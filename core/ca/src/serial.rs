@@ -13,6 +13,8 @@ use crate::issue::IssueRequest;
 const MARK: u8 = 1;
 /// The most bytes that a serial number may have (RFC 5280).
 const BYTES: usize = 20;
+/// The state index of a certificate whose role was not looked up in the replicated state.
+pub(crate) const NO_STATE_INDEX: u64 = 0;
 
 /// Builds a certificate's serial number from `state_index` and a hash of the request and the key.
 ///
@@ -33,7 +35,7 @@ pub(crate) fn new(request: &IssueRequest<'_>, key: &impl PublicKeyData, state_in
     SerialNumber::from(serial)
 }
 
-/// Extracts the Raft index that `new` has stored in a serial number. Returns 0 if the serial number has none.
+/// Extracts the Raft index that [`new`] has stored in a serial number, or returns [`NO_STATE_INDEX`].
 pub(crate) fn state_index(serial: &[u8]) -> u64 {
     if serial.len() == BYTES
         && let [MARK, after_mark @ ..] = serial
@@ -41,5 +43,5 @@ pub(crate) fn state_index(serial: &[u8]) -> u64 {
     {
         return u64::from_be_bytes(*index);
     }
-    0
+    NO_STATE_INDEX
 }

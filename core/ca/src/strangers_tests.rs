@@ -59,9 +59,7 @@ async fn a_client_with_another_key_exchange_is_refused() {
     let clock: Arc<dyn Clock> = clock(0);
     let classical = CryptoProvider { kx_groups: vec![aws_lc_rs::kx_group::X25519], ..provider() };
     let credentials = Arc::<CurrentCredentials>::clone(&manager.0.credentials);
-    let config = client_config(&Arc::new(classical), &clock, Arc::new(any_node(&manager)), |builder| {
-        builder.with_client_cert_resolver(credentials)
-    });
+    let config = client_config(&Arc::new(classical), &clock, Arc::new(any_node(&manager)), Some(credentials));
     let (dialled, answered) = meet_as(config, &manager).await;
     assert!(dialled.is_err());
     assert!(matches!(answered, Err(HandshakeError::Protocol(_))), "{:?}", answered.err());
@@ -72,12 +70,7 @@ async fn a_client_without_a_certificate_is_accepted_without_an_identity() {
     let manager = node("c1", "m1", Role::Manager);
     let clock: Arc<dyn Clock> = clock(0);
     let verifier = Arc::new(any_node(&manager));
-    let nameless = client_config(
-        &Arc::new(provider()),
-        &clock,
-        verifier,
-        rustls::ConfigBuilder::<rustls::ClientConfig, _>::with_no_client_auth,
-    );
+    let nameless = client_config(&Arc::new(provider()), &clock, verifier, None);
     let (dialled, answered) = meet_as(nameless, &manager).await;
     assert_eq!(dialled.unwrap(), 7);
     assert_eq!(answered.unwrap().1, None);

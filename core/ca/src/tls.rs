@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{ClientConfig, Resumption, WantsClientCert};
+use rustls::client::{ClientConfig, Resumption};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, ServerConfig};
 use rustls::time_provider::TimeProvider;
-use rustls::{CommonState, ConfigBuilder, version};
+use rustls::{CommonState, version};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use wardroom_keys::SecretBytes;
@@ -137,10 +137,7 @@ impl NodeTls {
             node_id,
             role: Some(Role::Manager),
         };
-        let credentials = Arc::<CurrentCredentials>::clone(&self.0.credentials);
-        client_config(&self.0.provider, &self.0.clock, Arc::new(verifier), |builder| {
-            builder.with_client_cert_resolver(credentials)
-        })
+        client_config(&self.0.provider, &self.0.clock, Arc::new(verifier), Some(Arc::clone(&self.0.credentials)))
     }
 
     /// Performs the handshake of an accepted connection, and returns the stream and the verified peer. The peer is
@@ -158,8 +155,8 @@ impl NodeTls {
 
     /// Connects over `stream` to the `expected` peer.
     ///
-    /// In TLS 1.3 the client finishes first. If the server refuses this node's certificate, the first read fails with
-    /// an error that [`HandshakeError::from`] explains.
+    /// In TLS 1.3, the client finishes its handshake before the server has checked the client's certificate. If the
+    /// server refuses it, this call succeeds and the first read fails. [`HandshakeError::from`] explains that error.
     pub async fn connect<S>(&self, stream: S, expected: ExpectPeer) -> Result<client::TlsStream<S>, HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -234,22 +231,25 @@ fn server_config(
     Arc::new(config)
 }
 
-/// Builds a TLS 1.3 client configuration that checks the server with `verifier`. `set_client_auth` finishes the
-/// builder, with or without a client certificate.
+/// Builds a TLS 1.3 client configuration that checks the server with `verifier`. Without `credentials`, the client
+/// sends no certificate.
 pub(crate) fn client_config(
     provider: &Arc<CryptoProvider>,
     clock: &Arc<dyn Clock>,
     verifier: Arc<dyn ServerCertVerifier>,
-    set_client_auth: impl FnOnce(ConfigBuilder<ClientConfig, WantsClientCert>) -> ClientConfig,
+    credentials: Option<Arc<CurrentCredentials>>,
 ) -> Arc<ClientConfig> {
     let time = Arc::new(ClockTime(Arc::clone(clock)));
     let builder = ClientConfig::builder_with_details(Arc::clone(provider), time)
         .with_protocol_versions(&[&version::TLS13])
         .expect("the provider has TLS 1.3 suites and a key exchange")
-        .dangerous() // rustls calls every custom verifier dangerous; this one checks the root, then the exact node
+        .dangerous() // rustls requires this call for any custom verifier
         .with_custom_certificate_verifier(verifier);
 
-    let mut config = set_client_auth(builder);
+    let mut config = match credentials {
+        Some(credentials) => builder.with_client_cert_resolver(credentials),
+        None => builder.with_no_client_auth(),
+    };
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;

@@ -129,14 +129,16 @@ impl Bundle {
         let mut name = String::new();
         let mut managers = Vec::new();
         let mut headings_seen = 0;
-        // Collect the lines below each heading. The last section is skipped, because it holds the private key, and a
-        // copy in a `String` would not be wiped.
+        // The lines below each heading. The last section stays empty, because it holds the private key, and a copy in a
+        // `String` would not be wiped.
         let mut sections = [const { String::new() }; HEADINGS.len()];
 
         for line in text.split(|&byte| byte == b'\n') {
             let line = String::from_utf8_lossy(line.trim_ascii_end());
             let heading = heading_index(&line);
-            if heading == Some(headings_seen) {
+            let is_expected_heading = heading == Some(headings_seen);
+            let is_in_key_section = headings_seen == HEADINGS.len();
+            if is_expected_heading {
                 headings_seen += 1;
             } else if headings_seen == 0 {
                 return Err(BundleFault::First);
@@ -144,7 +146,7 @@ impl Bundle {
                 // This heading is repeated or out of order. Name the heading that should have come here, or the last
                 // one if all have been seen.
                 return Err(BundleFault::Heading(HEADINGS.get(headings_seen).unwrap_or(&KEY)));
-            } else if headings_seen < HEADINGS.len() {
+            } else if !is_in_key_section {
                 sections[headings_seen - 1].extend([&*line, "\n"]);
             }
 
@@ -158,7 +160,7 @@ impl Bundle {
             return Err(BundleFault::Heading(missing));
         }
 
-        let [_, certificate, roots, _] = sections;
+        let [_title, certificate, roots, _key] = sections;
         let bundle = Self {
             name,
             roots_pem: normalize_certificates(ROOTS, &roots)?,
@@ -222,7 +224,7 @@ impl Bundle {
     }
 }
 
-/// Returns the index in [`HEADINGS`] of the heading that `line` is, if any.
+/// If `line` is a heading, returns its index in [`HEADINGS`].
 fn heading_index(line: &str) -> Option<usize> {
     // The title is followed by the operator's name, while the other headings fill their line.
     if line.starts_with(TITLE) {
@@ -231,8 +233,8 @@ fn heading_index(line: &str) -> Option<usize> {
     HEADINGS.iter().position(|&heading| line == heading)
 }
 
-/// Encodes the certificates in `pem` again, without any text between them, which could be mistaken for a heading.
-/// `heading` names the section in the error.
+/// Returns only the certificates in `pem`, encoded again. Other text is dropped, because it could be mistaken for a
+/// heading of the bundle. `heading` names the section in the error.
 fn normalize_certificates(heading: &'static str, pem: &str) -> Result<String, BundleFault> {
     let certificates = parse_pem_certificates(pem).map_err(|_| BundleFault::Certificate(heading))?;
     Ok(certificates.iter().map(|certificate| certificate_pem(certificate)).collect())

@@ -88,8 +88,8 @@ impl NodeFiles {
         parse_identity(&certificate_pem).map_err(|source| FilesError::Certificate { path, source })
     }
 
-    /// Durably saves the roots, the certificate and the key. `storage` says whether the key is encrypted. If there is a
-    /// key file of the other kind, encrypted or not, it is erased.
+    /// Durably saves the roots, the certificate and the key. `storage` says whether the key is encrypted. Saving an
+    /// encrypted key erases an existing unencrypted key file, and the other way around.
     pub fn save(&self, dir: &Path, storage: &KeyStorage<'_>) -> Result<(), FilesError> {
         node_key::stage(dir, &self.key, storage)?;
         write_public_file(dir, ROOT, &self.root_pem)?;

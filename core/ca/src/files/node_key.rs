@@ -74,8 +74,8 @@ impl KeyStorage<'_> {
 }
 
 impl NodeFiles {
-    /// Converts the node's key file to encrypted or unencrypted storage, as `storage` selects, and erases the file of
-    /// the other kind. `key` must belong to the saved certificate.
+    /// Stores the node's key encrypted or unencrypted, as `storage` selects, and erases the key file in the other form.
+    /// `key` must belong to the saved certificate.
     ///
     /// The key is not written again if it is already stored that way. The change is durable on return.
     pub fn store_key(dir: &Path, key: &SecretBytes, storage: &KeyStorage<'_>) -> Result<(), FilesError> {
@@ -133,8 +133,8 @@ fn write_key_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Erases the unencrypted key files if `storage` is encrypted, and the encrypted ones otherwise. Call it after `key`
 /// has been saved as `storage` selects.
 ///
-/// If `key` was on the disk unencrypted until now, this first records that in `key.exposed`, so that the node later
-/// replaces the key. If `key.exposed` refers to an earlier key, it is removed.
+/// It also updates the marker file `key.exposed`, which tells the node to replace its key. The marker is written if
+/// `key` was on the disk unencrypted until now, and removed if it names an earlier key.
 pub(crate) fn remove_other_form(
     dir: &Path,
     certificate_pem: &str,
@@ -147,6 +147,7 @@ pub(crate) fn remove_other_form(
     if matches!(storage, KeyStorage::Encrypted(_)) {
         let was_unencrypted = KeyStorage::Clear.is_stored_at(&other_current, key)?
             || KeyStorage::Clear.is_stored_at(&other_staged, key)?;
+        // Write the marker before erasing the files, so that a crash in between cannot hide the exposure.
         if was_unencrypted {
             write_public_file(dir, EXPOSED, &key_fingerprint(certificate_pem).unwrap_or_default())?;
         }
@@ -171,11 +172,11 @@ pub(crate) fn find(
     keyring: Option<&SharedKeyring>,
 ) -> Result<SecretBytes, FilesError> {
     let mut first_error = None;
-    for name in [ENCRYPTED, CLEAR] {
+    for (name, is_encrypted) in [(ENCRYPTED, true), (CLEAR, false)] {
         // Ignore errors in a staged file, because a crash may have left it incomplete.
         let staged = staged_path(dir, name);
         if staged.exists()
-            && let Ok(key) = read_key(&staged, name, keyring)
+            && let Ok(key) = read_key(&staged, is_encrypted, keyring)
             && key_matches_certificate(certificate_pem, &key)
         {
             replace_current_key(dir, name)?;
@@ -184,9 +185,9 @@ pub(crate) fn find(
 
         let current = dir.join(name);
         if current.exists() {
-            match read_key(&current, name, keyring) {
+            match read_key(&current, is_encrypted, keyring) {
                 Ok(key) if key_matches_certificate(certificate_pem, &key) => return Ok(key),
-                Ok(_) => {}
+                Ok(_other_key) => {}
                 Err(error) => {
                     first_error.get_or_insert(error);
                 }
@@ -203,10 +204,10 @@ pub(crate) fn find(
     Err(FilesError::Mismatch { dir: dir.to_owned() })
 }
 
-/// Reads the key at `path`, and decrypts it if necessary. `name` is [`CLEAR`] or [`ENCRYPTED`], and gives its form.
-fn read_key(path: &Path, name: &str, keyring: Option<&SharedKeyring>) -> Result<SecretBytes, FilesError> {
+/// Reads the key at `path`, and decrypts it with the keyring if `is_encrypted` is set.
+fn read_key(path: &Path, is_encrypted: bool, keyring: Option<&SharedKeyring>) -> Result<SecretBytes, FilesError> {
     let bytes = read_private(path)?;
-    if name == CLEAR {
+    if !is_encrypted {
         return Ok(bytes);
     }
 
