@@ -17,6 +17,7 @@ pub const NONCE_LEN: usize = 24;
 /// The length of the authentication tag at the end of each ciphertext, in bytes.
 pub const TAG_LEN: usize = 16;
 pub type Nonce = [u8; NONCE_LEN];
+pub(crate) const NO_SALT: &[u8] = b"";
 
 /// Decryption failed, because the key or the context is wrong, or the ciphertext was changed. The error has no details,
 /// because they could help an attacker.
@@ -68,7 +69,7 @@ pub(crate) fn derive_into(input_key: &[u8; 32], salt: &[u8], info: &[u8], out: &
 /// Derives a separate key from `key` for the purpose that `info` describes.
 pub(crate) fn subkey(key: &[u8; 32], info: &[u8]) -> Zeroizing<[u8; 32]> {
     let mut out = Zeroizing::new([0; 32]);
-    derive_into(key, b"", info, &mut out);
+    derive_into(key, NO_SALT, info, &mut out);
     out
 }
 

@@ -1,11 +1,10 @@
 //! Defines failpoints: named points in the code at which a test can make the process abort or panic, or can bring back
 //! a fixed bug. Failpoints do nothing in release builds.
 //!
-//! A build with debug assertions aborts at the failpoint named in the environment variable `WARDROOM_FAILPOINT`.
+//! A build with debug assertions aborts at the failpoint named in the environment variable `WARDROOM_FAILPOINT`. With
+//! `NAME%20`, the process panics instead, with a chance of 1 in 20 each time the point is reached.
 //!
-//! If the variable is set to `NAME%20`, it panics instead, with a chance of 1 in 20 each time the point is reached. A
-//! test in the same process can also register a closure for a point, for example one that copies the disk at that
-//! moment.
+//! A test in the same process can also register a closure for a point, for example to copy the disk at that moment.
 
 /// Marks the failpoint `name`, and runs whatever a test has set for it.
 #[inline]

@@ -48,7 +48,8 @@ pub fn decode(label: &str, text: &[u8]) -> Option<SecretBytes> {
         }
         base64_text.extend_from_slice(line);
     }
-    if !is_closed || lines.any(|line| line == begin.as_bytes()) {
+    let has_second_block = lines.any(|line| line == begin.as_bytes());
+    if !is_closed || has_second_block {
         return None;
     }
 

@@ -53,8 +53,8 @@ const fn reference(store: &'static str) -> Placeholder {
 
 /// The byte sequences with which an encrypted PGP message can start.
 ///
-/// The first is the ASCII armor. The others begin the binary packet with the encrypted session key: for a passphrase,
-/// for Curve25519, and for RSA keys of the three usual sizes.
+/// The first is for the text form. The others are for binary messages that were encrypted with a passphrase, with a
+/// Curve25519 key, or with an RSA key of one of the three usual sizes.
 const PGP: &[&[u8]] = &[
     b"-----BEGIN PGP MESSAGE-----",
     b"\x8c\x0d\x04",
@@ -135,7 +135,7 @@ impl Placeholder {
     }
 }
 
-/// Returns whether `value` starts with `marker` and continues after it.
+/// Returns whether `value` starts with `marker`, and has at least one more byte that could continue a placeholder.
 fn starts_with_marker(value: &[u8], marker: &[u8]) -> bool {
     let Some([next, ..]) = value.strip_prefix(marker) else {
         return false;

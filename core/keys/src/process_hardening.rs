@@ -31,11 +31,10 @@ pub fn forbid_core_files() -> io::Result<()> {
 }
 
 /// Stops other processes of the same user from tracing this one or reading its memory. Also stops the kernel from
-/// writing core files, whatever the limits are, because another process can raise a limit.
+/// writing core files, even if another process raises the size limit for them.
 ///
-/// As a result, `/proc/PID` of this process belongs to root. Its own user can no longer read its environment,
-/// descriptors or maps there, or attach a debugger. The process itself still can. Programs that it executes are not
-/// affected.
+/// As a result, `/proc/PID` of this process belongs to root, so other processes of the same user can no longer read the
+/// environment, descriptors or memory maps there. Programs that this process executes are not affected.
 pub fn forbid_tracing() -> io::Result<()> {
     Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
 }

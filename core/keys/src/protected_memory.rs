@@ -134,8 +134,8 @@ fn map_key_memory(preferred: KeyMemory) -> (NonNull<u8>, KeyMemory) {
     (start.cast(), memory)
 }
 
-/// Maps pages that the kernel removes from its own memory map, so that neither the kernel nor root can read them
-/// through this process.
+/// Maps `len` bytes with `memfd_secret`. The kernel removes these pages from its own address space, so that no other
+/// process can read them, not even one of root.
 fn map_secret(len: usize) -> io::Result<NonNull<c_void>> {
     // SAFETY: the call only takes flags, and returns a new descriptor or an error.
     let fd = unsafe { libc::syscall(libc::SYS_memfd_secret, libc::O_CLOEXEC) };

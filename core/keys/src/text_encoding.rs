@@ -37,8 +37,8 @@ fn decode_utf16(bytes: &[u8]) -> Option<SecretBytes> {
     let to_code_unit: fn([u8; 2]) -> u16 = if is_little_endian { u16::from_le_bytes } else { u16::from_be_bytes };
     let (pairs, odd_byte) = bytes[2..].as_chunks::<2>();
 
-    // Two bytes of UTF-16 become at most three bytes of UTF-8. With this capacity the vector never grows, which would
-    // leave an unwiped copy of the text in freed memory.
+    // Allocate the full size at once: two bytes of UTF-16 become at most three bytes of UTF-8. A vector that grows
+    // leaves unwiped copies of the text in freed memory.
     let mut text = Vec::with_capacity(bytes.len() / 2 * 3);
     let mut is_valid = odd_byte.is_empty();
     for character in char::decode_utf16(pairs.iter().map(|pair| to_code_unit(*pair))) {

@@ -10,7 +10,7 @@ use thiserror::Error;
 use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 use zeroize::Zeroizing;
 
-use crate::cipher::{CipherError, NONCE_LEN, bind, decrypt, encrypt};
+use crate::cipher::{CipherError, NO_SALT, NONCE_LEN, bind, decrypt, encrypt};
 use crate::encryption::Decrypted;
 use crate::key::Key;
 use crate::random::Random;
@@ -47,14 +47,14 @@ impl TransitOffer {
         &self.public
     }
 
-    /// Creates the sender's end, from the public key that the receiver has sent.
+    /// Completes the key agreement on the sending side. `receiver` is the public key that the other end has sent.
     pub fn encryptor(self, receiver: &[u8]) -> Result<TransitEncryptor, TransitError> {
         let receiver = parse_public_key(receiver)?;
         let chain_key = self.agree_on_chain_key(&receiver, &self.public, &receiver)?;
         Ok(TransitEncryptor { keys: KeyChain(chain_key) })
     }
 
-    /// Creates the receiver's end, from the public key that the sender has sent.
+    /// Completes the key agreement on the receiving side. `sender` is the public key that the other end has sent.
     pub fn decryptor(self, sender: &[u8]) -> Result<TransitDecryptor, TransitError> {
         let sender = parse_public_key(sender)?;
         let chain_key = self.agree_on_chain_key(&sender, &sender, &self.public)?;
@@ -64,14 +64,15 @@ impl TransitOffer {
     /// Performs the X25519 key agreement with the other end's public key `peer`, and derives the key from which all of
     /// the stream's message keys follow.
     ///
-    /// `sender` and `receiver` are the public keys of the two ends, so `peer` is the same as one of them.
+    /// The result also depends on the public keys of the `sender` and the `receiver`, which both ends must pass in the
+    /// same order. One of them is `peer`, and the other is our own.
     fn agree_on_chain_key(&self, peer: &[u8; 32], sender: &[u8; 32], receiver: &[u8; 32]) -> Result<Key, TransitError> {
         let shared = Zeroizing::new(x25519(*self.secret.bytes(), *peer));
         // A public key of low order results in a shared secret of all zeros, which anybody could guess.
         if shared.ct_eq(&[0; 32]).into() {
             return Err(TransitError::Key);
         }
-        Ok(Key::derive_from(&shared, b"", "wardroom/transit/v1", &[sender, receiver]))
+        Ok(Key::derive_from(&shared, NO_SALT, "wardroom/transit/v1", &[sender, receiver]))
     }
 }
 
@@ -85,8 +86,8 @@ struct KeyChain(Key);
 impl KeyChain {
     /// Returns the key for the next value, and advances the chain so that this key cannot be derived again.
     fn next_key(&mut self) -> Key {
-        let key = Key::derive_from(self.0.bytes(), b"", "wardroom/transit-key/v1", &[]);
-        self.0 = Key::derive_from(self.0.bytes(), b"", "wardroom/transit-chain/v1", &[]);
+        let key = Key::derive_from(self.0.bytes(), NO_SALT, "wardroom/transit-key/v1", &[]);
+        self.0 = Key::derive_from(self.0.bytes(), NO_SALT, "wardroom/transit-chain/v1", &[]);
         key
     }
 }

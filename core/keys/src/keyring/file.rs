@@ -53,8 +53,8 @@ impl KeyringFile {
         self.clear_kek.is_none()
     }
 
-    /// Checks that `key` is this file's unlock key and that the file is intact, without decrypting anything. A
-    /// successful decryption would not be enough, because a crafted ciphertext can be valid under several keys.
+    /// Checks that `key` is this file's unlock key and that the file is intact, by verifying the file's MAC. Trying to
+    /// decrypt the file would not be enough, because a crafted ciphertext can be valid under several keys.
     pub fn check_key(&self, key: &UnlockKey) -> Result<(), KeyringError> {
         if key.check() != self.kek_check {
             return Err(KeyringError::WrongKey);
@@ -76,7 +76,8 @@ impl KeyringFile {
             return Err(KeyringError::Newer { format });
         }
         let [autolock, dek_count] = reader.take()?;
-        if format < KEYRING_FORMAT || autolock > 1 || !(1..=2).contains(&dek_count) {
+        // `autolock` is a flag, and there is a second DEK only during a rotation.
+        if format < KEYRING_FORMAT || !matches!(autolock, 0 | 1) || !matches!(dek_count, 1 | 2) {
             return Err(KeyringError::Damaged);
         }
 
@@ -114,6 +115,7 @@ impl KeyringFile {
     /// Encodes the whole file. While autolock is off it contains the unencrypted KEK, so write it with mode 0600.
     pub fn encode(&self) -> SecretBytes {
         let committed = self.committed_bytes();
+        // Reserve space for the 32-byte KEK, so that the vector never grows and leaves an unwiped copy of it.
         let mut out = Vec::with_capacity(committed.len() + COMMITMENT_LEN + 32);
         out.extend_from_slice(&committed);
         out.extend_from_slice(&self.commitment);

@@ -18,6 +18,11 @@ use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::UnlockKey;
 
+/// The epoch of a cluster's first KEK, and of a manager's first DEK.
+const FIRST_EPOCH: u32 = 1;
+/// The `rotation_order` of a DEK that was not created by a cluster-wide rotation.
+const NO_ROTATION: u64 = 0;
+
 /// Why a keyring cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeyringError {
@@ -82,7 +87,7 @@ impl Keyring {
     /// off. Panics unless both ids have 1 to 255 bytes.
     pub fn create(random: &dyn Random, cluster: &str, node: &str, master_key: &MasterKey, now_ms: i64) -> Self {
         let kek = UnlockKey::generate(random);
-        Self::join(random, cluster, node, master_key, &kek, 1, now_ms)
+        Self::join(random, cluster, node, master_key, &kek, FIRST_EPOCH, now_ms)
     }
 
     /// Creates the keyring of a joining manager from the cluster's master key and KEK, with a new DEK of epoch 1.
@@ -105,13 +110,14 @@ impl Keyring {
                 kek_epoch,
                 kek_check: kek.check(),
                 created_at_ms: now_ms,
+                // `encrypt_keys` fills in the next three fields.
                 wrapped_master_key: [0; WRAPPED_LEN],
                 deks: Vec::new(),
                 commitment: [0; 32],
                 clear_kek: Some(Arc::clone(&kek)),
             },
             kek,
-            deks: vec![Arc::new(Dek::generate(random, 1, 0, now_ms))],
+            deks: vec![Arc::new(Dek::generate(random, FIRST_EPOCH, NO_ROTATION, now_ms))],
             master_key: Arc::new(MasterKey(Key::copy_from(master_key.bytes()))),
         };
         keyring.encrypt_keys(random);
@@ -177,6 +183,7 @@ impl Keyring {
     }
 
     pub fn status(&self) -> KeyStatus {
+        // During a rotation, the status describes the old DEK as the current one, and the new DEK as pending.
         let dek = &self.deks[0];
         let pending = self.deks.get(1);
         KeyStatus {
@@ -202,8 +209,8 @@ impl Keyring {
     /// Encrypts all keys in the keyring under the unlock key `kek`, which may be the same as before. Save the keyring
     /// afterwards.
     ///
-    /// Autolock is set in the same step. With autolock off, the file contains the unlock key unencrypted, so doing this
-    /// in two steps could write a key to the disk that was meant to stay secret.
+    /// This also sets autolock. While autolock is off, the file contains the unlock key unencrypted, so turning it on
+    /// only after a save would expose the new key on the disk.
     pub fn rewrap(&mut self, random: &dyn Random, kek: &UnlockKey, kek_epoch: u32, autolock: bool) {
         self.kek = Arc::new(UnlockKey::copy_from(kek.bytes()));
         self.file.kek_epoch = kek_epoch;
@@ -215,10 +222,10 @@ impl Keyring {
     /// Starts a DEK rotation by adding a new DEK of the next epoch. The previous DEK is kept to decrypt existing files.
     /// Returns `false`, and changes nothing, if a rotation is already in progress.
     ///
-    /// `dek_order` is stored with the new DEK, and is the number of the cluster-wide rotation that asked for it.
+    /// `dek_order` is the number of the cluster-wide rotation that asked for the new DEK. If only this manager rotates,
+    /// pass the previous DEK's number.
     ///
-    /// If only this manager rotates, pass the number that the previous DEK has. Save the keyring before anything is
-    /// written under the new key.
+    /// Save the keyring before anything is written under the new key.
     pub fn begin_dek_rotation(&mut self, random: &dyn Random, dek_order: u64, now_ms: i64) -> bool {
         if self.deks.len() > 1 {
             return false;

@@ -83,16 +83,14 @@ impl SharedKeyring {
         self.current().file()
     }
 
-    /// Changes a copy of the keyring with `change`, saves the copy durably, and only then starts to use it. Returns
-    /// whether the keyring was changed.
+    /// Lets `edit` change a copy of the keyring, saves the copy durably, and only then starts to use it. Returns
+    /// whether the keyring was changed. Blocks until the disk has written the copy.
     ///
-    /// If `change` returns `false` or saving fails, nothing changes.
-    ///
-    /// Blocks until the disk has written the copy. `change` must not call this keyring.
-    pub fn change(&self, change: impl FnOnce(&mut Keyring) -> bool) -> io::Result<bool> {
+    /// If `edit` returns `false` or saving fails, nothing changes. `edit` must not call this keyring.
+    pub fn change(&self, edit: impl FnOnce(&mut Keyring) -> bool) -> io::Result<bool> {
         let _guard = self.lock_changes();
         let mut new_keyring = self.current().copy();
-        if !change(&mut new_keyring) {
+        if !edit(&mut new_keyring) {
             return Ok(false);
         }
         self.store.save_keyring(&new_keyring.encode())?;

@@ -1,10 +1,9 @@
 //! Splits an unlock key into Shamir shares, of which any `threshold` restore it. Fewer shares reveal nothing about the
 //! key.
 //!
-//! A share is a line of text that can be written down.
-//!
-//! It says which key it belongs to, which split of that key it comes from, and how many shares are needed. It ends with
-//! a checksum, so that a typo is reported at once and not only after the last share has been entered.
+//! A share is a line of text that can be written down. It says which key it belongs to, which split of that key it
+//! comes from, and how many shares are needed. It ends with a checksum, so that a typo is reported at once and not only
+//! after the last share has been entered.
 
 mod polynomial;
 mod share;
@@ -41,11 +40,11 @@ pub fn split(
         return Err(SplitError { shares, threshold });
     }
 
-    let mut set = [0; 4];
-    random.fill(&mut set);
+    let mut set_id = [0; 4];
+    random.fill(&mut set_id);
     let polynomials = Polynomials::random(random, threshold);
     let new_shares = (1..=shares).map(|number| Share {
-        set,
+        set: set_id,
         epoch,
         check: key.check(),
         threshold,
@@ -94,10 +93,10 @@ impl ShareCollection {
         Progress { have, need }
     }
 
-    /// Restores the unlock key from the shares. Returns `None` if there are too few shares, or if the result is not the
-    /// key that the shares claim to belong to.
+    /// Restores the unlock key from the shares. Returns `None` if there are too few shares.
     ///
-    /// In the second case a share was forged, and the caller must start over with a new collection.
+    /// Also returns `None` if the result does not match the key's check value, which every share records. Then a share
+    /// was forged, and the caller must start over with a new collection.
     pub fn combine(&self) -> Option<UnlockKey> {
         let first = self.0.first()?;
         let shares = self.0.get(..usize::from(first.threshold))?;

@@ -50,6 +50,7 @@ impl Polynomials {
 pub(super) fn interpolate(points: &[(u8, &[u8; 32])], out: &mut [u8; 32]) {
     out.fill(0);
     for (number, values) in points {
+        // The weight of a point is the value at 0 of its Lagrange basis polynomial.
         let weight = points
             .iter()
             .filter(|(other, _)| other != number)

@@ -12,10 +12,14 @@ use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::encode_with_prefix;
 
 const PREFIX: &str = "SWMSHARE-1-";
-/// The length of a share in bytes, without its checksum.
-///
-/// It consists of the id of the split (4 bytes), the unlock key's epoch (4) and check value (4), the threshold (1), the
-/// share's number (1) and its value (32).
+// The offsets of the fields of a `Share` in its binary form.
+const SET_AT: usize = 0;
+const EPOCH_AT: usize = 4;
+const CHECK_AT: usize = 8;
+const THRESHOLD_AT: usize = 12;
+const NUMBER_AT: usize = 13;
+const VALUE_AT: usize = 14;
+/// The length of a share in bytes, without the checksum at its end.
 const BODY_LEN: usize = 46;
 const SHARE_LEN: usize = BODY_LEN + 4;
 /// The number of base64 characters after the prefix.
@@ -89,31 +93,31 @@ impl Share {
             return Err(ShareError::Mistyped);
         }
 
-        let threshold = body[12];
-        let number = body[13];
+        let threshold = body[THRESHOLD_AT];
+        let number = body[NUMBER_AT];
         if threshold < 2 || number == 0 {
             // The checksum is correct, but `split` never creates such a share.
             return Err(ShareError::NotAShare);
         }
         Ok(Self {
-            set: four_bytes_at(body, 0),
-            epoch: u32::from_le_bytes(four_bytes_at(body, 4)),
-            check: four_bytes_at(body, 8),
+            set: four_bytes_at(body, SET_AT),
+            epoch: u32::from_le_bytes(four_bytes_at(body, EPOCH_AT)),
+            check: four_bytes_at(body, CHECK_AT),
             threshold,
             number,
-            value: Key::init_with(|value| value.copy_from_slice(&body[14..])),
+            value: Key::init_with(|value| value.copy_from_slice(&body[VALUE_AT..])),
         })
     }
 
     /// Formats the share as UTF-8 text. Show it only to the person who will keep it, and then drop it.
     pub fn text(&self) -> SecretBytes {
         let mut bytes = Zeroizing::new([0; SHARE_LEN]);
-        bytes[..4].copy_from_slice(&self.set);
-        bytes[4..8].copy_from_slice(&self.epoch.to_le_bytes());
-        bytes[8..12].copy_from_slice(&self.check);
-        bytes[12] = self.threshold;
-        bytes[13] = self.number;
-        bytes[14..BODY_LEN].copy_from_slice(self.value.bytes());
+        bytes[SET_AT..EPOCH_AT].copy_from_slice(&self.set);
+        bytes[EPOCH_AT..CHECK_AT].copy_from_slice(&self.epoch.to_le_bytes());
+        bytes[CHECK_AT..THRESHOLD_AT].copy_from_slice(&self.check);
+        bytes[THRESHOLD_AT] = self.threshold;
+        bytes[NUMBER_AT] = self.number;
+        bytes[VALUE_AT..BODY_LEN].copy_from_slice(self.value.bytes());
         let body_checksum = checksum(&bytes[..BODY_LEN]);
         bytes[BODY_LEN..].copy_from_slice(&body_checksum);
         encode_with_prefix(PREFIX, bytes.as_ref())

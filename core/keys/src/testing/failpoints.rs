@@ -50,6 +50,7 @@ pub(crate) fn reach(name: &str) {
             // Do not panic while another panic unwinds, because that would abort the process.
             Failure::Panic { .. } if std::thread::panicking() => {}
             Failure::Panic { one_in } => {
+                // Each `RandomState` has new random keys, so hashing nothing gives a random number.
                 let random = RandomState::new().build_hasher().finish();
                 assert!(!random.is_multiple_of(*one_in), "failpoint {name}");
             }
