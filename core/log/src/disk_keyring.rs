@@ -15,8 +15,8 @@ const BYTES_MAX: u64 = 64 << 10;
 pub struct DiskKeyring {
     disk: Arc<dyn Disk>,
     path: String,
-    /// The path of the temporary file. A save writes the new keyring there, and then swaps it with the real file, after
-    /// which it holds the old keyring until it is wiped.
+    /// The path of the temporary file. A save writes the new keyring there, and then swaps the two files. The temporary
+    /// file then holds the old keyring until it is wiped.
     temporary: String,
 }
 

@@ -16,8 +16,8 @@ use crate::stats::{LogStats, SyncTimes};
 /// not durable yet, because Raft must be able to read an entry while it is being written.
 #[derive(Default)]
 pub(crate) struct EntryIndex {
-    /// The latest vote, commit mark and purge that were submitted. They may not be on the disk yet, unlike those in
-    /// `Log::marks`.
+    /// The latest vote, commit mark and purge that were submitted, even if they are not on the disk yet. `Log::marks`
+    /// has only those that are on the disk.
     pub(crate) marks: Marks,
     /// All entries that were neither purged nor truncated, in ascending order of their index.
     entries: VecDeque<Slot>,
@@ -27,7 +27,7 @@ pub(crate) struct EntryIndex {
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
     pub(crate) cache_limit: usize,
     cached_bytes: usize,
-    /// A counter that gives each submitted record an id. It holds the id of the most recent one.
+    /// The id of the most recently submitted record. Ids are assigned consecutively.
     last_write_id: u64,
     pub(crate) stats: LogStats,
     pub(crate) epoch_usage: Vec<EpochUsage>,
@@ -50,7 +50,7 @@ pub(crate) struct Slot {
     pub(crate) index: u64,
     pub(crate) term: u64,
     /// Where the entry is stored, or `None` if it is not durable yet.
-    pub(crate) position: Option<RecordPosition>,
+    pub(crate) disk_position: Option<RecordPosition>,
 }
 
 struct CachedPayload {
@@ -68,13 +68,13 @@ pub(crate) struct RecordPosition {
     /// The length of the record on disk, including its head and tag.
     pub(crate) len: u32,
     /// The state of the log's MAC chain just before this record. It is needed to decrypt and authenticate the record.
-    pub(crate) before: ChainPosition,
+    pub(crate) chain_before: ChainPosition,
 }
 
 impl RecordPosition {
-    pub(crate) fn new(segment: u64, offset: u64, len: usize, before: ChainPosition) -> Self {
+    pub(crate) fn new(segment: u64, offset: u64, len: usize, chain_before: ChainPosition) -> Self {
         const SMALL: &str = "segments and records are far smaller than 4 GiB";
-        Self { segment, offset: offset.try_into().expect(SMALL), len: len.try_into().expect(SMALL), before }
+        Self { segment, offset: offset.try_into().expect(SMALL), len: len.try_into().expect(SMALL), chain_before }
     }
 }
 
@@ -94,11 +94,12 @@ impl EntryIndex {
         starts.map(|start| &self.entries[start])
     }
 
-    /// Returns the position in `entries` at which the term of the entry just before `end` starts, or `None` if `end`
-    /// is 0. A binary search finds it, because the terms of a Raft log never decrease.
+    /// Returns the position of the first entry of the last term in `entries[..end]`, or `None` if that range is empty.
     fn term_start_before(&self, end: usize) -> Option<usize> {
         let last = end.checked_sub(1)?;
         let term = self.entries[last].term;
+        // A binary search works because the terms of a Raft log never decrease. `min` keeps the result before `end`
+        // even if they do, so that `term_starts` always ends.
         Some(self.entries.partition_point(|slot| slot.term < term).min(last))
     }
 
@@ -129,7 +130,7 @@ impl EntryIndex {
 
     /// Checks that the records can be appended: the log has not failed, no record is too large, and the indices of the
     /// entries ascend.
-    pub(crate) fn check(&self, records: &[Record]) -> Result<(), LogError> {
+    pub(crate) fn check_appendable(&self, records: &[Record]) -> Result<(), LogError> {
         if let Some(error) = &self.poisoned {
             return Err(error.clone());
         }
@@ -149,7 +150,11 @@ impl EntryIndex {
                     }
                     last_index = Some(*index);
                 }
-                Record::TruncateFrom(index) => last_index = last_index.min(index.checked_sub(1)).max(purged_index),
+                Record::TruncateFrom(first_removed) => {
+                    let last_kept = first_removed.checked_sub(1);
+                    // A truncation does not make purged indices available again.
+                    last_index = last_index.min(last_kept).max(purged_index);
+                }
                 Record::PurgeUpTo(purged) => last_index = last_index.max(Some(purged.index)),
                 Record::Vote(_) | Record::Committed(_) => {}
             }
@@ -166,7 +171,7 @@ impl EntryIndex {
             Record::Vote(_) | Record::Committed(_) => {}
             Record::Entry { term, index, payload } => {
                 self.cached_bytes += payload.len();
-                self.entries.push_back(Slot { index: *index, term: *term, position: None });
+                self.entries.push_back(Slot { index: *index, term: *term, disk_position: None });
                 self.payloads.push_back(CachedPayload { write_id: self.last_write_id, payload: Arc::clone(payload) });
             }
             Record::TruncateFrom(index) => self.truncate_from(*index),
@@ -199,8 +204,9 @@ impl EntryIndex {
     pub(crate) fn mark_durable(&mut self, record: &Record, write_id: u64, disk_position: RecordPosition) {
         let Record::Entry { index, .. } = record else { return };
         let position = self.first_position_from(*index);
+        // A payload stays in the cache until it is durable, so its write id shows whether the entry is still the same.
         if self.cached_payload(position).is_some_and(|cached| cached.write_id == write_id) {
-            self.entries[position].position = Some(disk_position);
+            self.entries[position].disk_position = Some(disk_position);
         }
     }
 
@@ -209,7 +215,7 @@ impl EntryIndex {
     pub(crate) fn evict(&mut self) {
         while self.cached_bytes > self.cache_limit {
             let oldest_cached = self.entries.get(self.uncached_count());
-            let is_durable = oldest_cached.is_some_and(|slot| slot.position.is_some());
+            let is_durable = oldest_cached.is_some_and(|slot| slot.disk_position.is_some());
             if !is_durable {
                 return;
             }

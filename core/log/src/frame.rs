@@ -4,17 +4,25 @@
 //! Each frame also depends on a chain of MACs over all earlier records, so that a record cannot be removed from the
 //! middle of the log, or moved, without being noticed.
 
+use std::ops::Range;
+
 use wardroom_keys::{NONCE_LEN, Random, TAG_LEN};
 
 use crate::Identity;
 use crate::error::Damage;
 use crate::segment::{Header, LOG_FORMAT, Segment};
 
-/// The length of the part of the head that precedes the nonce: `len u32 | kind u8 | epoch u32 | seq u64`. These fields
-/// are authenticated as associated data.
-const BOUND_LEN: usize = 17;
+// The layout of a frame's head: `len u32 | kind u8 | epoch u32 | seq u64 | nonce`. The nonce consists of a copy of the
+// sequence number and 16 random bytes.
+pub(crate) const LENGTH_FIELD: Range<usize> = 0..4;
+pub(crate) const KIND_AT: usize = 4;
+pub(crate) const EPOCH_FIELD: Range<usize> = 5..9;
+pub(crate) const SEQ_FIELD: Range<usize> = 9..17;
+const NONCE_AT: usize = 17;
+const SEQ_IN_NONCE: Range<usize> = 17..25;
+
 /// The length of a frame's head, which precedes the ciphertext.
-pub(crate) const HEAD_LEN: usize = BOUND_LEN + NONCE_LEN;
+pub(crate) const HEAD_LEN: usize = NONCE_AT + NONCE_LEN;
 /// The number of bytes by which a frame is longer than its plaintext.
 pub(crate) const FRAME_OVERHEAD: usize = HEAD_LEN + TAG_LEN;
 /// The largest valid value of a frame's length field. It is checked before any memory is allocated.
@@ -70,15 +78,15 @@ pub(crate) fn encrypt(
     let len = u32::try_from(plaintext.len() + TAG_LEN).expect("records are checked against LEN_MAX before");
 
     let mut head = [0; HEAD_LEN];
-    head[..4].copy_from_slice(&len.to_le_bytes());
-    head[4] = kind;
-    head[5..9].copy_from_slice(&segment.epoch.to_le_bytes());
-    head[9..17].copy_from_slice(&seq.to_le_bytes());
+    head[LENGTH_FIELD].copy_from_slice(&len.to_le_bytes());
+    head[KIND_AT] = kind;
+    head[EPOCH_FIELD].copy_from_slice(&segment.epoch.to_le_bytes());
+    head[SEQ_FIELD].copy_from_slice(&seq.to_le_bytes());
     // The nonce consists of the sequence number and 16 random bytes.
-    head[17..25].copy_from_slice(&seq.to_le_bytes());
-    random.fill(&mut head[25..]);
+    head[SEQ_IN_NONCE].copy_from_slice(&seq.to_le_bytes());
+    random.fill(&mut head[SEQ_IN_NONCE.end..]);
 
-    let nonce = head[BOUND_LEN..].first_chunk().expect("the head ends with the nonce");
+    let nonce = head[NONCE_AT..].first_chunk().expect("the head ends with the nonce");
     let encrypted = segment.cipher.encrypt(nonce, &aad(segment, &head, &chain_end.chain), plaintext);
     let tag = &encrypted[plaintext.len()..];
     *chain_end = ChainPosition { seq, chain: segment.cipher.chain(&chain_end.chain, &head, tag) };
@@ -92,35 +100,35 @@ pub(crate) fn decrypt(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition
     let len = read_length_field(bytes).ok_or(Damage::RecordLength)?;
     let seq = chain_end.seq + 1;
 
-    let epoch_matches = head[5..9] == segment.epoch.to_le_bytes();
-    let seq_matches = head[9..17] == seq.to_le_bytes();
-    let nonce_starts_with_seq = head[17..25] == head[9..17];
+    let epoch_matches = head[EPOCH_FIELD] == segment.epoch.to_le_bytes();
+    let seq_matches = head[SEQ_FIELD] == seq.to_le_bytes();
+    let nonce_starts_with_seq = head[SEQ_IN_NONCE] == head[SEQ_FIELD];
     if !(epoch_matches && seq_matches && nonce_starts_with_seq) {
         return Err(Damage::RecordPosition);
     }
 
     let encrypted = bytes[HEAD_LEN..].get(..len).ok_or(Damage::RecordIncomplete)?;
-    let nonce = head[BOUND_LEN..].first_chunk().expect("the head ends with the nonce");
+    let nonce = head[NONCE_AT..].first_chunk().expect("the head ends with the nonce");
     let aad = aad(segment, head, &chain_end.chain);
     let plaintext = segment.cipher.decrypt(nonce, &aad, encrypted).map_err(|_| Damage::RecordNotAuthentic)?;
 
     let tag = &encrypted[len - TAG_LEN..];
     let chain = segment.cipher.chain(&chain_end.chain, head, tag);
     Ok(DecryptedFrame {
-        kind: head[4] & !BATCH_START,
+        kind: head[KIND_AT] & !BATCH_START,
         plaintext,
         len: HEAD_LEN + len,
         chain_end: ChainPosition { seq, chain },
     })
 }
 
-/// Returns whether `bytes` are one complete and authentic record whose only fault is a wrong length field. `chain_end`
-/// is the position in the MAC chain after the previous record.
+/// Returns whether `bytes` are exactly one authentic record once the length field is set to match their size.
+/// `chain_end` is the position in the MAC chain after the previous record.
 pub(crate) fn is_intact_except_length(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition) -> bool {
     let Some(len) = bytes.len().checked_sub(HEAD_LEN) else { return false };
     let Ok(len) = u32::try_from(len) else { return false };
     let mut repaired = bytes.to_vec();
-    repaired[..4].copy_from_slice(&len.to_le_bytes());
+    repaired[LENGTH_FIELD].copy_from_slice(&len.to_le_bytes());
     decrypt(&repaired, segment, chain_end).is_ok()
 }
 
@@ -134,9 +142,9 @@ pub(crate) fn read_length_field(bytes: &[u8]) -> Option<usize> {
 
 /// Builds a record's associated data, which ties it to its segment, to its head and to the previous chain value.
 fn aad(segment: &Segment, head: &[u8; HEAD_LEN], chain: &[u8; 32]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(segment.aad.len() + BOUND_LEN + 32);
+    let mut out = Vec::with_capacity(segment.aad.len() + NONCE_AT + chain.len());
     out.extend_from_slice(&segment.aad);
-    out.extend_from_slice(&head[..BOUND_LEN]);
+    out.extend_from_slice(&head[..NONCE_AT]);
     out.extend_from_slice(chain);
     out
 }

@@ -70,13 +70,15 @@ pub(crate) struct StoredSegment {
 }
 
 impl StoredSegment {
-    /// Updates this segment's `max_index` after `record` has been written to the log. An entry raises it, and a
-    /// truncation may lower it.
+    /// Updates `max_index` for a record that has been written: an entry raises it, and a truncation may lower it.
     fn update_max_index(&mut self, record: &Record) {
         match record {
             Record::Entry { index, .. } => self.max_index = self.max_index.max(Some(*index)),
-            Record::TruncateFrom(index) => self.max_index = self.max_index.min(index.checked_sub(1)),
-            _ => {}
+            Record::TruncateFrom(first_removed) => {
+                let last_kept = first_removed.checked_sub(1);
+                self.max_index = self.max_index.min(last_kept);
+            }
+            Record::Vote(_) | Record::PurgeUpTo(_) | Record::Committed(_) => {}
         }
     }
 }
@@ -108,9 +110,10 @@ impl Log {
         self.index.clone()
     }
 
-    /// Appends the records in order. They are durable on return, unless an error is returned.
+    /// Appends the records in order, and makes them durable and visible to readers. Afterwards it removes unneeded
+    /// segments, and prepares the next one if that is due.
     pub fn append(&mut self, records: &[Record]) -> Result<(), LogError> {
-        self.index.lock().check(records)?;
+        self.index.lock().check_appendable(records)?;
         let positions = self.write(&records.iter().collect::<Vec<_>>())?;
         {
             let mut index = self.index.lock();
@@ -141,14 +144,15 @@ impl Log {
         // then be removed without losing them.
         let marks = if self.is_segment_empty() { self.marks.records() } else { Vec::new() };
         let marks_and_records = marks.iter().chain(records.iter().copied());
-        let plaintexts = marks_and_records.map(|record| (record.kind(), record.encode(self.keep_from(record))));
+        let plaintexts =
+            marks_and_records.map(|record| (record.kind(), record.encode(self.oldest_segment_kept_by(record))));
         let batch = self.encrypt_batch(plaintexts);
         let mut positions = self.write_batch(batch)?;
         // Drop the positions of those copies, so that the result has one position for each of `records`.
         positions.drain(..marks.len());
 
         for record in records {
-            self.marks.raise_keep_from(self.keep_from(record));
+            self.marks.raise_keep_from(self.oldest_segment_kept_by(record));
             self.marks.apply(record);
             self.update_max_indices(record);
         }
@@ -183,7 +187,7 @@ impl Log {
         let segment = Arc::clone(&self.current().segment);
         let started_at = if self.measures_syncs { Some(Instant::now()) } else { None };
         if let Err(error) = segment.file.write_at(self.write_offset, &batch.bytes) {
-            return Err(self.handle_write_error(&segment, batch.bytes.len(), error));
+            return Err(self.poison_unless_nothing_written(&segment, batch.bytes.len(), error));
         }
         segment.file.sync().map_err(|error| self.poison("syncing", segment.number, error))?;
 
@@ -225,11 +229,11 @@ impl Log {
         batch
     }
 
-    /// Handles a failed write of `len` bytes, and returns the error to report.
+    /// Returns the error to report after a write of `len` bytes has failed.
     ///
-    /// Normally, all later writes fail as well, because part of the batch may be on the disk. But if the disk was full,
-    /// and reading back shows that nothing was written, the log remains usable.
-    fn handle_write_error(&mut self, segment: &Segment, len: usize, error: io::Error) -> LogError {
+    /// It also makes all later writes fail, because part of the batch may be on the disk. The log remains usable only
+    /// if the disk was full, and reading the bytes back shows that they are still zeros.
+    fn poison_unless_nothing_written(&mut self, segment: &Segment, len: usize, error: io::Error) -> LogError {
         let mut bytes_on_disk = vec![0; len];
         let nothing_was_written = is_no_space(&error)
             && read_exact_at(&*segment.file, self.write_offset, &mut bytes_on_disk).is_ok()
@@ -266,8 +270,8 @@ impl Log {
     }
 }
 
-/// Returns how many bytes a segment has left for Raft entries after `offset`. This excludes the last part of the
-/// segment, which is reserved for votes and purges on a full disk.
+/// Returns how many bytes a segment has left for Raft entries after `offset`. The end of the segment does not count,
+/// because it is reserved for votes and purges in case the disk is full.
 fn space_for_entries(segment_size: u64, offset: u64) -> u64 {
     segment_size.saturating_sub(offset + reserved_bytes(segment_size))
 }

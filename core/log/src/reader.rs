@@ -62,8 +62,8 @@ impl LogReader {
         Some((index.first_index()?, index.last_index()?))
     }
 
-    /// Returns `(term, index)` for the first entry that the log still has of each Raft term. Only the newest
-    /// `max_terms` terms are included, and they are sorted oldest first.
+    /// For each of the newest `max_terms` Raft terms, returns `(term, index)` of its oldest entry that is still in the
+    /// log. The oldest term comes first.
     pub fn term_starts(&self, max_terms: usize) -> Vec<(u64, u64)> {
         let mut starts: Vec<_> =
             self.lock().term_starts().take(max_terms).map(|slot| (slot.term, slot.index)).collect();
@@ -133,7 +133,7 @@ impl LogReader {
             let (location, len) = if let Some(payload) = cached_payload {
                 let entry = LogEntry { index: slot.index, term: slot.term, payload: Arc::clone(payload) };
                 (EntryLocation::InMemory(entry), payload.len())
-            } else if let Some(position) = slot.position
+            } else if let Some(position) = slot.disk_position
                 && let Some(segment) = index.segments.get(&position.segment)
             {
                 let segment = Arc::clone(segment);
@@ -162,7 +162,7 @@ fn read_entry(segment: &Segment, position: &RecordPosition, index: u64) -> Resul
         source: Arc::new(error),
     })?;
 
-    if let Ok(frame) = frame::decrypt(&bytes, segment, &position.before)
+    if let Ok(frame) = frame::decrypt(&bytes, segment, &position.chain_before)
         && let Some(decoded) = Record::decode(frame.kind, &frame.plaintext)
         && let Some(Record::Entry { term, index: stored_index, payload }) = decoded.record
         && stored_index == index

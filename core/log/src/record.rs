@@ -88,6 +88,7 @@ impl Record {
 
     /// Decodes the plaintext of a record. Returns `None` if the kind is unknown, or the length is wrong for that kind.
     pub(crate) fn decode(kind: u8, plaintext: &[u8]) -> Option<Decoded> {
+        // An entry is `term u64 | index u64 | payload`, and a purge is `index u64 | keep_from u64 | id`.
         let record = match kind {
             VOTE => Self::Vote(plaintext.to_vec()),
             COMMITTED => Self::Committed(plaintext.to_vec()),

@@ -96,9 +96,9 @@ pub(crate) fn open(
         poisoned: None,
     };
     log.index.lock().cache_limit = options.cache_bytes;
-    let cut = log.recover(&numbers)?;
+    let erased_batch = log.recover(&numbers)?;
     log.update_segment_stats();
-    Ok((log, cut))
+    Ok((log, erased_batch))
 }
 
 impl Log {
@@ -121,6 +121,7 @@ impl Log {
             let is_last = position + 1 == numbers.len();
             let has_header = on_disk.header().is_some_and(|header| !is_zero(header));
             if is_last && !has_header {
+                // This file was created ahead of time, and the log has not started to use it.
                 self.reuse_or_remove_prepared(&on_disk)?;
                 break;
             }
@@ -156,11 +157,11 @@ impl Log {
         Ok(SegmentOnDisk { number, file, bytes })
     }
 
-    /// Handles a last segment file that has no header, because it was created ahead of time and never used. The file
-    /// becomes the next segment if it has the right size, and is removed otherwise.
+    /// Keeps a segment file that was created ahead of time, and has no header yet, as the next segment. Removes the
+    /// file instead if it is not suitable for that.
     ///
-    /// It must contain only zeros. A header is synced before any record is written, so records without a header mean
-    /// that the file is damaged.
+    /// Fails unless the file contains only zeros. A header is synced before any record is written, so records without
+    /// a header mean that the file is damaged.
     fn reuse_or_remove_prepared(&mut self, on_disk: &SegmentOnDisk) -> Result<(), RecoverError> {
         if !is_zero(&on_disk.bytes) {
             return Err(on_disk.damaged(0, Damage::NoHeader));
@@ -178,8 +179,8 @@ impl Log {
         Ok(())
     }
 
-    /// Reads a segment's records into the log. If its last batch is unfinished, returns the offset at which the nonzero
-    /// bytes of that batch end.
+    /// Applies a segment's records to the log's in-memory state, and makes it the current segment. If a crash has
+    /// interrupted its last batch, returns the offset just after the last nonzero byte of that batch.
     fn replay(&mut self, on_disk: &SegmentOnDisk, is_first: bool) -> Result<Option<usize>, RecoverError> {
         let segment = self.open_segment(on_disk, is_first)?;
         self.segments.push_back(StoredSegment { segment: Arc::clone(&segment), max_index: None, records: 0 });
@@ -205,6 +206,7 @@ impl Log {
         self.write_offset = offset as u64;
         self.index.lock().segments.insert(segment.number, Arc::clone(&segment));
 
+        // Unused space and an interrupted write may follow the last valid record. Anything else is damage.
         let expected = Expected { epoch: segment.epoch, seq: self.chain_end.seq + 1 };
         let tail = classify_tail(&on_disk.bytes, offset, &expected, |end| {
             frame::is_intact_except_length(&on_disk.bytes[offset..end], &segment, &self.chain_end)
@@ -233,12 +235,12 @@ impl Log {
             return Err(on_disk.damaged(0, Damage::HeaderNotAuthentic));
         };
         if header.size != size {
-            // The file's size differs from that in its header. This is damage and not the result of a power cut,
-            // because a file is synced at its full size before it gets a header.
+            // A power cut cannot cause this, because a file is synced at its full size before it gets a header.
             return Err(on_disk.damaged(header.size.min(size), Damage::ChangedSize));
         }
 
         if is_first {
+            // There is no earlier segment to compare with, so continue from the header's sequence number.
             self.chain_end.seq = header.first_seq.saturating_sub(1);
         } else if header.chain_before != self.chain_end.chain || header.first_seq != self.chain_end.seq + 1 {
             return Err(RecoverError::Damaged {
@@ -280,6 +282,7 @@ impl Log {
 
     /// Checks that the oldest segment that the log still needs is on the disk.
     fn check_oldest_segment(&self) -> Result<(), RecoverError> {
+        // Segments are numbered from 1, and `keep_from` is 0 as long as no record has allowed removing one.
         let oldest_needed = self.marks.keep_from.max(1);
         match self.segments.front() {
             Some(oldest) if oldest.segment.number <= oldest_needed => Ok(()),

@@ -48,8 +48,10 @@ impl Log {
         }
 
         let has_old_segments = self.segments.iter().any(|stored| stored.segment.epoch != epoch);
-        let can_release_more = self.oldest_needed_segment(self.marks.purged.as_ref()) > self.marks.keep_from;
-        if has_old_segments && (self.is_segment_empty() || can_release_more) {
+        let can_remove_more = self.oldest_needed_segment(self.marks.purged.as_ref()) > self.marks.keep_from;
+        // Old segments may be removed only once a durable record says so. An empty segment gets that batch in any case,
+        // because it also copies the latest vote, commit mark and purge under the new DEK.
+        if has_old_segments && (self.is_segment_empty() || can_remove_more) {
             self.write_keep_batch()?;
         }
         self.remove_unneeded_segments();
@@ -60,9 +62,8 @@ impl Log {
 
     /// Writes a record that says which segment is the oldest one still needed, so that older segments can be removed.
     ///
-    /// The latest vote, commit mark and purge may exist only in those older segments, so they are copied too. The
-    /// copies come first in the batch. Otherwise a crash could leave the permission to remove the segments on the disk,
-    /// but not the copies.
+    /// The latest vote, commit mark and purge may exist only in those older segments, so the batch starts with copies
+    /// of them. The new record comes last, so that it cannot survive a crash without the copies.
     fn write_keep_batch(&mut self) -> Result<(), LogError> {
         let batch_len = self.keep_batch_len();
         if self.write_offset + batch_len > self.current().segment.size {

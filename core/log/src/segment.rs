@@ -17,9 +17,16 @@ pub(crate) const SEGMENTS: NumberedFiles = NumberedFiles { dir: "log", suffix: "
 const MAGIC: &[u8; 8] = b"WRDRMLOG";
 /// The header fills exactly one sector, so that a crash leaves either a complete header or none.
 pub(crate) const HEADER_LEN: usize = 512;
-const MAC_AT: usize = HEADER_LEN - 32;
+// The offsets of the header's fields, which follow the magic.
+const FORMAT_AT: usize = 8;
+const EPOCH_AT: usize = 12;
+const NUMBER_AT: usize = 16;
+const FIRST_SEQ_AT: usize = 24;
+const SEGMENT_ID_AT: usize = 32;
+const CHAIN_BEFORE_AT: usize = 48;
+const IDENTITY_AT: usize = 80;
 const SIZE_AT: usize = MAC_AT - 8;
-const IDS_AT: usize = 80;
+const MAC_AT: usize = HEADER_LEN - 32;
 /// The maximum length of a cluster id or node id, so that both fit into a header.
 const ID_LEN_MAX: usize = 190;
 
@@ -73,15 +80,16 @@ impl Header {
     /// records.
     pub(crate) fn encode(&self, identity: &Identity, cipher: &SegmentCipher) -> ([u8; HEADER_LEN], [u8; 32]) {
         let mut out = [0; HEADER_LEN];
-        out[..8].copy_from_slice(MAGIC);
-        out[8..10].copy_from_slice(&LOG_FORMAT.to_le_bytes());
-        out[12..16].copy_from_slice(&self.epoch.to_le_bytes());
-        out[16..24].copy_from_slice(&self.number.to_le_bytes());
-        out[24..32].copy_from_slice(&self.first_seq.to_le_bytes());
-        out[32..48].copy_from_slice(&self.id);
-        out[48..80].copy_from_slice(&self.chain_before);
+        out[..FORMAT_AT].copy_from_slice(MAGIC);
+        out[FORMAT_AT..][..size_of::<u16>()].copy_from_slice(&LOG_FORMAT.to_le_bytes());
+        out[EPOCH_AT..NUMBER_AT].copy_from_slice(&self.epoch.to_le_bytes());
+        out[NUMBER_AT..FIRST_SEQ_AT].copy_from_slice(&self.number.to_le_bytes());
+        out[FIRST_SEQ_AT..SEGMENT_ID_AT].copy_from_slice(&self.first_seq.to_le_bytes());
+        out[SEGMENT_ID_AT..CHAIN_BEFORE_AT].copy_from_slice(&self.id);
+        out[CHAIN_BEFORE_AT..IDENTITY_AT].copy_from_slice(&self.chain_before);
 
-        let mut offset = IDS_AT;
+        // The cluster id and the node id each follow a length byte.
+        let mut offset = IDENTITY_AT;
         for id in [&identity.cluster, &identity.node] {
             out[offset] = u8::try_from(id.len()).expect("ids are checked when the log is opened");
             out[offset + 1..][..id.len()].copy_from_slice(id.as_bytes());
@@ -97,10 +105,10 @@ impl Header {
     /// Parses the header of segment `number`, and checks its format and its owner. The fields are not authenticated
     /// until [`Header::verify_mac`] has succeeded.
     pub(crate) fn decode(bytes: &[u8; HEADER_LEN], number: u64, identity: &Identity) -> Result<Self, RecoverError> {
-        if &bytes[..8] != MAGIC {
+        if !bytes.starts_with(MAGIC) {
             return Err(damaged_header(number, Damage::NotASegment));
         }
-        let format = u16::from_le_bytes([bytes[8], bytes[9]]);
+        let format = u16::from_le_bytes(field_at(bytes, FORMAT_AT));
         if format > LOG_FORMAT {
             return Err(RecoverError::Newer { segment: number, format });
         }
@@ -108,7 +116,7 @@ impl Header {
             return Err(damaged_header(number, Damage::UnknownFormat));
         }
 
-        let Some(owner) = read_identity(&bytes[IDS_AT..SIZE_AT]) else {
+        let Some(owner) = read_identity(&bytes[IDENTITY_AT..SIZE_AT]) else {
             return Err(damaged_header(number, Damage::NoIdentity));
         };
         if owner.cluster != identity.cluster {
@@ -121,11 +129,11 @@ impl Header {
         }
 
         let header = Self {
-            epoch: u32::from_le_bytes(field_at(bytes, 12)),
-            number: u64::from_le_bytes(field_at(bytes, 16)),
-            first_seq: u64::from_le_bytes(field_at(bytes, 24)),
-            id: field_at(bytes, 32),
-            chain_before: field_at(bytes, 48),
+            epoch: u32::from_le_bytes(field_at(bytes, EPOCH_AT)),
+            number: u64::from_le_bytes(field_at(bytes, NUMBER_AT)),
+            first_seq: u64::from_le_bytes(field_at(bytes, FIRST_SEQ_AT)),
+            id: field_at(bytes, SEGMENT_ID_AT),
+            chain_before: field_at(bytes, CHAIN_BEFORE_AT),
             size: u64::from_le_bytes(field_at(bytes, SIZE_AT)),
         };
         if header.number != number {

@@ -10,7 +10,7 @@ use crate::log::{Log, StoredSegment};
 use crate::record::{Purged, Record};
 use crate::segment::{HEADER_LEN, Header, SEGMENTS, Segment};
 
-/// How many batches are written before the log tries again to prepare a segment, if an attempt has failed.
+/// After the log has failed to create the next segment's file, it writes this many batches before it tries again.
 const RETRY_AFTER_BATCHES: u32 = 64;
 
 /// A file for the next segment that has been filled with zeros and synced, but has no header yet.
@@ -65,7 +65,7 @@ impl Log {
         let prepared = match self.next_segment.take() {
             Some(prepared) if prepared.size >= min_size => prepared,
             _ => prepare_segment(&*self.disk, number, min_size.max(default_size))
-                .map_err(|error| self.handle_prepare_error(number, error))?,
+                .map_err(|error| self.record_prepare_failure(number, error))?,
         };
         self.start_segment(prepared).map_err(|error| self.poison("beginning", number, error))?;
 
@@ -75,9 +75,9 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the error to report when the file for a new segment could not be created, and notes if the cause was a
-    /// full disk. The log remains usable, because its existing segments are unchanged.
-    fn handle_prepare_error(&self, segment: u64, error: io::Error) -> LogError {
+    /// Returns the error to report when the file for a new segment could not be created, and sets `is_low_on_space` if
+    /// the disk was full. The log remains usable, because its existing segments are unchanged.
+    fn record_prepare_failure(&self, segment: u64, error: io::Error) -> LogError {
         if is_no_space(&error) {
             self.index.lock().is_low_on_space = true;
             return LogError::NoSpace { segment };
@@ -100,20 +100,20 @@ impl Log {
         };
         let segment = Segment::new(&self.identity, &dek, &header, prepared.file, prepared.size);
 
-        let (bytes, chain) = header.encode(&self.identity, &segment.cipher);
-        segment.file.write_at(0, &bytes)?;
+        let (header_bytes, header_mac) = header.encode(&self.identity, &segment.cipher);
+        segment.file.write_at(0, &header_bytes)?;
         segment.file.sync()?;
 
         let segment = Arc::new(segment);
         self.index.lock().segments.insert(segment.number, Arc::clone(&segment));
-        self.chain_end.chain = chain;
+        self.chain_end.chain = header_mac;
         self.write_offset = HEADER_LEN as u64;
         self.segments.push_back(StoredSegment { segment, max_index: None, records: 0 });
         Ok(())
     }
 
     /// Does the work that can wait until a batch is acknowledged: removes unneeded segments, and prepares the next
-    /// segment once the current one is half full.
+    /// segment once the current one is half full. After a full disk, it retries every [`RETRY_AFTER_BATCHES`] batches.
     pub(crate) fn maintain_segments(&mut self) {
         if self.poisoned.is_some() {
             return;
@@ -143,7 +143,8 @@ impl Log {
         self.update_segment_stats();
     }
 
-    /// Finds out whether the disk has space for another segment, by preparing that segment at once.
+    /// Removes unneeded segments, and then creates the next segment's file unless it exists. That attempt updates
+    /// `is_low_on_space`, which tells readers whether the disk is full.
     pub(crate) fn probe_disk_space(&mut self) {
         if self.poisoned.is_some() {
             return;
@@ -156,10 +157,8 @@ impl Log {
 
     /// Deletes the segments before the oldest one that is still needed, but never the current segment.
     ///
-    /// A segment stays in `self.segments` until its deletion has been synced.
-    ///
-    /// Until then, the file could reappear after a crash, so its DEK must not be destroyed. If a deletion fails, it is
-    /// tried again after the next batch.
+    /// A segment stays in `self.segments` until its deletion has been synced, because after a crash the file could
+    /// reappear and need its DEK. Errors are ignored, and the deletion is tried again after the next batch.
     pub(crate) fn remove_unneeded_segments(&mut self) {
         let mut removed_numbers = Vec::new();
         let older_segments = self.segments.iter().take(self.segments.len() - 1);
@@ -181,13 +180,13 @@ impl Log {
 
     /// If `record` is a purge, returns the number of the oldest segment that is still needed after it. For any other
     /// record, returns 0, which means that it releases no segments.
-    pub(crate) fn keep_from(&self, record: &Record) -> u64 {
+    pub(crate) fn oldest_segment_kept_by(&self, record: &Record) -> u64 {
         let Record::PurgeUpTo(purged) = record else { return 0 };
         self.oldest_needed_segment(Some(purged)).max(self.marks.keep_from)
     }
 
     /// Returns the number of the oldest segment with an entry after `purged`, or of the current segment if there is
-    /// no such entry.
+    /// no such entry. If `purged` is `None`, nothing has been purged, and any entry counts.
     pub(crate) fn oldest_needed_segment(&self, purged: Option<&Purged>) -> u64 {
         let purged_index = purged.map(|purged| purged.index);
         let oldest_with_entries = self.segments.iter().find(|stored| stored.max_index > purged_index);

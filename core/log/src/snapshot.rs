@@ -21,10 +21,11 @@ const MAGIC: &[u8; 8] = b"WRDRSNAP";
 const FILE_BYTES_MAX: u64 = 16 << 30;
 /// The length of a chunk's plaintext. The last chunk may be shorter.
 const CHUNK_LEN: usize = 4 << 10;
-/// The length of a chunk's plaintext in formats 1 and 2.
+/// The length of a chunk's plaintext in formats before [`FIRST_FORMAT_WITH_SMALL_CHUNKS`].
 const OLD_CHUNK_LEN: usize = 64 << 10;
-/// The size of the buffers in which a snapshot is written to its file and returned to a reader. It is a multiple of the
-/// size of an encrypted chunk's plaintext.
+const FIRST_FORMAT_WITH_SMALL_CHUNKS: u16 = 3;
+const FIRST_FORMAT_WITH_DATA_LEN: u16 = 2;
+/// How many bytes are written to the file, or returned to a reader, at a time. It is a multiple of both chunk lengths.
 const PIECE_LEN: usize = 64 << 10;
 /// A generous estimate of the space that a snapshot needs for its header and its metadata.
 const HEADER_AND_META_BYTES: u64 = 64 << 10;
@@ -32,6 +33,8 @@ const HEADER_AND_META_BYTES: u64 = 64 << 10;
 const FIXED_HEADER_LEN: usize = 38;
 /// The size of the longest possible header, in which the cluster id and the node id have 255 bytes each.
 const HEADER_BYTES_MAX: usize = FIXED_HEADER_LEN + 2 * (1 + 255);
+/// The snapshot number in errors that are about the whole directory.
+const NO_SNAPSHOT: u64 = 0;
 
 /// The snapshots of one manager, under `snapshots/` of its disk. There is only one, except during a save.
 pub struct Snapshots {
@@ -60,10 +63,9 @@ impl Snapshots {
         if !has_valid_id_lengths(&identity) {
             return Err(SnapshotError::BadIdentity);
         }
-        // The errors here are not about a particular snapshot, so they have the number 0.
-        disk.create_dir(FILES.dir).map_err(io_error("opening", 0))?;
+        disk.create_dir(FILES.dir).map_err(io_error("opening", NO_SNAPSHOT))?;
         let snapshots = Self { disk, identity, keyring, random };
-        snapshots.remove_stale_files().map_err(io_error("opening", 0))?;
+        snapshots.remove_stale_files().map_err(io_error("opening", NO_SNAPSHOT))?;
         Ok(snapshots)
     }
 
@@ -89,7 +91,8 @@ impl Snapshots {
     /// Durably saves a snapshot in place of the previous one, and returns the size of its data in bytes. After an
     /// error, the previous snapshot is unchanged.
     ///
-    /// `encode` passes the data in pieces to the function that it is given, so that the data need not fit into memory.
+    /// `encode` produces the data. It receives a write function, and calls that once for each piece of the data, so
+    /// that the whole snapshot need not fit into memory.
     pub fn save(&self, meta: &[u8], encode: impl FnOnce(&mut dyn FnMut(&[u8]))) -> Result<u64, SnapshotError> {
         let number = match self.numbers()?.last() {
             Some(newest) => newest + 1,
@@ -110,11 +113,12 @@ impl Snapshots {
     }
 
     /// Returns whether the disk has space for another snapshot with `bytes` of data. It writes and removes a file of
-    /// that size, because a file system may report more free space than can really be used.
+    /// that size, because a file system may report more free space than can really be used. Errors other than a full
+    /// disk give `true`.
     pub fn has_space_for(&self, bytes: u64) -> bool {
         let probe_path = format!("{}/room.tmp", FILES.dir);
-        // The extra 1/64 of the size leaves room for the authentication tag of each chunk.
-        let result = self.write_probe_file(&probe_path, bytes + bytes / 64 + HEADER_AND_META_BYTES);
+        let space_for_tags = bytes / 64;
+        let result = self.write_probe_file(&probe_path, bytes + space_for_tags + HEADER_AND_META_BYTES);
         // If the file cannot be removed here, the next save removes it.
         let _ = self.disk.unlink(&probe_path);
         match result {
@@ -157,7 +161,7 @@ impl Snapshots {
 
     /// Lists the numbers of the snapshots on the disk, in ascending order.
     fn numbers(&self) -> Result<Vec<u64>, SnapshotError> {
-        FILES.numbers(&*self.disk).map_err(io_error("listing", 0))
+        FILES.numbers(&*self.disk).map_err(io_error("listing", NO_SNAPSHOT))
     }
 
     /// Encrypts a snapshot into `file`, and returns the size of its data. The plaintext consists of the length of
@@ -217,15 +221,15 @@ impl Snapshots {
         let SnapshotHeader { format, epoch, id } = self.parse_header(number, &header_bytes)?;
         let dek = self.keyring.dek_for_epoch(epoch).ok_or(SnapshotError::KeyGone { number, epoch })?;
 
-        // The header is authenticated with every chunk. Build it from the number in the file's name and compare, which
-        // detects a snapshot file that was renamed.
+        // Rebuild the header with the number from the file's name. It differs from the stored header if the file was
+        // renamed.
         let header = self.encode_header(number, format, epoch, id);
         if !header_bytes.starts_with(&header) {
             return Err(damaged_snapshot(number));
         }
 
         let cipher = dek.snapshot_cipher(&self.identity.cluster, &self.identity.node, id);
-        let chunk_len = if format >= 3 { CHUNK_LEN } else { OLD_CHUNK_LEN };
+        let chunk_len = if format >= FIRST_FORMAT_WITH_SMALL_CHUNKS { CHUNK_LEN } else { OLD_CHUNK_LEN };
         let chunks = Chunks { number, file, file_size: size, chunk_len: chunk_len as u64, cipher, header };
         SnapshotReader::new(chunks, format)
     }
@@ -233,6 +237,7 @@ impl Snapshots {
     /// Parses the header at the start of `bytes`. Fails if the snapshot has a newer format or belongs to another
     /// manager.
     fn parse_header(&self, number: u64, bytes: &[u8]) -> Result<SnapshotHeader, SnapshotError> {
+        // The layout is `magic 8 | format u16 | epoch u32 | number u64 | id 16`, followed by the owner.
         let fixed: &[u8; FIXED_HEADER_LEN] = bytes.first_chunk().ok_or_else(|| damaged_snapshot(number))?;
         if &fixed[..8] != MAGIC {
             return Err(damaged_snapshot(number));
@@ -279,7 +284,8 @@ impl<'a> SnapshotWriter<'a> {
         while !bytes.is_empty() {
             // A full chunk is encrypted only when more data follows, because the last chunk must be marked as such.
             if self.chunk.len() == CHUNK_LEN {
-                self.encrypt_chunk(false);
+                let is_last = false;
+                self.encrypt_chunk(is_last);
                 if self.buffer.len() >= PIECE_LEN {
                     self.flush()?;
                 }
@@ -294,7 +300,8 @@ impl<'a> SnapshotWriter<'a> {
 
     /// Encrypts the last chunk, and writes everything that is still buffered.
     fn finish(mut self) -> io::Result<()> {
-        self.encrypt_chunk(true);
+        let is_last = true;
+        self.encrypt_chunk(is_last);
         self.flush()
     }
 
@@ -306,7 +313,7 @@ impl<'a> SnapshotWriter<'a> {
         self.chunk.clear();
     }
 
-    /// Writes the buffer to the file. Fails if the file has become too large to be read again.
+    /// Writes the buffer to the file. Fails if the file has grown beyond the size that readers accept.
     fn flush(&mut self) -> io::Result<()> {
         self.file.write_at(self.file_offset, &self.buffer)?;
         self.file_offset += self.buffer.len() as u64;
@@ -327,7 +334,8 @@ pub struct SnapshotReader {
     pub bytes: u64,
     /// The range of the plaintext that has not been read yet.
     unread: Range<u64>,
-    /// The offset in the plaintext at which the data ends. The bytes after it are only checked for damage.
+    /// The offset in the plaintext at which the data ends. The trailer after it is checked for damage, but not
+    /// returned.
     data_end: u64,
     chunks: Chunks,
 }
@@ -336,16 +344,16 @@ impl SnapshotReader {
     /// Reads the metadata at the start of the plaintext, and determines where the data starts and ends.
     fn new(chunks: Chunks, format: u16) -> Result<Self, SnapshotError> {
         let plaintext_len = chunks.plaintext_len();
-        let meta_len = u32::from_le_bytes(chunks.read_array(0..4)?);
-        let data_start = 4 + u64::from(meta_len);
-        let meta = chunks.read(4..data_start)?;
+        let meta_start = size_of::<u32>() as u64;
+        let meta_len = u32::from_le_bytes(chunks.read_array(0..meta_start)?);
+        let data_start = meta_start + u64::from(meta_len);
+        let meta = chunks.read(meta_start..data_start)?;
 
-        // The last chunk is encrypted with a flag that marks it as the last. So if the file was truncated, decrypting
-        // what is now its last chunk fails.
+        // Detect a truncated file. The chunk at the end decrypts only if it was marked as the last when it was written.
         chunks.decrypt(chunks.count() - 1)?;
 
-        // Since format 2, the plaintext ends with the length of the data. Format 1 ends with the data itself.
-        let data_len = if format >= 2 {
+        // The plaintext ends with the length of the data as a u64, or in the oldest format with the data itself.
+        let data_len = if format >= FIRST_FORMAT_WITH_DATA_LEN {
             u64::from_le_bytes(chunks.read_array(plaintext_len.saturating_sub(8)..plaintext_len)?)
         } else {
             plaintext_len.saturating_sub(data_start)
@@ -442,6 +450,7 @@ impl Chunks {
             let from = clamp_len(offset - chunk_start, chunk.len());
             let to = clamp_len(range.end - chunk_start, chunk.len());
             if from == to {
+                // The chunk ends before `offset`, so the range lies beyond the plaintext.
                 return Err(self.damaged(counter));
             }
             plaintext.extend_from_slice(&chunk[from..to]);

@@ -5,7 +5,7 @@
 //! the disk. So a power cut leaves zeros only in those sectors of the *last* batch that were not written. Anything else
 //! is damage.
 
-use crate::frame::{BATCH_START, HEAD_LEN, read_length_field};
+use crate::frame::{BATCH_START, EPOCH_FIELD, HEAD_LEN, KIND_AT, LENGTH_FIELD, SEQ_FIELD, read_length_field};
 use crate::record::{KEEP, VOTE};
 use crate::segment::is_zero;
 
@@ -13,14 +13,8 @@ const SECTOR: usize = 512;
 /// How many zero bytes in a row are taken to mean that the written data has ended. Ciphertext practically never
 /// contains that many.
 const ZERO_RUN_LEN: usize = 12;
-/// The offset in a record's head at which the length field ends.
-const LENGTH_END: usize = 4;
-/// The offset in a record's head at which the sequence number ends.
-const SEQ_END: usize = 17;
-/// When scanning raw bytes for the heads of later records, a sequence number counts as real only if it is less than
-/// this far ahead of the expected one.
-///
-/// Anything else is taken as random ciphertext. No batch has nearly this many records.
+/// An upper bound for the number of records in a batch. If bytes look like a record's head, but their sequence number
+/// is at least this far ahead of the expected one, they are taken to be random ciphertext.
 const BATCH_SEQS_MAX: u64 = 1 << 24;
 
 /// What follows the last valid record of the last segment.
@@ -40,14 +34,16 @@ pub(crate) struct Expected {
     pub(crate) seq: u64,
 }
 
-/// Classifies the part of a segment from `start` on, where the expected record is missing or invalid.
+/// Decides whether the bytes of a segment after its last valid record, from `start` on, are unused space, a write that
+/// a power cut interrupted, or damage.
 ///
-/// `is_record_up_to(end)` must return whether the bytes `start..end` are that record, apart from its length field.
+/// `decrypts_if_ending_at(end)` must return whether the bytes `start..end` decrypt as the expected record once their
+/// length field is corrected.
 pub(crate) fn classify_tail(
     bytes: &[u8],
     start: usize,
     expected: &Expected,
-    is_record_up_to: impl Fn(usize) -> bool,
+    decrypts_if_ending_at: impl Fn(usize) -> bool,
 ) -> Tail {
     let tail = bytes.get(start..).unwrap_or_default();
     if is_zero(tail) {
@@ -69,7 +65,7 @@ pub(crate) fn classify_tail(
 
     // Search the remaining bytes for the heads of other records. A head's sequence number may end with zero bytes, so
     // include a few bytes after the last nonzero one.
-    let data = &bytes[start..(data_end + SEQ_END).min(bytes.len())];
+    let data = &bytes[start..(data_end + SEQ_FIELD.end).min(bytes.len())];
     let reliable_len = if is_length_field_written(bytes, start) { claimed_len } else { None };
     if has_unexpected_record(data, reliable_len, expected) {
         return Tail::Damaged;
@@ -79,7 +75,7 @@ pub(crate) fn classify_tail(
     // the bytes decrypt with a corrected length. The record may happen to end with a few zeros, so try each possible
     // end.
     let mut possible_ends = data_end..(data_end + ZERO_RUN_LEN).min(bytes.len());
-    if is_sector_written(bytes, start) && possible_ends.any(is_record_up_to) {
+    if is_sector_written(bytes, start) && possible_ends.any(decrypts_if_ending_at) {
         return Tail::Damaged;
     }
     Tail::Torn { end: data_end }
@@ -100,24 +96,24 @@ fn is_sector_written(bytes: &[u8], offset: usize) -> bool {
 /// as a wrong length if only one of them was written.
 fn is_length_field_written(bytes: &[u8], offset: usize) -> bool {
     let second_sector = next_sector(offset);
-    let is_in_one_sector = offset + LENGTH_END <= second_sector;
+    let is_in_one_sector = offset + LENGTH_FIELD.end <= second_sector;
     is_sector_written(bytes, offset) && (is_in_one_sector || is_sector_written(bytes, second_sector))
 }
 
-/// Returns whether a disk sector in `from..to` was never written.
+/// Returns whether `from..to` contains a disk sector that an interrupted write has left out.
 ///
-/// Such a sector is all zeros, although the data before it runs right up to its start. If the data ends earlier, the
-/// zeros after it are just unused space, even if a damaged length field claims that they belong to a record.
+/// A sector counts as left out if it is all zeros, and either comes first or follows a sector that is filled to its
+/// end. After a sector that ends in zeros, further zeros are just unused space.
 fn has_missing_sector(bytes: &[u8], from: usize, to: usize) -> bool {
     let mut offset = from;
-    let mut data_continues = true;
+    let mut is_data_expected = true;
     while offset < to {
         let end = next_sector(offset).min(to);
         let sector = &bytes[offset..end];
         if !is_zero(sector) {
             let last_bytes = &sector[sector.len().saturating_sub(ZERO_RUN_LEN)..];
-            data_continues = !is_zero(last_bytes);
-        } else if data_continues {
+            is_data_expected = !is_zero(last_bytes);
+        } else if is_data_expected {
             return true;
         }
         offset = end;
@@ -125,21 +121,21 @@ fn has_missing_sector(bytes: &[u8], from: usize, to: usize) -> bool {
     false
 }
 
-/// Searches the bytes from an invalid record onwards for evidence of damage, as opposed to an interrupted write.
-/// Returns `true` if it finds either of two things.
+/// Returns whether `data`, which starts with an invalid record, contains a record head that an interrupted write cannot
+/// explain:
 ///
-/// One is the head of a record that starts a later batch, because a batch is written only after the previous one is
-/// durable. The other is the head of the very next record at an offset other than `first_record_len`, which means that
-/// the invalid record's length field was changed.
+/// - The start of a later batch. A batch is written only after the previous one is durable.
+/// - The very next record, at an offset other than `first_record_len`. That is the length that the invalid record
+///   claims, so its length field was changed. With `None`, the length is unknown and this check is skipped.
 fn has_unexpected_record(data: &[u8], first_record_len: Option<usize>, expected: &Expected) -> bool {
     let epoch = expected.epoch.to_le_bytes();
-    for (offset, head) in data.windows(SEQ_END).enumerate() {
-        let kind = head[4];
-        let looks_like_head = head[5..9] == epoch && (VOTE..=KEEP).contains(&(kind & !BATCH_START));
-        if !looks_like_head {
+    for (offset, head) in data.windows(SEQ_FIELD.end).enumerate() {
+        let kind = head[KIND_AT];
+        let is_known_kind = (VOTE..=KEEP).contains(&(kind & !BATCH_START));
+        if head[EPOCH_FIELD] != epoch || !is_known_kind {
             continue;
         }
-        let Some(seq) = head[9..].first_chunk() else { continue };
+        let Some(seq) = head[SEQ_FIELD].first_chunk() else { continue };
 
         let records_ahead = u64::from_le_bytes(*seq).wrapping_sub(expected.seq);
         let starts_later_batch = kind & BATCH_START != 0 && (1..BATCH_SEQS_MAX).contains(&records_ahead);
@@ -186,10 +182,10 @@ mod tests {
         for missing in [0..SECTOR, SECTOR..2 * SECTOR] {
             let mut bytes = vec![0; 4096];
             bytes[at..next + 100].fill(7);
-            bytes[at..at + SEQ_END].copy_from_slice(&start_of_batch(5));
+            bytes[at..at + SEQ_FIELD.end].copy_from_slice(&start_of_batch(5));
             bytes[at..at + 2].copy_from_slice(&LENGTH.to_le_bytes());
-            bytes[next..next + SEQ_END].copy_from_slice(&start_of_batch(6));
-            bytes[next + LENGTH_END] = VOTE;
+            bytes[next..next + SEQ_FIELD.end].copy_from_slice(&start_of_batch(6));
+            bytes[next + KIND_AT] = VOTE;
             assert_eq!(classify(&bytes, at), Tail::Damaged);
             bytes[missing].fill(0);
             assert_eq!(classify(&bytes, at), Tail::Torn { end: next + 100 });

@@ -43,8 +43,7 @@ enum Message {
 /// A record that readers can already see, but that is not durable yet.
 struct StagedRecord {
     record: Record,
-    /// The id that `EntryIndex::stage` returned for this record. It is passed back to the index once the record is
-    /// durable.
+    /// The id that `EntryIndex::stage` returned. `EntryIndex::mark_durable` needs it after the record is written.
     write_id: u64,
 }
 
@@ -66,8 +65,7 @@ struct Batch {
 }
 
 impl Writer {
-    /// Starts a thread or task that owns the log. Before the first write, it removes unneeded segments, and prepares
-    /// the next segment if that is due.
+    /// Starts the thread or task that owns the log and performs all writes, and returns a handle to it.
     pub fn spawn(mut log: Log, mode: Spawn) -> Self {
         let (queue, messages) = mpsc::unbounded_channel();
         let reader = log.reader();
@@ -89,7 +87,7 @@ impl Writer {
     /// `done` runs on the writer and must not block. After a failure, all later writes fail too.
     pub fn submit(&self, records: Vec<Record>, done: WriteCallback) {
         let mut index = self.reader.lock();
-        if let Err(error) = index.check(&records) {
+        if let Err(error) = index.check_appendable(&records) {
             drop(index);
             return done(Err(error));
         }
@@ -130,11 +128,12 @@ impl Writer {
         self.request(Request::Stop).await;
     }
 
-    /// Sends a request to the writer and waits for the reply. Returns `None` if the log is closed.
-    async fn request<T>(&self, new_request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
-        let (sender, receiver) = oneshot::channel();
-        self.queue.send(Message::Request(new_request(sender))).ok()?;
-        receiver.await.ok()
+    /// Sends a request to the writer and waits for the reply. Returns `None` if the log is closed. `variant` is the
+    /// variant of [`Request`] to send, such as `Request::Stop`.
+    async fn request<T>(&self, variant: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+        let (reply_sender, reply) = oneshot::channel();
+        self.queue.send(Message::Request(variant(reply_sender))).ok()?;
+        reply.await.ok()
     }
 }
 
@@ -145,19 +144,19 @@ fn spawn_thread(write_loop: impl Future<Output = ()> + Send + 'static) -> std::i
     Ok(())
 }
 
-/// Writes one batch after another until the writer is stopped or dropped.
+/// Writes one batch after another until the writer is stopped or dropped. Between batches, it answers requests, removes
+/// unneeded segments and prepares the next one.
 async fn run(mut log: Log, mut messages: mpsc::UnboundedReceiver<Message>) {
     log.maintain_segments();
-    let mut delay = Duration::ZERO;
+    let mut simulated_sync_time = Duration::ZERO;
     while let Some(first) = messages.recv().await {
-        // A simulated disk syncs instantly, so the writer sleeps to imitate a real one. It sleeps half of the time
-        // before the write. A simulated crash during that time loses records that other nodes may already have
-        // received, as a real crash can.
-        sleep_if_simulated(delay / 2).await;
+        // A simulated disk syncs instantly, so we sleep to imitate a real one: half of the sync time before the write,
+        // and half after it. The first half lets a simulated crash lose records that were submitted but not written.
+        sleep_if_simulated(simulated_sync_time / 2).await;
         let batch = collect_batch(first, &mut messages);
         let result = commit(&mut log, &batch.records);
-        delay = log.disk.simulated_delay();
-        sleep_if_simulated(delay / 2).await;
+        simulated_sync_time = log.disk.simulated_delay();
+        sleep_if_simulated(simulated_sync_time / 2).await;
 
         for done in batch.callbacks {
             done(result.clone());

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub use real::RealDisk;
 
-/// The size of the buffer with which files are filled with zeros, and so the most that one write covers.
+/// The maximum number of bytes per write when a file is filled with zeros.
 const ZEROS_PER_WRITE: usize = 256 << 10;
 
 /// A directory tree that belongs to one manager.
@@ -84,16 +84,17 @@ pub fn write_file(disk: &dyn Disk, path: &str, bytes: &[u8]) -> io::Result<()> {
     write_file_with(disk, path, |file| file.write_at(0, bytes))
 }
 
-/// Like [`write_file`], but `write` writes the content, so that it need not be in memory as a whole.
+/// Replaces a file atomically, like [`write_file`]. `write_content` writes the new content into a temporary file, so
+/// that the content need not be in memory as a whole.
 pub(crate) fn write_file_with(
     disk: &dyn Disk,
     path: &str,
-    write: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
+    write_content: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
 ) -> io::Result<()> {
     let temporary = temporary_path(path);
     remove_if_exists(disk, &temporary)?;
     let file = disk.create(&temporary)?;
-    let result = write(&*file).and_then(|()| file.sync());
+    let result = write_content(&*file).and_then(|()| file.sync());
     if let Err(error) = result.and_then(|()| disk.rename(&temporary, path)) {
         // Ignore a failure to clean up, because the first error is the one to report.
         let _ = disk.unlink(&temporary);
@@ -172,7 +173,8 @@ impl NumberedFiles {
         format!("{number:020}{}", self.suffix)
     }
 
-    /// Returns the number in a file name, or `None` if the name is not exactly that of a numbered file.
+    /// Returns the number in a file name. Returns `None` unless the name has exactly the form that [`Self::name`]
+    /// produces, with a number of at least 1.
     pub(crate) fn parse_number(&self, name: &str) -> Option<u64> {
         let number = name.strip_suffix(self.suffix)?.parse().ok()?;
         if self.name(number) == name && number > 0 { Some(number) } else { None }

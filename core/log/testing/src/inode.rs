@@ -16,6 +16,15 @@ pub(super) struct Inode {
     pub(super) dirty: BTreeMap<usize, [u8; SECTOR]>,
 }
 
+/// Which of a file's unsynced sectors survive a crash.
+#[derive(Clone, Copy)]
+enum Survivors {
+    None,
+    All,
+    Prefix,
+    Random,
+}
+
 impl Inode {
     /// Changes the content, and remembers the durable content of the affected sectors, so that a crash can restore it.
     pub(super) fn write(&mut self, offset: usize, bytes: &[u8]) {
@@ -53,16 +62,17 @@ impl Inode {
             return;
         }
 
-        let mode = draw(random, 4);
-        let prefix = draw(random, unsynced_count + 1);
+        let survivors = [Survivors::None, Survivors::All, Survivors::Prefix, Survivors::Random][draw(random, 4)];
+        let prefix_len = draw(random, unsynced_count + 1);
         let mut len = self.durable_len;
+        // Each unsynced sector comes with the content that it reverts to if it is lost.
         let sectors = dirty.into_iter().chain(appended_sectors.map(|sector| (sector, [0; SECTOR])));
         for (position, (sector, durable)) in sectors.enumerate() {
-            let survives = match mode {
-                0 => false,
-                1 => true,
-                2 => position < prefix,
-                _ => draw(random, 2) == 1,
+            let survives = match survivors {
+                Survivors::None => false,
+                Survivors::All => true,
+                Survivors::Prefix => position < prefix_len,
+                Survivors::Random => draw(random, 2) == 1,
             };
             let from = sector * SECTOR;
             let to = (from + SECTOR).min(self.content.len());

@@ -28,9 +28,8 @@ pub enum Fault {
 
 /// A disk in memory. Clones share the same disk, so it survives the simulated machine that used it.
 ///
-/// Unsynced writes are in a cache of 512-byte sectors, and the seed decides which of them a crash keeps. Of the name
-/// changes that `sync_dir` has not made durable, a crash keeps only the first ones. Files opened before a crash no
-/// longer work.
+/// A crash keeps a random selection of the unsynced 512-byte sectors. It also keeps a random number of the unsynced
+/// creations, renames and removals, oldest first. Files opened before a crash no longer work.
 #[derive(Clone, Default)]
 pub struct MemDisk(Arc<Mutex<Inner>>);
 
@@ -138,7 +137,8 @@ fn not_found() -> io::Error {
 }
 
 impl Inner {
-    /// Counts a write operation, and triggers the fault if it is due.
+    /// Counts a write operation, and triggers the injected fault if it is due. An error means that the operation must
+    /// change nothing. Otherwise the result says how the fault affects it.
     fn begin(&mut self, operation: Operation) -> io::Result<FaultEffect> {
         if self.powered_off {
             return Err(eio());
