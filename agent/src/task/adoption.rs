@@ -54,8 +54,8 @@ impl RecordKeeper {
         if !shared.files.keeps_records() || !executor.can_adopt() {
             return;
         }
-        // During a shutdown the secret values are already gone, so we could not check below whether any has a lease.
-        // Leave the existing record as it is.
+        // A worker that shuts down for a restart has dropped its secret values, so `build_record` could not tell
+        // whether any has a lease. Leave the existing record as it is.
         if shared.restart.is_cancelled() {
             return;
         }
@@ -106,7 +106,7 @@ impl RecordKeeper {
             run: (*task.run).clone(),
             report: report.clone(),
             sets,
-            proofs: digests,
+            digests,
             unsignalled: unsignalled.clone(),
             mask: log.save_mask(),
             reads: reads.save(),

@@ -55,9 +55,9 @@ pub(super) struct Contents {
 impl Contents {
     /// Looks up the value of each assigned file, and expands the templates among them.
     ///
-    /// If a template refers to a file that the task does not have, the whole call fails. The exception is a file in
-    /// `former_inputs`: the task used to have it, so its secret was revoked or has expired. Then only that template is
-    /// left out, and listed in `withheld`.
+    /// If a template refers to a path at which the task has no file, the whole call fails. The exception is a path in
+    /// `former_inputs`, where the task had a secret until that was revoked or expired. Then only that template is left
+    /// out, and listed in `withheld`.
     pub(super) fn build(
         assigned: &[AssignedFile],
         former_inputs: &BTreeSet<String>,
@@ -81,6 +81,7 @@ impl Contents {
                 Driver::Golang => {
                     let Expanded { text, inputs } =
                         template_context.expand(&file.target, &content.value.bytes, &values_by_target, budget);
+                    // `inputs` are the paths that the template has asked for, even if its expansion has failed.
                     let lost_input =
                         inputs.intersection(former_inputs).find(|input| !values_by_target.contains_key(*input));
                     if let Some(input) = lost_input {
@@ -119,9 +120,9 @@ impl Content {
 
     /// Returns the digests for the receipts of the file and of each value inserted into it.
     ///
-    /// The managers verify a receipt against the digest of the stored value, because they do not know a template's
-    /// expanded text. So we check the file here, by `read_back_digest`, and if it is correct we report the digests of
-    /// the stored values. If it is not, we report `read_back_digest`, which the managers will not accept.
+    /// The managers do not know a template's expanded text, so they expect the digests of the values that they store.
+    /// Those are returned if `read_back_digest`, the digest of what the file really contains, shows that the file is
+    /// correct. Otherwise every receipt gets `read_back_digest`, which the managers will not accept.
     pub(super) fn receipt_digests(&self, read_back_digest: [u8; 32]) -> Vec<FileDigest> {
         let mut digests = vec![(self.file.clone(), value_digest(&self.value))];
         for (input, value) in &self.inputs {

@@ -179,6 +179,7 @@ impl FileKeeper {
         files: &[AssignedFile],
         attempt: Attempt,
     ) -> PublishOutcome {
+        // The workload must be told about these files and, further below, about new values inside its templates.
         let mut changed = self.sets.changed_files(files);
         let previous_insertions = self.sets.insertions();
         self.receipts.begin_file_change();
@@ -211,15 +212,15 @@ impl FileKeeper {
         };
 
         self.erase_due();
-        // Report the templates that lack a secret only now, after their old files were erased. Only a file's last
-        // receipt is kept, and it should be the failure that explains why the file is missing.
+        // A template that lacks a secret gets two receipts: "erased" for its old file, and "failed" with the reason.
+        // Only the last receipt of a file is kept, so send the failure after the erasures.
         self.report_withheld_templates(files);
         self.receipts.end_file_change();
         outcome
     }
 
-    /// Finishes handling an assignment: sends any receipts that are still owed, and tells the outbox that the task's
-    /// files have stopped changing.
+    /// Ends the work on an assignment: sends the receipts of the files that it has removed or assigned again, and tells
+    /// the outbox that the task's files have stopped changing.
     pub(super) fn finish_order(&mut self) {
         self.send_withdrawn_receipts();
         self.receipts.end_file_change();
@@ -252,8 +253,8 @@ impl FileKeeper {
         }
     }
 
-    /// Erases the files that are no longer assigned in place, in the directory that the task sees. This makes a
-    /// revocation succeed even if new files cannot be written, for example because the tmpfs is full.
+    /// Erases the files that are no longer assigned, and sends their receipts. This writes no new set of files, so a
+    /// revocation succeeds even if the tmpfs is full.
     fn erase_unassigned(&mut self, assigned: &[AssignedFile], attempt: Attempt) {
         let Erasure { erased_files, error } = self.sets.erase_unassigned(assigned);
         self.report_erased(&erased_files);
@@ -272,8 +273,8 @@ impl FileKeeper {
         }
     }
 
-    /// Reports files as erased to the managers. First makes the task's log drop the copies of their values that it
-    /// keeps for masking.
+    /// Reports files as erased to the managers, and stops watching them for reads. The task's log keeps copies of
+    /// values in order to mask them, so the log must drop those copies first.
     fn report_erased(&mut self, erased_files: &[AssignedFile]) {
         reach(FAILPOINT);
         self.update_log_mask();
@@ -317,6 +318,7 @@ impl FileKeeper {
         let mut report = end.to_report(&task.id);
         let files_remain = erasure.is_err() && !self.sets.existing_files().is_empty();
         if files_remain {
+            // The managers assume that the files of an ended task are erased, unless they are told otherwise.
             shared.outbox.change(|ledger| ledger.repeat_present_receipts(&task.id));
             if end.state == TaskState::Rejected {
                 // Report a failure instead. The managers assume that a rejected task never had any files, and would not
@@ -347,6 +349,7 @@ impl FileKeeper {
             if !has_files {
                 self.receipts.send_all_erased();
                 let Some(assignment) = order else {
+                    // The task is no longer assigned.
                     self.send_withdrawn_receipts();
                     return;
                 };
@@ -359,7 +362,8 @@ impl FileKeeper {
             tokio::select! {
                 biased;
                 change = self.orders.changed() => {
-                    if change.is_err() {
+                    let is_worker_gone = change.is_err();
+                    if is_worker_gone {
                         return;
                     }
                 }

@@ -84,9 +84,9 @@ impl StoredFile {
     fn to_saved(&self) -> SavedFile {
         SavedFile {
             file: self.file.clone(),
-            home: self.home_set.clone(),
+            home_set: self.home_set.clone(),
             state: self.state,
-            content: self.digest,
+            digest: self.digest,
             inputs: self.inputs.clone(),
             is_visible: self.is_visible(),
         }
@@ -163,8 +163,8 @@ pub(super) struct FileSets {
     withheld: Vec<Withheld>,
     /// The paths of the secrets that templates have used so far, and of those whose lease has expired.
     ///
-    /// If a template asks for one of these and it is missing, then the secret was taken away and the template is not
-    /// faulty. Only that template is left out, instead of failing all files.
+    /// A template that asks for one of these paths and finds nothing there is not faulty: the secret was taken away.
+    /// Only that template is then left out, and the other files are still published.
     former_inputs: BTreeSet<String>,
     template_context: TemplateContext,
     /// Detects whether the task's program reads its files.
@@ -203,7 +203,7 @@ impl FileSets {
             visible_set: self.visible_set.clone(),
             files: self.stored.iter().map(StoredFile::to_saved).collect(),
             withheld: self.withheld.clone(),
-            known_inputs: self.former_inputs.clone(),
+            former_inputs: self.former_inputs.clone(),
         })
     }
 
@@ -212,7 +212,7 @@ impl FileSets {
     pub(super) fn restore(&mut self, saved: SavedSets, existing_sets: Vec<SetName>) {
         let now = Instant::now();
         let erase_at = now + self.timings.swap_grace;
-        for SavedFile { file, home: home_set, state, content: digest, inputs, is_visible } in saved.files {
+        for SavedFile { file, home_set, state, digest, inputs, is_visible } in saved.files {
             let target = Target::parse(&file.target).expect("the record was checked");
             if is_visible {
                 let handle = self.files.watch_handle(&self.task, &target);
@@ -227,7 +227,7 @@ impl FileSets {
         self.visible_set = saved.visible_set;
         self.verified = saved.assigned;
         self.withheld = saved.withheld;
-        self.former_inputs = saved.known_inputs;
+        self.former_inputs = saved.former_inputs;
     }
 
     /// Takes the current change times of the visible files as the expected ones.
@@ -291,7 +291,8 @@ impl FileSets {
         assigned.iter().filter(|file| !file.has_same_version_in(&self.verified)).cloned().collect()
     }
 
-    /// Computes the bytes of the `assigned` files, within the worker's budget for templates.
+    /// Computes the bytes of the `assigned` files. Expanding templates counts against a work limit that all tasks of
+    /// the worker share.
     pub(super) fn contents(&self, assigned: &[AssignedFile], shared: &Shared) -> Result<Contents, PublishError> {
         shared.templates.spend(|budget| {
             Contents::build(assigned, &self.former_inputs, &shared.values, &self.template_context, budget)
@@ -302,20 +303,21 @@ impl FileSets {
     /// receipts of the files, and of the values that templates have inserted.
     pub(super) fn publish(
         &mut self,
-        reach: FileAccess,
+        access: FileAccess,
         assigned: &[AssignedFile],
         shared: &Shared,
     ) -> Result<Vec<FileDigest>, PublishError> {
         let Contents { files: contents, withheld } = self.contents(assigned, shared)?;
         let mut planned_files = Vec::new();
         for content in contents {
-            planned_files.push(self.plan_file(reach, content)?);
+            planned_files.push(self.plan_file(access, content)?);
         }
 
-        let set = self.write_set(reach, &mut planned_files)?;
+        let set = self.write_set(access, &mut planned_files)?;
         let new_files = planned_files.iter().filter_map(|planned| planned.stored.clone()).collect();
         self.replace_visible_set(set, new_files);
 
+        // After `write_set`, every planned file has a `stored` one.
         let mut digests = Vec::new();
         for planned in &planned_files {
             let Some(stored) = &planned.stored else { continue };
@@ -329,9 +331,9 @@ impl FileSets {
     }
 
     /// Checks the target of a file, and finds out whether the visible file at that target can be reused.
-    fn plan_file(&self, reach: FileAccess, content: Content) -> Result<PlannedFile, FilesError> {
+    fn plan_file(&self, access: FileAccess, content: Content) -> Result<PlannedFile, FilesError> {
         let target = Target::parse(&content.file.target)?;
-        target.check(reach)?;
+        target.check(access)?;
         let stored = self.find_unchanged_file(&target, &content);
         Ok(PlannedFile { target, content, stored })
     }
@@ -356,12 +358,12 @@ impl FileSets {
 
     /// Writes the planned files as a new set, makes that set visible, and returns its name. Fills in `stored` for each
     /// file that was written.
-    fn write_set(&mut self, reach: FileAccess, planned_files: &mut [PlannedFile]) -> Result<SetName, FilesError> {
+    fn write_set(&mut self, access: FileAccess, planned_files: &mut [PlannedFile]) -> Result<SetName, FilesError> {
         let new_files: Vec<_> = planned_files.iter().map(|planned| planned.to_new_file(self.id_offsets)).collect();
         // Read each file back before the task can see it. We then never need to open it again for reading, so any later
         // read must come from another program.
         let mut read_backs = Vec::new();
-        let result = self.files.publish_with(&self.task, reach, &new_files, &mut |written| {
+        let result = self.files.publish_with(&self.task, access, &new_files, &mut |written| {
             let content = &planned_files[written.index].content;
             self.reads.watch_new_file(&content.file, &content.inputs(), written.handle);
             let digest = content.digest(&written.read_back);
@@ -392,8 +394,8 @@ impl FileSets {
 
     /// Records that the task now sees `set` with `new_files`, and schedules the erasure of all other files.
     ///
-    /// A file that was merely replaced by a new version gets a grace period. A file is due at once if the task has lost
-    /// it, or has lost a secret that it contains.
+    /// An old file that was merely replaced gets a grace period. It is due at once if `new_files` has nothing at its
+    /// target or, for a template, at the target of a secret that the template has inserted.
     fn replace_visible_set(&mut self, set: SetName, new_files: Vec<StoredFile>) {
         let now = Instant::now();
         let erase_at = now + self.timings.swap_grace;
@@ -441,8 +443,8 @@ impl FileSets {
             if is_withdrawn || !self.files.is_open(&self.task, &stored.home_set, &stored.target) {
                 stored.stage = Stage::Erasing { retry_at: now };
             } else {
-                // The file is still open, so check again later. A check opens the file, which wakes any program that
-                // watches it. So check less often the longer the file has been waiting.
+                // A program still has the file open, so check again later. Each check opens the file, which wakes any
+                // program that watches it. The pause therefore grows with the time since the file was replaced.
                 let age = now - *replaced_at;
                 *erase_at = now + age.clamp(self.timings.erase_retry, 10 * self.timings.erase_retry);
             }
@@ -473,6 +475,8 @@ impl FileSets {
             .filter(|stored| stored.sources().any(|source| !is_secret_assigned(source, assigned)))
             .map(|stored| stored.target.clone())
             .collect();
+        // Mark the files at those targets, including older versions. Also mark each replaced template that contains an
+        // unassigned secret, even if the visible version of that template does not.
         for stored in &mut self.stored {
             let has_removed_input = stored.inputs.iter().any(|input| !is_secret_assigned(input, assigned));
             if removed_targets.contains(&stored.target) || has_removed_input {
@@ -509,6 +513,7 @@ impl FileSets {
         let next_retry = now + self.timings.erase_retry;
         let mut last_error = None;
 
+        // In both passes, the closure returns `false` for an entry that it has erased, which drops the entry.
         self.stored.retain_mut(|stored| {
             let is_due = matches!(stored.stage, Stage::Erasing { retry_at } if retry_at <= now);
             if !is_due {

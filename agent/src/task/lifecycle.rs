@@ -19,7 +19,7 @@ use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
 use super::record::{Adoptable, Record};
 use super::supervise::Supervisor;
 use super::swarm::SwarmTask;
-use super::{FAILPOINT, Order, Predecessor, Shared, TaskEnd, Withdrawn};
+use super::{FAILPOINT, Order, Predecessor, Shared, TaskEnd, Withdrawn, WorkloadOutcome};
 use crate::assignments::{AssignedTask, Desired};
 use crate::executor::{Executor, Job, RegistryCredentials};
 use crate::files::FileAccess;
@@ -73,7 +73,7 @@ impl TaskRunner {
     /// This must happen before the worker sends its first full list of files (the inventory). The managers count any
     /// file that is missing from that list as erased.
     pub(super) fn adopt_files(&mut self, Adoptable { record, sets }: Adoptable) -> Resumed {
-        let Record { report, sets: saved_sets, proofs: digests, unsignalled, mask, reads, .. } = record;
+        let Record { report, sets: saved_sets, digests, unsignalled, mask, reads, .. } = record;
         self.record.adopt();
         self.context.log.restore_mask(mask);
         self.context.reads.restore(reads);
@@ -82,12 +82,12 @@ impl TaskRunner {
         Resumed { report, unsignalled }
     }
 
-    /// Runs the workload to its end, and then cleans up, even after a panic.
+    /// Runs the workload to its end, and then erases the files and reports the end, even after a panic.
     pub(super) async fn run(mut self, origin: Origin) {
         let end = match panics::catch(self.run_workload(origin)).await {
-            // The workload keeps running, for the next run of the worker to adopt.
-            Ok(Ok(None)) => return,
-            Ok(Ok(Some(end)) | Err(end)) => {
+            Ok(Ok(WorkloadOutcome::Detached)) => return,
+            Ok(Ok(WorkloadOutcome::Ended(end)) | Err(end)) => {
+                // There was no panic, so `clean_up` need not remove the workload.
                 self.workload = None;
                 end
             }
@@ -111,26 +111,26 @@ impl TaskRunner {
     }
 
     /// Runs the task from its acceptance to the end of its workload, but does not erase the files. Returns an error if
-    /// the task ends before its workload runs, and `None` if the workload is left to the next run of the worker.
-    async fn run_workload(&mut self, origin: Origin) -> Result<Option<TaskEnd>, TaskEnd> {
+    /// the task ends before its workload runs.
+    async fn run_workload(&mut self, origin: Origin) -> Result<WorkloadOutcome, TaskEnd> {
         reach(FAILPOINT);
         match origin {
             // Adopt the workload even if the task has been told to end. It is still running, and we need a handle to
             // stop it.
             Origin::Adopted(resumed) => self.adopt_workload(*resumed).await,
-            _ if self.files.current_assignment().is_none() => Err(TaskEnd::shutdown(0)),
-            Origin::AlreadyEnded(error) => Err(TaskEnd { error, ..TaskEnd::shutdown(0) }),
+            _ if self.files.current_assignment().is_none() => Err(TaskEnd::shutdown()),
+            Origin::AlreadyEnded(error) => Err(TaskEnd { error, ..TaskEnd::shutdown() }),
             Origin::New(predecessors) => self.start_workload(&predecessors).await,
         }
     }
 
-    /// Prepares, starts and supervises the workload of a new task. The result is that of [`Self::run_workload`].
-    async fn start_workload(&mut self, predecessors: &[Predecessor]) -> Result<Option<TaskEnd>, TaskEnd> {
+    /// Prepares, starts and supervises the workload of a new task. Returns an error if the workload never starts.
+    async fn start_workload(&mut self, predecessors: &[Predecessor]) -> Result<WorkloadOutcome, TaskEnd> {
         self.context.report_state(TaskState::Accepted, "accepted");
         let (executor, job) = self.executor_and_job()?;
         if job.run.executor() == ExecutorKind::Swarm {
             let end = SwarmTask::new(&self.context, &mut self.files).run(&*executor, &job).await?;
-            return Ok(Some(end));
+            return Ok(WorkloadOutcome::Ended(end));
         }
 
         self.prepare(&*executor, &job).await?;
@@ -151,12 +151,12 @@ impl TaskRunner {
         Ok(supervisor.run().await)
     }
 
-    /// Takes over and supervises the workload of an adopted task. The result is that of [`Self::run_workload`].
-    async fn adopt_workload(&mut self, resumed: Resumed) -> Result<Option<TaskEnd>, TaskEnd> {
+    /// Takes over and supervises the workload of an adopted task. Returns an error if the takeover fails.
+    async fn adopt_workload(&mut self, resumed: Resumed) -> Result<WorkloadOutcome, TaskEnd> {
         let (executor, job) = self.executor_and_job().map_err(|end| adoption_failure(end.error))?;
         self.workload = Some((Arc::clone(&executor), job.clone()));
-        // Do not use `run_to_completion` here. It would erase a revoked file and report that, while a systemd unit may
-        // still have a copy. We can stop that unit only after the adoption.
+        // Do not wait through `run_to_completion` here, because it would report a revoked file as erased while a
+        // systemd unit may still have a copy. The unit can be stopped only after the adoption.
         let adoption = executor.adopt(&job, &self.files.sets().absolute_paths()).await;
         let running = adoption.map_err(|error| adoption_failure(error.to_string()))?;
 
@@ -201,7 +201,7 @@ impl TaskRunner {
                 }
                 () = self.files.wait_for_order() => {
                     if self.files.current_assignment().is_none() {
-                        return Err(TaskEnd::shutdown(0));
+                        return Err(TaskEnd::shutdown());
                     }
                 }
             }
@@ -217,7 +217,7 @@ impl TaskRunner {
     ) -> Result<(), TaskEnd> {
         loop {
             let Some(assignment) = self.files.current_assignment() else {
-                return Err(TaskEnd::shutdown(0));
+                return Err(TaskEnd::shutdown());
             };
             let has_all_values = !self.files.has_expired_files();
             if !self.files.sets().is_published(&assignment.files) {
@@ -248,14 +248,15 @@ impl TaskRunner {
         }
     }
 
-    /// Removes the workload if it may still exist, erases the files, and reports the end of the task. Every step can be
-    /// repeated, because this is called again after a panic.
+    /// Removes the workload if it may still exist, erases the files, and reports the end of the task. Then sends
+    /// receipts until the task is unassigned. Every step can be repeated, because this is called again after a panic.
     async fn clean_up(&mut self, end: &TaskEnd) {
         self.record.remove();
         if let Some((executor, job)) = self.workload.clone() {
             self.files.run_to_completion(executor.remove(&job)).await;
             self.workload = None;
         }
+        // Dropping this guard lets the task that replaces this one start.
         self.workload_ended = None;
 
         let TaskContext { task, shared, log, .. } = &*self.context;
@@ -271,7 +272,8 @@ impl TaskRunner {
 impl Drop for TaskRunner {
     fn drop(&mut self) {
         self.context.reads.end();
-        if self.is_cleaned_up || self.record.exists() {
+        let is_kept_for_adoption = self.record.exists();
+        if self.is_cleaned_up || is_kept_for_adoption {
             return;
         }
         self.context.log.end("its worker has ended");

@@ -224,7 +224,7 @@ impl Task {
         (task, receiver)
     }
 
-    /// Returns a `Predecessor` for this task, whose id is `id`, if `successor` must wait for it to stop.
+    /// Returns this task, whose id is `id`, as a `Predecessor` if `successor` must wait until this task has stopped.
     ///
     /// That is the case if both have the same name and this task was told to stop. In a `start-first` update the old
     /// task keeps running, so nobody waits for it.
@@ -259,17 +259,26 @@ impl Task {
         self.orders.send_replace(order);
     }
 
-    /// Whether the task has ended and all its receipts are queued.
+    /// Whether the task's background work is over, as described at [`Self::finished`].
     pub(crate) fn is_finished(&self) -> bool {
         self.orders.is_closed()
     }
 
-    /// Waits until the task has erased its files and queued its receipts, or has left them to the next run of the
-    /// worker. The future also completes if the task was aborted. The worker then erases what is left.
+    /// Waits until the task's background work is over. Usually its files are then erased and its receipts are queued.
+    ///
+    /// There are two exceptions. Before a restart, an adoptable task keeps its workload and its files for the next run
+    /// of the worker. And a task that was aborted may leave files behind, which the worker must erase.
     pub(crate) fn finished(&self) -> impl Future<Output = ()> + use<> {
         let orders = self.orders.clone();
         async move { orders.closed().await }
     }
+}
+
+/// How the supervision of a workload has ended.
+enum WorkloadOutcome {
+    Ended(TaskEnd),
+    /// The worker is restarting. The workload keeps running with its files, and the worker's next run adopts it.
+    Detached,
 }
 
 /// How a task has ended, for its last report.
@@ -281,8 +290,8 @@ struct TaskEnd {
 }
 
 impl TaskEnd {
-    fn shutdown(exit_code: i32) -> Self {
-        Self { state: TaskState::Shutdown, message: "shutdown", error: String::new(), exit_code }
+    fn shutdown() -> Self {
+        Self { state: TaskState::Shutdown, message: "shutdown", error: String::new(), exit_code: 0 }
     }
 
     fn rejected(error: impl std::error::Error) -> Self {

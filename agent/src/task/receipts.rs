@@ -62,6 +62,7 @@ impl Receipts {
     /// The digest in the last receipt of `file`, if that receipt reported the file as present.
     pub(super) fn present_digest(&self, file: &AssignedFile) -> Option<[u8; 32]> {
         let receipt = self.last_sent.get(&file.key())?;
+        // Any other receipt has an empty digest, for which the conversion fails.
         receipt.digest.as_slice().try_into().ok()
     }
 
@@ -71,6 +72,7 @@ impl Receipts {
         }
     }
 
+    /// Reports `files` as erased. If an expired lease is the cause, the receipt says so and is sent before all others.
     pub(super) fn send_erased(&mut self, files: &[AssignedFile]) {
         for file in files {
             let mut receipt = self.new_receipt(file, FileRecordState::Erased);
@@ -169,7 +171,7 @@ impl Receipts {
         self.outbox.change(|ledger| ledger.queue_receipt(receipt));
     }
 
-    /// Stores `receipt` as the last one of its file.
+    /// Stores `receipt` as the last one of its file, which then no longer has to be reported as present again.
     fn remember(&mut self, receipt: &Receipt) {
         let secret = SecretId::new(receipt.secret_id.clone());
         let key = FileKey { secret, version: receipt.version, target: receipt.target.clone() };

@@ -2,8 +2,8 @@
 //! task's files.
 //!
 //! A record contains no secret value. It is kept on tmpfs next to the files, so a reboot removes both. Later releases
-//! read it after an upgrade, so the names of its fields must stay. A new field needs a default, and any other change
-//! needs a new [`FORMAT`].
+//! read it after an upgrade, so the stored names of its fields must stay. A new field needs a default, and any other
+//! change needs a new [`FORMAT`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +36,8 @@ pub(super) struct Record {
     pub(super) sets: SavedSets,
     /// The digests that were reported to the managers, for each file and each secret inside a template. The restarted
     /// worker reports them again.
-    pub(super) proofs: Vec<FileDigest>,
+    #[serde(rename = "proofs")]
+    pub(super) digests: Vec<FileDigest>,
     /// The paths of files that changed while no signal was configured for them, so that the program was not told.
     pub(super) unsignalled: BTreeSet<String>,
     /// The fingerprints of the values that the task's log masks.
@@ -52,18 +53,21 @@ pub(super) struct SavedSets {
     pub(super) visible_set: Option<SetName>,
     pub(super) files: Vec<SavedFile>,
     pub(super) withheld: Vec<Withheld>,
-    /// The saved `FileSets::former_inputs`: the paths of secrets that templates have used, or whose lease has expired.
-    pub(super) known_inputs: BTreeSet<String>,
+    /// The paths of the secrets that templates have used, and of those whose lease has expired.
+    #[serde(rename = "known_inputs")]
+    pub(super) former_inputs: BTreeSet<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedFile {
     pub(super) file: AssignedFile,
     /// The set (directory) to which the file was written.
-    pub(super) home: SetName,
+    #[serde(rename = "home")]
+    pub(super) home_set: SetName,
     pub(super) state: FileState,
     /// A digest of the file's content. The content itself is never saved.
-    pub(super) content: [u8; 32],
+    #[serde(rename = "content")]
+    pub(super) digest: [u8; 32],
     pub(super) inputs: Vec<AssignedFile>,
     pub(super) is_visible: bool,
 }
@@ -132,8 +136,9 @@ impl Leftovers {
 
 /// Decodes a task's record, and checks it against the files that are actually there.
 ///
-/// The task's current files must be unmodified. There must also be no file that the record does not list, because we
-/// would not report it, and the managers would count it as erased.
+/// The task's visible files must be unmodified. The record must also list every file that exists, because the worker
+/// would not report an unlisted file, and the managers would count that file as erased. Replaced files that no longer
+/// exist are dropped from the returned record.
 fn read_matching_record(leftover: &Leftover, files: &dyn Files) -> Result<Record, RecordError> {
     let mut record = Record::decode(&leftover.record)?;
     if record.task != leftover.task || record.sets.visible_set != leftover.visible_set {
@@ -145,7 +150,7 @@ fn read_matching_record(leftover: &Leftover, files: &dyn Files) -> Result<Record
     let mut existing_files = Vec::new();
     for saved in std::mem::take(&mut record.sets.files) {
         let target = Target::parse(&saved.file.target).map_err(|_| RecordError::Damaged)?;
-        let exists = unrecorded_paths.get_mut(&saved.home).is_some_and(|paths| paths.remove(target.as_str()));
+        let exists = unrecorded_paths.get_mut(&saved.home_set).is_some_and(|paths| paths.remove(target.as_str()));
         if saved.is_visible && (!exists || files.check_visible(&record.task, &target, saved.state).is_err()) {
             return Err(RecordError::Mismatch);
         }

@@ -11,7 +11,7 @@ use wardroom_api::{Backoff, TaskActivity};
 use super::adoption::{RecordKeeper, Resumed};
 use super::context::TaskContext;
 use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
-use super::{Order, TaskEnd, sleep_until_due, task_report};
+use super::{Order, TaskEnd, WorkloadOutcome, sleep_until_due, task_report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, ExecutorError, Job, Running, WorkloadEvent};
 
@@ -133,9 +133,11 @@ impl<'a> Supervisor<'a> {
         Self { report, pending: PendingChanges { unnotified: None, unsignalled }, ..self }
     }
 
-    /// Keeps the files of the workload up to date until it ends or must be stopped. Returns `None` if the workload is
-    /// left to the next run of the worker.
-    pub(super) async fn run(mut self) -> Option<TaskEnd> {
+    /// Keeps the workload's files up to date until the workload ends or the task is told to end.
+    ///
+    /// Each pass of the loop applies the latest assignment, and then waits for a reason to do so again: an event of the
+    /// workload, a new assignment, a new reader to save in the task's record, or the time to retry a failed change.
+    pub(super) async fn run(mut self) -> WorkloadOutcome {
         let mut attempt = Attempt::First;
         let mut backoff = RETRY_BACKOFF;
         loop {
@@ -164,8 +166,8 @@ impl<'a> Supervisor<'a> {
                     continue;
                 }
             };
-            if let Some(end) = self.handle_event(event).await {
-                return Some(end);
+            if let Some(end) = self.apply_event(event).await {
+                return WorkloadOutcome::Ended(end);
             }
         }
     }
@@ -182,6 +184,7 @@ impl<'a> Supervisor<'a> {
             self.record.remove();
         }
         let gives_feedback = self.running.gives_feedback();
+        // The leader treats the feedback of `wardroom run` like the result of a reload hook.
         let has_reload_hook = self.job.run.reload.is_some() || gives_feedback;
         let had_pending_work = must_change_files || self.pending.unnotified.is_some();
         if must_change_files && has_reload_hook && attempt == Attempt::First {
@@ -190,13 +193,15 @@ impl<'a> Supervisor<'a> {
             self.report_if_changed(TaskReport { message: TaskActivity::Reloading.to_string(), ..self.report.clone() });
         }
 
-        if self.update_files(assignment, attempt).await {
+        let has_updated_files = self.update_files(assignment, attempt).await;
+        if has_updated_files {
             self.send_pending_notification(assignment).await;
         }
 
         let is_up_to_date = self.files.sets().is_published(&assignment.files) && self.pending.unnotified.is_none();
         self.report.error = self.problems.summary();
         if gives_feedback && had_pending_work {
+            // Ask again, because `gives_feedback` turns false if `wardroom run` has ended instead of answering.
             let has_reloaded = is_up_to_date && self.running.gives_feedback();
             self.report.message = if has_reloaded { TaskActivity::Reloaded.to_string() } else { "started".to_owned() };
         }
@@ -214,13 +219,15 @@ impl<'a> Supervisor<'a> {
         is_up_to_date
     }
 
-    /// Publishes the files of `assignment`, unless they are visible already. Returns `false` if that fails. The task
-    /// then keeps those of its old files that are still assigned.
+    /// Publishes the files of `assignment`, unless they are visible already, and schedules the workload's notification.
+    ///
+    /// Returns `false` after a failure, which is noted in `self.problems`. The task then keeps those of its old files
+    /// that are still assigned.
     async fn update_files(&mut self, assignment: &AssignedTask, attempt: Attempt) -> bool {
         if !self.files.sets().is_published(&assignment.files) {
             if self.running.keeps_copies() {
-                // The copies belong to a systemd unit, and removing them means stopping that unit. So schedule a
-                // notification, which starts the unit again, even if no file ends up changing.
+                // `remove_copies` stops the systemd unit that has the copies, and only a notification starts the unit
+                // again. So schedule a notification even if no file ends up changing.
                 self.pending.unnotified.get_or_insert_default();
                 if let Err(error) = self.running.remove_copies().await {
                     self.problems.files = error.to_string();
@@ -233,6 +240,7 @@ impl<'a> Supervisor<'a> {
                     let current_files = [assignment.files.clone(), self.files.sets().insertions()].concat();
                     self.pending.add(changed, &current_files);
                 }
+                // This is no failure. The caller's next pass applies the newer assignment.
                 PublishOutcome::Superseded => {}
                 PublishOutcome::Failed(error) => {
                     self.problems.files = error.to_string();
@@ -244,7 +252,8 @@ impl<'a> Supervisor<'a> {
         true
     }
 
-    /// Notifies the workload of changed files, if a notification is due. It stays due until it succeeds.
+    /// Notifies the workload of changed files, if a notification is pending. It stays pending until it succeeds. The
+    /// first failure reports the changed files as failed, and a later success reports them as present again.
     async fn send_pending_notification(&mut self, assignment: &AssignedTask) {
         let Some(changed) = self.pending.unnotified.take() else { return };
         let is_retry_after_failure = !self.problems.notification.is_empty();
@@ -294,13 +303,15 @@ impl<'a> Supervisor<'a> {
 
     /// Makes the workload reload its files, and returns the result.
     ///
-    /// A slow reload must not hold up a rollback or a revocation. So a wait for a systemd unit or for `wardroom run` is
-    /// abandoned if a new assignment stops the task or changes its files. The result is then `None`.
+    /// A slow reload must not hold up a rollback or a revocation. So the wait for a systemd unit or for `wardroom run`
+    /// is abandoned, with the result `None`, if a new assignment stops the task or changes its files. Other reloads
+    /// cannot be cancelled, but revoked files are erased while they run.
     async fn reload(&mut self, assigned: &[AssignedFile]) -> Option<Result<(), ExecutorError>> {
         let absolute_paths = self.files.sets().absolute_paths();
         let orders = self.files.watch_orders();
         if self.running.keeps_copies() {
-            // Do not erase any file during this wait, because the systemd unit may be copying it right now.
+            // Restart the systemd unit. It may be copying the files right now, so this wait must not go through
+            // `run_to_completion`, which erases files. A finished restart counts even if a new assignment is waiting.
             let sets = self.files.sets();
             tokio::select! {
                 biased;
@@ -308,6 +319,9 @@ impl<'a> Supervisor<'a> {
                 () = wait_for_stop_or_other_files(orders, |files| sets.is_published(files)) => None,
             }
         } else if self.running.gives_feedback() {
+            // Ask `wardroom run` whether its program works. Here `run_to_completion` may erase published files during
+            // the wait, so a new assignment is compared with `assigned` instead. That check comes first, so that an
+            // answer about outdated files is dropped.
             let feedback = async {
                 tokio::select! {
                     biased;
@@ -321,8 +335,9 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Records an event of the workload for the next report. Returns the end of the task, if the event ends it.
-    async fn handle_event(&mut self, event: WorkloadEvent) -> Option<TaskEnd> {
+    /// Records an event of the workload for the next report, and stops the workload if it has become unhealthy. Returns
+    /// the end of the task, if the event ends it.
+    async fn apply_event(&mut self, event: WorkloadEvent) -> Option<TaskEnd> {
         match event {
             WorkloadEvent::Ended(exit) => return Some(TaskEnd::exited(exit)),
             WorkloadEvent::Unhealthy(message) => {
@@ -347,23 +362,22 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Stops the workload and returns the end of the task. If the worker only restarts and can adopt the task, leaves
-    /// the workload running and returns `None`.
-    async fn detach_or_stop(&mut self) -> Option<TaskEnd> {
+    /// Stops the workload, unless the worker only restarts and has a record from which it can adopt the task.
+    async fn detach_or_stop(&mut self) -> WorkloadOutcome {
         let is_restart = self.context.shared.restart.is_cancelled();
         if is_restart && self.record.exists() {
             self.running.detach();
-            return None;
+            return WorkloadOutcome::Detached;
         }
         let exit_code = self.stop().await;
-        let mut end = TaskEnd::shutdown(exit_code);
+        let mut end = TaskEnd { exit_code, ..TaskEnd::shutdown() };
         if is_restart && self.executor.can_adopt() {
             end.error = "the worker was restarted, and cannot adopt a task with a lease or an unfinished change".into();
         }
-        Some(end)
+        WorkloadOutcome::Ended(end)
     }
 
-    /// Stops the workload, and returns its exit code.
+    /// Removes the task's record so that it is not adopted, stops the workload, and returns its exit code.
     async fn stop(&mut self) -> i32 {
         self.record.remove();
         let grace = match self.context.task.run.stop_grace_ms {

@@ -48,7 +48,7 @@ impl<'a> SwarmTask<'a> {
                 return Ok(end);
             }
         }
-        Ok(TaskEnd::shutdown(0))
+        Ok(TaskEnd::shutdown())
     }
 
     /// Publishes the files of `assignment`, and keeps them in sync with the Swarm. Returns the end of the task if
@@ -59,7 +59,9 @@ impl<'a> SwarmTask<'a> {
         swarm: &mut SwarmSync,
         assignment: &AssignedTask,
     ) -> Option<TaskEnd> {
-        self.report_status(&SyncStatus::default(), &[], None);
+        // Report "syncing" before the receipts of the files, or the leader would take the sync for finished.
+        let initial_status = SyncStatus::default();
+        self.report_status(&initial_status, &[], None);
         // Publish the files even if they are unchanged. One may have been reported as failed earlier, and this reports
         // it as present again.
         let publish_error = match self.files.publish(executor, &assignment.files, Attempt::First) {
@@ -70,20 +72,21 @@ impl<'a> SwarmTask<'a> {
         self.files.finish_order();
         let retry_at = if publish_error.is_some() { Some(Instant::now() + RETRY_DELAY) } else { None };
 
+        // After a failure, sync no files. The sync still runs, because it may have to remove revoked values.
         let contents = match self.files.sets().contents(&assignment.files, &self.context.shared) {
             Ok(contents) if publish_error.is_none() => contents.files,
             _ => Vec::new(),
         };
         let synced_files: Vec<SyncedFile> = contents.iter().map(to_synced_file).collect();
-        let (status_sender, mut statuses) = watch::channel(SyncStatus::default());
+        let (status_sender, mut statuses) = watch::channel(initial_status);
         let mut syncing = std::pin::pin!(swarm.run(&synced_files, &assignment.swarm_values, &status_sender));
         let mut refused_names = BTreeSet::new();
         loop {
             tokio::select! {
                 biased;
                 () = self.files.wait_for_order() => {
-                    let next = self.files.current_assignment()?;
-                    if has_new_work(assignment, &next) {
+                    let next_assignment = self.files.current_assignment()?;
+                    if has_new_work(assignment, &next_assignment) {
                         return None;
                     }
                     self.files.finish_order();
@@ -95,13 +98,13 @@ impl<'a> SwarmTask<'a> {
                         // present again.
                         return None;
                     }
-                    // Report refused files before the status. If the leader saw the syncing finish first, it would take
-                    // that for a success.
+                    // Report refused files before the status. Otherwise the leader could see that the sync has
+                    // finished, and count those files as accepted.
                     self.report_new_refusals(&contents, &status, &mut refused_names);
                     self.report_status(&status, &assignment.files, publish_error.as_deref());
                 }
                 () = sleep_until_due(retry_at) => return None,
-                error = &mut syncing => return Some(TaskEnd { error: error.to_string(), ..TaskEnd::shutdown(0) }),
+                error = &mut syncing => return Some(TaskEnd { error: error.to_string(), ..TaskEnd::shutdown() }),
             }
         }
     }
@@ -130,7 +133,8 @@ impl<'a> SwarmTask<'a> {
         errors.extend(status.failures.values().cloned());
         errors.retain(|error| !error.is_empty());
 
-        let message = if status.report.is_none() || !status.syncing.is_empty() {
+        let has_read_swarm = status.report.is_some();
+        let message = if !has_read_swarm || !status.syncing.is_empty() {
             syncing_message(status, files)
         } else if status.removes_revoked_value {
             "removing a revoked value".to_owned()
