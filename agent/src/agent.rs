@@ -89,6 +89,7 @@ impl AgentDependencies {
 pub struct Agent {
     session: Arc<SessionKeeper>,
     stop: CancellationToken,
+    /// Runs the session with the managers until `stop` is cancelled.
     session_task: JoinHandle<Option<()>>,
 }
 
@@ -172,8 +173,8 @@ impl Agent {
                 let grace = worker.longest_stop_grace().max(shared.timings.stop_grace);
                 (join_all(worker.close()), grace)
             };
-            // A task retries a failed erasure forever, so it might never end. Stop waiting at some point: the next line
-            // erases the files of such a task.
+            // A task retries a failed erasure forever, so it might never end. Limit the wait, and then try to erase
+            // whatever files are left.
             let _ = timeout(grace + KILL_TIMEOUT, tasks_ended).await;
             let erasure = erase_files_at_shutdown(shared);
 
@@ -245,7 +246,7 @@ async fn serve_until_removed(session: &SessionKeeper) -> String {
             return message;
         }
         tracing::error!("the session with the managers panicked; restarting it");
-        session.recover();
+        session.reset_after_panic();
         sleep(PANIC_RESTART_DELAY).await;
     }
 }

@@ -139,7 +139,7 @@ pub(crate) struct Assignments {
 }
 
 impl Assignments {
-    /// Handles the end of the stream: everything is kept, and the next message must be a complete one.
+    /// Notes that the stream has ended. All assignments are kept, and the next message must be a complete one.
     pub(crate) fn disconnected(&mut self) {
         self.sequence = None;
     }
@@ -150,6 +150,8 @@ impl Assignments {
     }
 
     /// Applies a message, and returns the tasks that are new or have changed. After an error nothing has changed.
+    ///
+    /// This takes the tasks out of `update`, but leaves its values for the caller to store.
     pub(crate) fn apply(&mut self, update: &mut Update) -> Result<Vec<AssignedTask>, Gap> {
         if update.complete {
             self.add_implied_removals(update);
@@ -198,7 +200,8 @@ impl Assignments {
     fn apply_values(&mut self, changes: &BTreeMap<VersionId, Option<Value>>) {
         for (version, value) in changes {
             if value.is_some() {
-                self.values.insert(version.clone(), false);
+                let was_used = false;
+                self.values.insert(version.clone(), was_used);
             }
         }
 

@@ -80,7 +80,8 @@ impl Host {
         }
     }
 
-    /// Stops the units and containers of all tasks except the `adopted` ones, and removes their service paths.
+    /// Stops the units and containers of all tasks except the `adopted` ones, and removes their service paths. Also
+    /// erases the files of tasks without a record, and the secrets directories that killed workers have left.
     fn remove_workloads_except(&self, files: TmpfsFiles, adopted: &BTreeSet<TaskId>) -> Result<Prepared, RootError> {
         let containers = Containers::new(self.engine.clone(), &self.cluster_id, &self.node_id).adopting(adopted);
         let service_paths = self.service_paths.clone().map(|base_dir| Arc::new(ServicePaths::new(base_dir)));

@@ -57,7 +57,7 @@ fn unreachable(reason: impl Into<String>) -> CallFailure {
 }
 
 /// Calls each manager address in turn, and returns the first definite answer, whether it is a success or a refusal.
-async fn in_turn<T, F>(addresses: &[String], mut call_one: impl FnMut(String) -> F) -> Result<T, CallFailure>
+async fn call_in_turn<T, F>(addresses: &[String], mut call_one: impl FnMut(String) -> F) -> Result<T, CallFailure>
 where
     F: Future<Output = Result<T, CallFailure>>,
 {
@@ -85,7 +85,7 @@ pub async fn call<M: Method>(
     addresses: &[String],
     message: &M,
 ) -> Result<M::Answer, CallFailure> {
-    in_turn(addresses, |address| async move {
+    call_in_turn(addresses, |address| async move {
         let channel = connect(net, tls, &address).await?;
         wait_for_answer(channel::call(channel, request(message.clone(), CALL_DEADLINE))).await
     })
@@ -108,7 +108,7 @@ pub async fn join(
     check_root: impl Fn(&str) -> Result<(), Status>,
 ) -> Result<v1::AdmitResponse, CallFailure> {
     let check_root = &check_root;
-    in_turn(addresses, |address| async move {
+    call_in_turn(addresses, |address| async move {
         let stream = dial(net, &address).await?;
         let handshake = tls.connect(stream).await;
         // A protocol error may mean that the address belongs to a Docker Swarm, which gets a clearer message.
@@ -188,7 +188,7 @@ mod tests {
     async fn call_one(answers: &[(&str, Option<bool>)]) -> (Result<u8, CallFailure>, Vec<String>) {
         let addresses: Vec<String> = answers.iter().map(|(address, _)| (*address).to_owned()).collect();
         let called = Mutex::new(Vec::new());
-        let answer = in_turn(&addresses, |address| {
+        let answer = call_in_turn(&addresses, |address| {
             called.lock().unwrap().push(address.clone());
             let (_, answer) = answers.iter().find(|(name, _)| *name == address).unwrap();
             std::future::ready(match answer {
@@ -204,7 +204,7 @@ mod tests {
     async fn a_manager_without_a_leader_outweighs_unreachable_ones() {
         let addresses = [wardroom_api::NO_LEADER, "shutting down"].map(str::to_owned);
         let answer =
-            in_turn(&addresses, |text| wait_for_answer::<()>(std::future::ready(Err(Status::unavailable(text)))));
+            call_in_turn(&addresses, |text| wait_for_answer::<()>(std::future::ready(Err(Status::unavailable(text)))));
         assert!(matches!(answer.await, Err(CallFailure::Unanswered(Obstacle::NoLeader, _))));
     }
 

@@ -30,7 +30,7 @@ const READS_PAUSE: Duration = Duration::from_millis(200);
 /// The size limits of a report, chosen a little below those that the managers enforce.
 ///
 /// A manager stores each report as one Raft log entry. It refuses a report of about 1 MiB, or with more than 2000 tasks
-/// or 2000 receipts. An inventory (the full list of a worker's files) cannot be split, so it may have 8000.
+/// or 2000 receipts. For an inventory (the full list of a worker's files), which cannot be split, the limit is 8000.
 const ITEMS_MAX: usize = 1900;
 const INVENTORY_ITEMS_MAX: usize = 7900;
 const BYTES_MAX: usize = 960 * 1024;
@@ -61,19 +61,21 @@ impl Budget {
         true
     }
 
-    /// Removes as many entries from the front of `queue` as fit, and returns them. `message` returns the part of an
-    /// entry that is sent.
-    fn take_from<K: Ord + Clone, V, M: Message>(
+    /// Removes as many entries from the front of `queue` as fit into the report, and returns them. `sent_part` returns
+    /// the part of an entry that is sent, and whose size therefore counts.
+    fn take_from<K: Ord, V, M: Message>(
         &mut self,
         queue: &mut BTreeMap<K, V>,
-        message: impl Fn(&V) -> &M,
+        sent_part: impl Fn(&V) -> &M,
     ) -> BTreeMap<K, V> {
-        let first_excess = queue.iter().find(|(_, item)| !self.try_reserve(message(item))).map(|(key, _)| key.clone());
-        let excess = match first_excess {
-            Some(key) => queue.split_off(&key),
-            None => BTreeMap::new(),
-        };
-        std::mem::replace(queue, excess)
+        let mut taken = BTreeMap::new();
+        while let Some(entry) = queue.first_entry()
+            && self.try_reserve(sent_part(entry.get()))
+        {
+            let (key, item) = entry.remove_entry();
+            taken.insert(key, item);
+        }
+        taken
     }
 }
 
@@ -156,7 +158,8 @@ impl Ledger {
         self.pending.tasks.insert(id, report);
     }
 
-    /// Queues the receipt of a file. It replaces an earlier receipt that was not sent yet.
+    /// Queues the receipt of a file, in place of an earlier receipt that was not sent yet. Also updates the list of
+    /// present files, and what is known about reads of this file.
     pub(crate) fn queue_receipt(&mut self, receipt: Receipt) {
         let key = receipt_key(&receipt);
         match receipt.state() {
@@ -195,8 +198,8 @@ impl Ledger {
             // A newer read of the same version is news too: the program has gone back to this version, as after a
             // rollback.
             (Some(Reading::Read(previous_time)), Reading::Read(time)) => time > previous_time,
-            // Never downgrade what we know. "Read" stays "read", and `Watched`, which is reported when the same version
-            // is written again, does not replace an existing status.
+            // A file that was read stays read. `Watched` never replaces a status either: it only means that the same
+            // version was written again.
             (Some(Reading::Read(_)), _) | (Some(_), Reading::Watched) => false,
             (Some(previous), _) => reading != previous,
         };
@@ -332,11 +335,11 @@ impl Ledger {
         }
 
         let mut budget = Budget::new(INVENTORY_ITEMS_MAX);
-        let mut other_receipts =
+        let mut already_sent_receipts =
             self.current.receipts.iter().filter(|(key, _)| !self.pending.receipts.contains_key(*key));
         let fits = self.pending.tasks.values().all(|report| budget.try_reserve(report))
             && self.pending.receipts.values().all(|receipt| budget.try_reserve(receipt))
-            && other_receipts.all(|(_, receipt)| budget.try_reserve(receipt));
+            && already_sent_receipts.all(|(_, receipt)| budget.try_reserve(receipt));
         if !fits {
             return None;
         }
@@ -360,7 +363,8 @@ impl Ledger {
         if self.inventory_pending {
             receipts = self.take_failures_and_erasures(&mut budget);
         }
-        if !self.inventory_pending || (tasks.is_empty() && receipts.is_empty()) {
+        let has_nothing_else = tasks.is_empty() && receipts.is_empty();
+        if !self.inventory_pending || has_nothing_else {
             receipts = budget.take_from(&mut self.pending.receipts, |receipt| receipt);
         }
 
@@ -404,6 +408,7 @@ impl Ledger {
             if kind == ReportKind::Urgent {
                 self.urgent.entry(key).or_insert(receipt);
             } else if !self.urgent.contains_key(&key) {
+                // An urgent receipt for the same file would be newer than this one.
                 self.pending.receipts.entry(key).or_insert(receipt);
             }
         }

@@ -74,6 +74,7 @@ impl Runner {
                 ..v1::AdmitRequest::default()
             };
             let join_tls = JoinTls::new(token.join.pin(), Arc::new(SystemClock));
+            // The pin in the token is the only check of the root certificate, so the callback accepts any root.
             let node = manager_client::join(&TcpNet, &join_tls, &token.managers, &message, |_| Ok(())).await?;
             // Wipe the tokens now, because they are no longer needed.
             drop((message, token.join));

@@ -130,8 +130,8 @@ impl Delivery {
         let name = format!("wardroom-self-test-{}-{}", std::process::id(), TESTS.fetch_add(1, Ordering::Relaxed));
         let files = TestFiles { tmpfs: TmpfsFiles::new(lock_root(&name)?) };
         let task = TaskId::new("test");
-        let (report, reading) = watch::channel(Reading::Watched);
-        let watcher = Reads::start(Watcher::Kernel, Arc::new(move |_file, reading| _ = report.send_replace(reading)));
+        let (sender, reading) = watch::channel(Reading::Watched);
+        let watcher = Reads::start(Watcher::Kernel, Arc::new(move |_file, reading| _ = sender.send_replace(reading)));
         let reads = Arc::new(TaskReads::new(&watcher, &task, Kind::Process));
 
         let assigned = AssignedFile {
@@ -169,11 +169,13 @@ impl Delivery {
         service_paths: Option<PathBuf>,
         engine: Option<LocalEngine>,
     ) -> Vec<Trial> {
+        // Writing files works, or this `Delivery` would not exist.
         let mut trials = vec![trial(Ability::Files, Ok::<_, TrialError>(()))];
         trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir, service_paths.as_deref())));
 
         let processes = Processes::new(program.clone());
-        let as_own_user = self.read_in_process(&processes, &program, "").await;
+        let own_user = "";
+        let as_own_user = self.read_in_process(&processes, &program, own_user).await;
         let has_read = as_own_user.is_ok();
         trials.push(trial(Ability::Process, as_own_user));
         if has_read {

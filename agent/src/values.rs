@@ -62,8 +62,22 @@ pub(crate) struct Values(Mutex<Store>);
 struct Store {
     /// When the worker last heard from the leader. A value expires when its lease time has passed since then.
     last_contact: Instant,
-    /// `None` for an assigned version that was erased because its lease had expired.
-    values: BTreeMap<VersionId, Option<Arc<Value>>>,
+    values: BTreeMap<VersionId, Entry>,
+}
+
+enum Entry {
+    Held(Arc<Value>),
+    /// The version is still assigned, but its value was erased because its lease had expired.
+    Expired,
+}
+
+impl Entry {
+    fn value(&self) -> Option<&Arc<Value>> {
+        match self {
+            Self::Held(value) => Some(value),
+            Self::Expired => None,
+        }
+    }
 }
 
 impl Default for Values {
@@ -84,9 +98,9 @@ impl Values {
     /// That is the case if the value had expired and is now back, or if it has gained or lost a lease (a time limit).
     pub(crate) fn insert(&self, version: VersionId, value: Value) -> bool {
         let has_lease = value.lease.is_some();
-        match self.0.lock().values.insert(version, Some(Arc::new(value))) {
-            Some(None) => true,
-            Some(Some(previous)) => previous.lease.is_some() != has_lease,
+        match self.0.lock().values.insert(version, Entry::Held(Arc::new(value))) {
+            Some(Entry::Expired) => true,
+            Some(Entry::Held(previous)) => previous.lease.is_some() != has_lease,
             // The value is new to this run of the worker, but an adopted task may already have it in a file. Adopted
             // tasks assume that their values have no lease, so they must be told if this one does.
             None => has_lease,
@@ -103,7 +117,7 @@ impl Values {
     }
 
     pub(crate) fn find(&self, version: &VersionId) -> Option<Arc<Value>> {
-        self.0.lock().values.get(version).cloned().flatten()
+        self.0.lock().values.get(version)?.value().cloned()
     }
 
     /// Restarts the leases of all values, because the worker was in contact with the leader at the time `contact`.
@@ -118,8 +132,8 @@ impl Values {
     pub(crate) fn expired(&self) -> Vec<VersionId> {
         let store = self.0.lock();
         let mut versions = Vec::new();
-        for (version, value) in &store.values {
-            if let Some(value) = value
+        for (version, entry) in &store.values {
+            if let Entry::Held(value) = entry
                 && store.is_past_lease(value)
             {
                 versions.push(version.clone());
@@ -130,8 +144,8 @@ impl Values {
 
     /// Erases a version whose lease has expired, but remembers that it is assigned.
     pub(crate) fn expire(&self, version: &VersionId) {
-        if let Some(value) = self.0.lock().values.get_mut(version) {
-            *value = None;
+        if let Some(entry) = self.0.lock().values.get_mut(version) {
+            *entry = Entry::Expired;
         }
     }
 
@@ -139,8 +153,8 @@ impl Values {
     pub(crate) fn has_expired(&self, version: &VersionId) -> bool {
         let store = self.0.lock();
         match store.values.get(version) {
-            Some(Some(value)) => store.is_past_lease(value),
-            Some(None) => true,
+            Some(Entry::Held(value)) => store.is_past_lease(value),
+            Some(Entry::Expired) => true,
             None => false,
         }
     }
@@ -148,8 +162,8 @@ impl Values {
     /// Whether `version` has a lease, running or expired.
     pub(crate) fn has_lease(&self, version: &VersionId) -> bool {
         match self.0.lock().values.get(version) {
-            Some(Some(value)) => value.lease.is_some(),
-            Some(None) => true,
+            Some(Entry::Held(value)) => value.lease.is_some(),
+            Some(Entry::Expired) => true,
             None => false,
         }
     }
@@ -157,8 +171,8 @@ impl Values {
     pub(crate) fn leases(&self) -> Leases {
         let store = self.0.lock();
         Leases {
-            shortest: store.values.values().flatten().filter_map(|value| value.lease).min(),
-            any_expired: store.values.values().any(Option::is_none),
+            shortest: store.values.values().filter_map(|entry| entry.value()?.lease).min(),
+            any_expired: store.values.values().any(|entry| matches!(entry, Entry::Expired)),
         }
     }
 

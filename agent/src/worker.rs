@@ -53,8 +53,7 @@ impl Worker {
         self.shared.values.renew_leases(Instant::now());
         let versions_with_new_lease = self.store_values(update.values);
 
-        // Handle new tasks last. A new task waits for the tasks that it replaces only if they have already been told to
-        // stop.
+        // Start new tasks last. A new task waits only for those older tasks that have already been told to stop.
         let (existing_tasks, new_tasks): (Vec<_>, Vec<_>) =
             changed_tasks.into_iter().partition(|task| self.tasks.contains_key(&task.id));
         self.end_unassigned_tasks();
@@ -107,6 +106,7 @@ impl Worker {
     /// Sends the current assignment again to each task that uses one of the secret `versions`.
     fn update_tasks_with(&mut self, versions: &[VersionId]) {
         for assignment in self.assignments.tasks_with(versions).cloned().collect::<Vec<_>>() {
+            // The task exists already, and this flag matters only for a new one.
             let was_started = false;
             self.start_or_update(assignment, was_started);
         }
@@ -121,6 +121,8 @@ impl Worker {
         }
     }
 
+    /// Whether `version` is still assigned, but its lease has expired. A version that the managers have removed does
+    /// not count, although `shared.values` lists it until [`Self::apply`] has updated the tasks.
     fn has_expired(&self, version: &VersionId) -> bool {
         self.assignments.values.contains_key(version) && self.shared.values.has_expired(version)
     }
@@ -131,6 +133,7 @@ impl Worker {
     /// the task, it must have ended with an earlier run of the worker. It is then only reported as ended.
     fn spawn_task(&mut self, assignment: AssignedTask, was_started: bool) {
         let id = assignment.id.clone();
+        // The task may have been unassigned a moment ago, and its earlier instance may still be erasing its files.
         let instance = self.ending.remove(&id);
         let end_reason = if was_started && instance.is_none() { Some(self.take_restart_reason(&id)) } else { None };
         let other_tasks = self.tasks.iter().chain(&self.ending);

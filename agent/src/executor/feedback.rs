@@ -104,6 +104,7 @@ impl Feedback {
         match Outcome::decode(&String::from_utf8_lossy(&text)) {
             Some(Outcome::Accepted) => Ok(Answer::Accepted),
             Some(Outcome::Failed(reason)) => Err(FeedbackError::Failed { reason }),
+            // The process has closed the connection without an answer.
             None => Ok(Answer::Ended),
         }
     }

@@ -67,6 +67,7 @@ impl Executor for FilesOnly {
             Some(paths) => Some(paths.add(&job.service.name, &job.secrets_dir)?),
             None => None,
         };
+        // The task may belong to a `wardroom run` process: a separate one, or this one if the worker is a runner.
         let feedback = match tied_process.or(self.runner.as_deref()) {
             Some(process) => Feedback::if_listening(process).await,
             None => None,
@@ -90,8 +91,8 @@ impl Executor for FilesOnly {
         let had_path = paths.current_target(&job.service.name).is_some();
         let path = paths.adopt(&job.service.name, &job.secrets_dir)?;
         if !had_path {
-            // The service's path was removed during cleanup, because it pointed to a task that was not adopted. It now
-            // points to this task, so tell the host's programs to read the files again.
+            // The worker removed the service's path at startup, because the path led to a task that was not adopted.
+            // The new path leads to this task, so tell the host's programs to read the files again.
             notify_of_new_task(job).await;
         }
         Ok(Box::new(FilesTask { job: job.clone(), lifetime: Lifetime::UntilStopped, path: Some(path), feedback: None }))
@@ -225,6 +226,7 @@ impl Running for FilesTask {
     }
 
     async fn notify_changed(&mut self, _absolute_paths: &[String]) -> Result<(), ExecutorError> {
+        // `ask` fails if the program of `wardroom run` rejects the new files. Once that process ends, stop asking.
         if let Some(feedback) = &self.feedback
             && matches!(feedback.ask().await?, Answer::Ended)
         {

@@ -47,6 +47,8 @@ const MOUNTED_AT: &str = "/run/secrets";
 /// update the access times of directories, does not matter here.
 const PROGRAM_MARK: MountFlags = MountFlags::NODIRATIME;
 
+/// The lowest file descriptor that is not standard input, output or error.
+const FIRST_EXTRA_FD: i32 = 3;
 /// The shim's exit code when it cannot run the command. Shells use the same code for that.
 const CANNOT_RUN: u8 = 126;
 
@@ -112,6 +114,11 @@ pub struct Request {
 }
 
 impl Request {
+    /// Whether the command belongs to a worker's task. Otherwise it is that of `wardroom run`, which has an input.
+    fn is_for_task(&self) -> bool {
+        self.stdin.is_none()
+    }
+
     /// The arguments with which this program runs as the shim, and then executes `command`.
     pub fn args(&self, command: impl IntoIterator<Item = OsString>) -> impl Iterator<Item = OsString> {
         // Serializing fails for a path that is not UTF-8. The request is then empty, and the shim refuses to start.
@@ -170,7 +177,7 @@ fn ignore_signals(numbers: &[i32]) {
 
 /// Moves the worker's pipe from standard input to a handle that closes when the command replaces the shim.
 fn take_error_pipe() -> Option<OwnedFd> {
-    let error_pipe = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 3).ok()?;
+    let error_pipe = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), FIRST_EXTRA_FD).ok()?;
     let null = openat(CWD, "/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?;
     rustix::stdio::dup2_stdin(&null).ok()?;
     Some(error_pipe)
@@ -178,7 +185,7 @@ fn take_error_pipe() -> Option<OwnedFd> {
 
 /// Makes the inherited file descriptor `number` the standard input of the command.
 fn take_stdin(number: i32) {
-    if number > 2 {
+    if number >= FIRST_EXTRA_FD {
         // SAFETY: borrowed for calls that only duplicate the handle and set a flag. The caller of this program left it
         // open. If it is not open, the calls fail with EBADF, and the command has no input.
         let handle = unsafe { BorrowedFd::borrow_raw(number) };
@@ -191,6 +198,7 @@ fn take_stdin(number: i32) {
 fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -> Result<Infallible, ShimError> {
     match request.stdin {
         Some(number) => take_stdin(number),
+        // Only a worker's task has no input. It must not inherit the signals that the worker ignores.
         None => reset_signals(),
     }
     ignore_signals(&request.ignored_signals);
@@ -201,7 +209,7 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
         mount_secrets(request).map_err(|failure| with_advice(request, failure, sandbox::ALLOW_MOUNTS))?;
         secrets_dir = Path::new(MOUNTED_AT);
     }
-    if request.stdin.is_none() {
+    if request.is_for_task() {
         close_at_exec().map_err(ShimError::OpenFiles)?;
     }
     if let Some((uid, gid)) = request.user {
@@ -221,7 +229,7 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
 /// Adds `advice` to the error if the worker's systemd unit may have forbidden the step. The command of `wardroom run`
 /// has no unit, and gets no advice.
 fn with_advice(request: &Request, source: FailedStep, advice: &'static str) -> ShimError {
-    let is_task = request.stdin.is_none();
+    let is_task = request.is_for_task();
     match source.source {
         Errno::PERM if is_task => ShimError::Forbidden { source, advice },
         Errno::ROFS if is_task => ShimError::Forbidden { source, advice: "create it before the daemon starts" },
@@ -233,7 +241,7 @@ fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> Result<(), FailedStep> {
     let uid = Uid::from_raw(uid);
     let gid = Gid::from_raw(gid);
     // Give the output pipes to the new user, because a program that opens /dev/stdout again must own them. A file, a
-    // terminal or /dev/null is left alone, because it would still belong to that user after the command.
+    // terminal or /dev/null is left alone, because that user would still own it after the command has exited.
     for stream in [rustix::stdio::stdout(), rustix::stdio::stderr()].into_iter().filter(|stream| is_pipe(*stream)) {
         match rustix::fs::fchown(stream, Some(uid), None) {
             Ok(()) | Err(Errno::PERM | Errno::ROFS) => {}
@@ -258,7 +266,7 @@ fn is_pipe(stream: BorrowedFd<'_>) -> bool {
 fn close_at_exec() -> std::io::Result<()> {
     for entry in std::fs::read_dir("/proc/self/fd")? {
         let Ok(number) = entry?.file_name().to_string_lossy().parse::<i32>() else { continue };
-        if number <= 2 {
+        if number < FIRST_EXTRA_FD {
             continue;
         }
         // SAFETY: borrowed for one call that only sets a flag. The handle was open a moment ago. If it has been closed

@@ -26,7 +26,7 @@ pub(super) fn file(directory: impl AsFd, name: &str) -> Result<()> {
 
 /// Erases everything below `directory`, but keeps the directory itself.
 pub(super) fn contents(directory: impl AsFd) -> Result<()> {
-    contents_except(directory, &|_| false)
+    contents_except(directory, &|_name| false)
 }
 
 /// Erases everything below `directory`, except for the entries for whose names `is_spared` returns `true`.

@@ -66,6 +66,9 @@ pub use tmpfs::TmpfsFiles;
 use crate::ids::TaskId;
 use crate::sandbox;
 
+/// The bits of a file's mode that let every user read or write it.
+const WORLD_READ_WRITE: u32 = 0o006;
+
 /// A file to write as part of a new set, that is, a new directory with all of a task's files.
 #[derive(Clone, Copy)]
 pub struct NewFile<'a> {
@@ -144,13 +147,13 @@ pub trait Files: Send + Sync {
     fn publish_with(
         &self,
         task: &TaskId,
-        reach: FileAccess,
+        access: FileAccess,
         files: &[NewFile<'_>],
         on_written: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError>;
 
-    fn publish(&self, task: &TaskId, reach: FileAccess, files: &[NewFile<'_>]) -> Result<SetName, FilesError> {
-        self.publish_with(task, reach, files, &mut |_| ())
+    fn publish(&self, task: &TaskId, access: FileAccess, files: &[NewFile<'_>]) -> Result<SetName, FilesError> {
+        self.publish_with(task, access, files, &mut |_| ())
     }
 
     /// Returns the state of the file that the task sees at `target`. The file is not opened, because that would count

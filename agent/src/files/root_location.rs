@@ -111,8 +111,8 @@ fn sweep_and_lock(locations: &[RootLocation], node: &str) -> Result<Root, RootEr
 fn lock_first_usable(locations: &[RootLocation]) -> Result<Root, RootError> {
     let mut failures = Vec::new();
     for RootLocation { path, is_mount } in locations {
-        // A daemon with its own mount namespace must not mount the tmpfs itself, because host programs and the
-        // container engine would not see it. Its unit therefore mounts one at the parent directory beforehand.
+        // If the parent is a mount point, the daemon's systemd unit has mounted a tmpfs there for the whole host. Use
+        // that one: a mount in the daemon's own namespace would be invisible to host programs and the container engine.
         let needs_mount = *is_mount && !path.parent().is_some_and(is_mount_point);
         let result = if needs_mount { mount_root_at(path) } else { root_at(path) };
         match result {
@@ -245,7 +245,8 @@ fn sweep(path: &Path, node: &str, is_mount: bool) {
 
 /// Whether a worker that no longer runs has left its files in `root`, and will not adopt them.
 pub(crate) fn is_abandoned(root: &Path) -> bool {
-    // An empty directory may belong to a worker that is about to lock it.
+    // An empty directory may belong to a worker that is about to lock it. Locking succeeds only if no running worker
+    // holds the lock, which is released again at once.
     !is_empty(root) && !record_file::has_owner(root) && Root::lock(root).is_ok()
 }
 
@@ -256,7 +257,8 @@ pub(crate) fn is_abandoned(root: &Path) -> bool {
 /// one may belong to a worker that is just starting.
 fn wipe_if_abandoned(path: &Path, may_remove_if_empty: bool) {
     let is_old = age(path).is_some_and(|age| age > LOCKED_WITHIN);
-    if is_empty(path) && !(may_remove_if_empty && is_old) {
+    let must_keep_if_empty = !may_remove_if_empty || !is_old;
+    if is_empty(path) && must_keep_if_empty {
         return;
     }
     if record_file::has_owner(path) {
@@ -280,7 +282,8 @@ fn is_empty(directory: &Path) -> bool {
 
 /// Lists a directory. One that cannot be read, usually because it belongs to another user, counts as empty.
 fn entries(directory: &Path) -> impl Iterator<Item = DirEntry> {
-    read_dir(directory).into_iter().flatten().flatten()
+    let listing = read_dir(directory).ok();
+    listing.into_iter().flat_map(|entries| entries.filter_map(Result::ok))
 }
 
 #[cfg(test)]

@@ -21,6 +21,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 
+use super::WORLD_READ_WRITE;
+
 const SERVICES: &str = "..services";
 const TASK: &str = "task";
 const NEXT_TASK: &str = "task.next";
@@ -86,6 +88,7 @@ impl ServicePaths {
         if self.current_target(service).is_none_or(|current| current == directory) {
             return self.add(service, directory);
         }
+        // The path points to the last task in the list, so this one goes to the front.
         self.tasks.lock().entry(service.to_owned()).or_default().insert(0, directory.to_owned());
         Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
@@ -230,7 +233,7 @@ fn remove_empty_directories(path: &Path) -> io::Result<()> {
 /// Other users may pass only if there are files and none of them is world-readable or world-writable.
 fn gate_mode(directory: &Path) -> u32 {
     match file_modes(directory) {
-        Ok(modes) if !modes.is_empty() && modes.iter().all(|mode| mode & 0o006 == 0) => OPEN,
+        Ok(modes) if !modes.is_empty() && modes.iter().all(|mode| mode & WORLD_READ_WRITE == 0) => OPEN,
         _ => CLOSED,
     }
 }
@@ -240,7 +243,8 @@ fn file_modes(directory: &Path) -> io::Result<Vec<u32>> {
     let mut modes = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        if entry.file_name().as_encoded_bytes().starts_with(b"..") {
+        let is_set_or_link_to_set = entry.file_name().as_encoded_bytes().starts_with(b"..");
+        if is_set_or_link_to_set {
             continue;
         }
         let metadata = fs::metadata(entry.path())?;

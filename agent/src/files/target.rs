@@ -51,9 +51,9 @@ impl Target {
     }
 
     /// Refuses absolute targets for tasks other than containers.
-    pub fn check(&self, reach: FileAccess) -> Result<(), TargetError> {
+    pub fn check(&self, access: FileAccess) -> Result<(), TargetError> {
         match self.absolute() {
-            Some(path) if reach != FileAccess::Container => Err(TargetError::new(path)),
+            Some(path) if access != FileAccess::Container => Err(TargetError::new(path)),
             _ => Ok(()),
         }
     }

@@ -21,8 +21,8 @@ use wardroom_api::spec::mistakes::{VAR_RUN_SECRETS, name_in_var_run};
 use wardroom_keys::SecretBytes;
 
 use super::{
-    ABSOLUTE_DIR, FileAccess, FileState, Files, FilesError, Leftover, NewFile, Root, SetName, Target, Written, erase,
-    open_beneath, open_files, record_file, to_errno,
+    ABSOLUTE_DIR, FileAccess, FileState, Files, FilesError, Leftover, NewFile, Root, SetName, Target, WORLD_READ_WRITE,
+    Written, erase, open_beneath, open_files, record_file, to_errno,
 };
 use crate::ids::TaskId;
 
@@ -73,10 +73,11 @@ impl TmpfsFiles {
             .map_err(FilesError::io(format!("open the directory of task {task}")))
     }
 
-    /// Opens the task's directory, or creates it, before new files are written.
+    /// Opens the task's directory before a new set is written. A missing directory is created, closed to other users.
     ///
-    /// A restrictive `access` is applied right away. `Everybody` is left to the caller to apply later, because the old
-    /// files are still there and may be world-readable.
+    /// An existing directory gets `access` right away, unless that is `Everybody`. `Everybody` relies on the modes of
+    /// the new files to keep other users out, but the visible files are still the previous ones, whose modes may let
+    /// anyone read them. The caller therefore applies `access` again once the new set is visible.
     fn prepare_task_dir(&self, name: &str, access: DirectoryAccess) -> rustix::io::Result<OwnedFd> {
         let Ok(task_dir) = open_beneath::directory(self.root.handle(), name) else {
             return make_directory(self.root.handle(), name, 0o700);
@@ -123,14 +124,16 @@ enum DirectoryAccess {
 
 impl DirectoryAccess {
     /// Chooses the access that lets the readers of the `files` in, but exposes no world-readable file to other users.
-    fn for_files(reach: FileAccess, files: &[NewFile<'_>]) -> Self {
-        if reach != FileAccess::Host {
+    fn for_files(file_access: FileAccess, files: &[NewFile<'_>]) -> Self {
+        if file_access != FileAccess::Host {
             return Self::Nobody;
         }
-        let files_deny_others = files.iter().all(|file| file.mode & 0o006 == 0);
+        let files_deny_others = files.iter().all(|file| file.mode & WORLD_READ_WRITE == 0);
         if files_deny_others {
             return Self::Everybody;
         }
+        // Some file is open to all users, so the directory must keep them out. It can still admit the files' common
+        // group, unless that is root's group or the invalid id `u32::MAX`.
         let gid = files[0].gid;
         let share_ordinary_group = gid != 0 && gid != u32::MAX && files.iter().all(|file| file.gid == gid);
         if geteuid().is_root() && share_ordinary_group { Self::Group(gid) } else { Self::Nobody }
@@ -161,11 +164,11 @@ impl Files for TmpfsFiles {
     fn publish_with(
         &self,
         task: &TaskId,
-        reach: FileAccess,
+        file_access: FileAccess,
         files: &[NewFile<'_>],
         on_written: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError> {
-        let access = DirectoryAccess::for_files(reach, files);
+        let access = DirectoryAccess::for_files(file_access, files);
         let action = format!("create the directory of task {task}");
         let task_dir = self.prepare_task_dir(directory_name(task)?, access).map_err(FilesError::io(&action))?;
         let secrets = make_directory(&task_dir, SECRETS, 0o755).map_err(FilesError::io(action))?;
@@ -360,9 +363,11 @@ fn read_whole(file: &File) -> rustix::io::Result<SecretBytes> {
 /// all targets at once.
 fn make_visible(secrets: &OwnedFd, set: &SetName, files: &[NewFile<'_>]) -> Result<(), FilesError> {
     let mut visible_names: BTreeSet<&str> = files.iter().map(|file| file.target.first_component()).collect();
-    // Most images link `/var/run` to `/run`, so a target below `/var/run/secrets` needs a name in this directory.
+    // Most images link `/var/run` to `/run`. A container then looks for the target `/var/run/secrets/NAME` at the top
+    // of its secrets directory, so `NAME` must exist there too.
     for name in files.iter().filter_map(|file| name_in_var_run(file.target.absolute()?)) {
-        if visible_names.insert(name) {
+        let is_unused_name = visible_names.insert(name);
+        if is_unused_name {
             link_var_run_name(secrets, set, name).map_err(FilesError::io(format!("link {name}")))?;
         }
     }

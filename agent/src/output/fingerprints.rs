@@ -37,7 +37,8 @@ struct SameLength {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct SavedFingerprints {
     key: u64,
-    kept: VecDeque<(usize, u64)>,
+    #[serde(rename = "kept")]
+    history: VecDeque<(usize, u64)>,
     #[serde(default)]
     has_spaces: bool,
 }
@@ -59,12 +60,12 @@ impl Fingerprints {
     pub(super) fn save_with(&self, texts: &[SecretBytes]) -> SavedFingerprints {
         let mut combined = self.clone();
         combined.add(texts);
-        SavedFingerprints { key: combined.key, kept: combined.history, has_spaces: combined.has_spaces }
+        SavedFingerprints { key: combined.key, history: combined.history, has_spaces: combined.has_spaces }
     }
 
     pub(super) fn restore(saved: SavedFingerprints) -> Self {
         let mut fingerprints = Self { key: saved.key, has_spaces: saved.has_spaces, ..Self::default() };
-        for (length, fingerprint) in saved.kept {
+        for (length, fingerprint) in saved.history {
             fingerprints.insert(length, fingerprint);
         }
         fingerprints
@@ -73,6 +74,7 @@ impl Fingerprints {
     /// Adds the fingerprints of `texts`. The first call also chooses the random key of the hash.
     fn add(&mut self, texts: &[SecretBytes]) {
         if self.key == 0 {
+            // The base must be larger than any byte, and smaller than the modulus.
             self.key = OsRandom.next_u64() % (MODULUS - 256) + 256;
         }
         for text in texts.iter().map(SecretBytes::expose) {
@@ -125,6 +127,7 @@ impl Fingerprints {
         matches
     }
 
+    /// Returns the fingerprint of a text with one more `byte`. Bytes count as 1 to 256, so that zeros matter too.
     fn append_byte(&self, fingerprint: u64, byte: u8) -> u64 {
         (multiply_mod(fingerprint, self.key) + u64::from(byte) + 1) % MODULUS
     }

@@ -16,7 +16,7 @@ const READ_BYTES: usize = 8 * 1024;
 /// How long to wait after the end of a workload for output of processes that outlive it.
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many bytes from the end of a failed command's output are kept for the error message.
-const END_BYTES: usize = 4096;
+const TAIL_BYTES: usize = 4096;
 
 pub(super) const LINE_BYTES_MAX: usize = 16 * 1024;
 /// How much of an unfinished line is buffered before its first [`LINE_BYTES_MAX`] bytes are written to the log.
@@ -75,13 +75,13 @@ pub async fn read_tail(source: Option<impl AsyncRead + Unpin>) -> SecretBytes {
     let mut tail = SecretBytes::default();
     let Some(mut source) = source else { return tail };
     loop {
-        let mut buffer = vec![0; END_BYTES];
+        let mut buffer = vec![0; TAIL_BYTES];
         let length = source.read(&mut buffer).await.unwrap_or(0);
         let buffer = SecretBytes::new(buffer);
         if length == 0 {
             return tail;
         }
-        let excess = (tail.len() + length).saturating_sub(END_BYTES);
+        let excess = (tail.len() + length).saturating_sub(TAIL_BYTES);
         tail = SecretBytes::new([&tail.expose()[excess..], &buffer.expose()[..length]].concat());
     }
 }

@@ -76,6 +76,7 @@ impl Mask {
     /// Masks as much of `line` as fits into one line of the log. Returns the masked text, and the number of bytes of
     /// `line` that it covers. A long line is never split inside a character or a value.
     pub(super) fn hide_line(&mut self, line: &[u8]) -> (SecretBytes, usize) {
+        // A UTF-8 character has at most four bytes, so one begins at most three bytes before the limit.
         let mut split_points = (LINE_BYTES_MAX - 3..=LINE_BYTES_MAX).rev();
         let end = split_points.find(|index| !is_inside_char(line, *index)).unwrap_or(LINE_BYTES_MAX);
         self.hide_before(line, end.min(line.len()))

@@ -56,7 +56,6 @@ pub(crate) fn masked_excerpt(output: &[u8], values: impl Iterator<Item = Arc<Val
 #[derive(Default)]
 pub struct Log {
     /// The log's content. It is in a watch channel so that readers wake up for new lines and for the end of the log.
-    /// Changes that readers do not care about return `false` from `send_if_modified`.
     state: watch::Sender<LogState>,
 }
 
@@ -75,16 +74,23 @@ pub(crate) struct Ending {
 }
 
 impl Log {
+    /// Makes a change that readers do not wait for, and so does not wake them.
+    fn modify_quietly(&self, modify: impl FnOnce(&mut LogState)) {
+        self.state.send_if_modified(|state| {
+            modify(state);
+            false
+        });
+    }
+
     /// Replaces the secret values that are masked in new lines.
     ///
     /// Values that are no longer listed are still masked, but the log keeps only a hash of them. Does nothing once the
     /// log has ended.
     pub(crate) fn set_masked_values(&self, values: BTreeMap<VersionId, Arc<Value>>) {
-        self.state.send_if_modified(|state| {
+        self.modify_quietly(|state| {
             if state.ending.is_none() {
                 state.mask.set_masked_values(values);
             }
-            false
         });
     }
 
@@ -139,10 +145,7 @@ impl Log {
     /// line for an error message. Nothing is added to the log.
     pub(crate) fn excerpt(&self, output: &[u8]) -> String {
         let mut excerpt = String::new();
-        self.state.send_if_modified(|state| {
-            excerpt = mask::one_line(state.mask.hide(output).expose());
-            false
-        });
+        self.modify_quietly(|state| excerpt = mask::one_line(state.mask.hide(output).expose()));
         excerpt
     }
 
@@ -244,10 +247,7 @@ fn shrink_to<'a>(max_bytes: usize, entries: impl Iterator<Item = &'a TaskLog> + 
     let total_bytes: usize = entries.clone().map(|entry| entry.log.state.borrow().ring.bytes).sum();
     let mut excess = total_bytes.saturating_sub(max_bytes);
     for entry in entries {
-        entry.log.state.send_if_modified(|state| {
-            excess = state.ring.free(excess);
-            false
-        });
+        entry.log.modify_quietly(|state| excess = state.ring.free(excess));
     }
 }
 

@@ -10,7 +10,7 @@ use wardroom_keys::SecretBytes;
 const LINES_MAX: usize = 4096;
 const BYTES_MAX: usize = 256 * 1024;
 /// The overhead of a line in addition to its text.
-const LINE_BYTES: usize = 32;
+const LINE_OVERHEAD_BYTES: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stream {
@@ -52,7 +52,7 @@ pub(super) struct Ring {
 impl Ring {
     /// Appends a line, and drops the oldest lines if the limits are exceeded.
     pub(super) fn push(&mut self, at_ms: i64, stream: Stream, text: SecretBytes) {
-        self.bytes += text.len() + LINE_BYTES;
+        self.bytes += text.len() + LINE_OVERHEAD_BYTES;
         let text = Arc::new(text);
         self.lines.push_back(Line { at_ms, stream, text });
         while self.lines.len() > LINES_MAX || self.bytes > BYTES_MAX {
@@ -62,7 +62,7 @@ impl Ring {
 
     /// Drops the oldest line, and returns the number of bytes freed. Returns `None` if there is no line.
     fn drop_oldest(&mut self) -> Option<usize> {
-        let bytes = self.lines.pop_front()?.text.len() + LINE_BYTES;
+        let bytes = self.lines.pop_front()?.text.len() + LINE_OVERHEAD_BYTES;
         self.bytes -= bytes;
         self.first_line += 1;
         Some(bytes)
@@ -100,8 +100,9 @@ impl Ring {
         let mut lines = Vec::new();
         let mut space = max_bytes;
         for line in self.lines.iter().skip(start_index) {
-            let size = line.text.len() + LINE_BYTES;
-            if size > space && space < max_bytes {
+            let size = line.text.len() + LINE_OVERHEAD_BYTES;
+            let is_first_line = space == max_bytes;
+            if size > space && !is_first_line {
                 break;
             }
             space = space.saturating_sub(size);
@@ -155,7 +156,7 @@ mod tests {
     #[test]
     fn a_reader_continues_after_its_last_line() {
         let ring = ring(10);
-        let first = ring.read(0, 3 * (LINE_BYTES + 1));
+        let first = ring.read(0, 3 * (LINE_OVERHEAD_BYTES + 1));
         assert_eq!(texts(&first), ["0", "1", "2"]);
         let second = ring.read(first.next_line, 1);
         assert_eq!(texts(&second), ["3"], "one line always fits");

@@ -89,7 +89,7 @@ impl EventThread {
         if let Events::Fanotify(_) = &self.shared.events
             && let Ok(id) = inode_id(file)
         {
-            self.shared.tracker.handle_opening(id, Opener::Program, ProcFs::find(std::process::id()));
+            self.shared.tracker.record_opening(id, Opener::Program, ProcFs::find(std::process::id()));
             // The version may now count as read only once some other process exits. Wake the thread, so that it watches
             // for that exit.
             self.shared.wake_thread();
@@ -152,12 +152,12 @@ impl Shared {
             let awaited_processes = self.tracker.files.lock().awaited_processes();
             let already_exited = exits.watch(&awaited_processes);
             if !already_exited.is_empty() {
-                self.tracker.handle_exits(&already_exited);
+                self.tracker.record_exits(&already_exited);
                 continue;
             }
 
-            // Take the requests first, and read the file events second. Any session that the requests list as ended has
-            // then queued all its events, so it is safe to remove after the read.
+            // Take the requests before reading the file events. A health check or `exec` session that the requests
+            // list as ended has caused all its events by then, so they are recorded before the session is removed.
             let requests = match self.wait_for_work(&exits) {
                 Ok(requests) => requests,
                 Err(error) => return self.give_up(error),
@@ -169,7 +169,7 @@ impl Shared {
             for (readers, session) in requests.ended_sessions {
                 readers.sessions.lock().remove(&session);
             }
-            self.tracker.handle_exits(&exits.exited());
+            self.tracker.record_exits(&exits.exited());
 
             match queue_state {
                 Ok(QueueState::Drained) => {}
@@ -189,7 +189,8 @@ impl Shared {
         }
         // Read the requests only if we were woken for them. File events are urgent: the process that opened the file
         // may exit before we have identified it.
-        let was_woken = !poll_fds[1].revents().is_empty();
+        let wake_fd = &poll_fds[1];
+        let was_woken = !wake_fd.revents().is_empty();
         Ok(if was_woken { self.take_requests() } else { Requests::default() })
     }
 
@@ -200,7 +201,7 @@ impl Shared {
 
     fn give_up(&self, error: Errno) {
         tracing::error!(%error, "can no longer track which programs read their secrets; restart this worker");
-        self.tracker.handle_lost_events();
+        self.tracker.record_lost_events();
     }
 }
 
@@ -219,33 +220,34 @@ impl Tracker {
     /// Records that a process has opened a watched file, and reports any version that now counts as read.
     ///
     /// `reader` is `None` if the process is unknown or has exited. Returns `false` if the event told us nothing new.
-    pub(super) fn handle_opening(&self, id: FileId, opener: Opener, reader: Option<Process>) -> bool {
-        // `handle_opening` may need the list of all processes, which is slow to build. Load it into the cache now,
+    pub(super) fn record_opening(&self, id: FileId, opener: Opener, reader: Option<Process>) -> bool {
+        // The update below may need the list of all processes, which is slow to build. Load it into the cache now,
         // without holding the `files` lock, because writing a new secret file needs that lock too.
         if self.files.lock().needs_search(id) {
             self.processes.all();
         }
-        let opening = self.files.lock().handle_opening(id, opener, reader, Instant::now(), &self.processes);
+        let opening = self.files.lock().record_opening(id, opener, reader, Instant::now(), &self.processes);
         let Opening::New(reports) = opening else { return false };
         self.report(reports);
         true
     }
 
-    fn handle_exits(&self, exited: &[Process]) {
+    /// Reports the versions that count as read now that the `exited` processes no longer hold older ones.
+    fn record_exits(&self, exited: &[Process]) {
         for process in exited {
             self.processes.forget(*process);
             // Load the slow process list into its cache before locking `files`, so that we do not hold up the writing
             // of new secret files.
             self.processes.all();
-            let reports = self.files.lock().handle_exit(*process, Instant::now(), &self.processes);
+            let reports = self.files.lock().record_exit(*process, Instant::now(), &self.processes);
             self.report(reports);
         }
     }
 
     /// Reports the read status of all watched files as unknown. Called when events were lost, so that any file may have
     /// been read without our noticing.
-    pub(super) fn handle_lost_events(&self) {
-        let keys = self.files.lock().handle_lost_events();
+    pub(super) fn record_lost_events(&self) {
+        let keys = self.files.lock().record_lost_events();
         self.report(keys.into_iter().map(|key| (key, Reading::Unknown)));
     }
 

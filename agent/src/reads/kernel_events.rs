@@ -121,7 +121,7 @@ fn read_fanotify(fanotify: &Fanotify, tracker: &Tracker) -> Result<QueueState, E
             Ok(events) => {
                 let mut is_any_new = false;
                 for event in &events {
-                    is_any_new |= handle_fanotify_event(event, tracker);
+                    is_any_new |= record_fanotify_event(event, tracker);
                 }
                 if !is_any_new && !events.is_empty() {
                     return Ok(QueueState::Repeating);
@@ -130,17 +130,18 @@ fn read_fanotify(fanotify: &Fanotify, tracker: &Tracker) -> Result<QueueState, E
             Err(nix::Error::EAGAIN) => return Ok(QueueState::Drained),
             Err(nix::Error::EINTR) => {}
             // The event is lost, because the kernel could not open a handle for it.
-            Err(nix::Error::EMFILE | nix::Error::ENFILE | nix::Error::ENOMEM) => tracker.handle_lost_events(),
+            Err(nix::Error::EMFILE | nix::Error::ENFILE | nix::Error::ENOMEM) => tracker.record_lost_events(),
             Err(error) => return Err(to_errno(error)),
         }
     }
 }
 
-/// Handles one event. Returns `false` if it repeats an earlier one, or is about a file that is no longer watched.
-fn handle_fanotify_event(event: &FanotifyEvent, tracker: &Tracker) -> bool {
+/// Tells `tracker` who has opened the event's file, unless that was this worker. Returns `false` if the event repeats
+/// an earlier one, or is about a file that is no longer watched.
+fn record_fanotify_event(event: &FanotifyEvent, tracker: &Tracker) -> bool {
     // An event without a file means that the kernel's queue has overflowed.
     let Some(file) = event.fd() else {
-        tracker.handle_lost_events();
+        tracker.record_lost_events();
         return true;
     };
     let Ok(id) = inode_id(file) else { return false };
@@ -150,7 +151,7 @@ fn handle_fanotify_event(event: &FanotifyEvent, tracker: &Tracker) -> bool {
         return true;
     }
     let opener = identify_opener(&readers, file, pid);
-    tracker.handle_opening(id, opener, ProcFs::find(pid))
+    tracker.record_opening(id, opener, ProcFs::find(pid))
 }
 
 pub(super) fn inode_id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
@@ -180,9 +181,11 @@ fn read_inotify(inotify: &OwnedFd, tracker: &Tracker) -> Result<QueueState, Errn
     let mut state = QueueState::Drained;
     loop {
         match events.next() {
-            Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => tracker.handle_lost_events(),
+            Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => tracker.record_lost_events(),
             Ok(event) if event.events().intersects(ReadFlags::ACCESS | ReadFlags::CLOSE_NOWRITE) => {
-                let is_new = tracker.handle_opening(FileId::Watch(event.wd()), Opener::Unsure, None);
+                // Inotify does not say which process has caused an event.
+                let unknown_reader = None;
+                let is_new = tracker.record_opening(FileId::Watch(event.wd()), Opener::Unsure, unknown_reader);
                 if !is_new {
                     state = QueueState::Repeating;
                 }

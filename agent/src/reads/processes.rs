@@ -25,7 +25,7 @@ pub(super) type Ticks = u64;
 ///
 /// Programs often read a secret and fork right away, so we may see the read only after the fork. If we see it within
 /// this time, we assume that the read came first and that the child has inherited the value.
-pub(super) const DELAY: Ticks = 5;
+pub(super) const EVENT_DELAY: Ticks = 5;
 
 /// The relevant fields of `/proc/PID/stat`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(super) struct ProcessStat {
 pub(super) trait ProcessTable {
     fn now(&self) -> Ticks;
 
-    /// All running processes, by their ids. The list may be as old as [`DELAY`].
+    /// All running processes, by their ids. The list may be as old as [`EVENT_DELAY`].
     fn all(&self) -> Arc<BTreeMap<u32, ProcessStat>>;
 
     /// Whether the secrets directory of `task` is mounted for the process.
@@ -95,7 +95,7 @@ impl ProcessTable for ProcFs {
         let mut cache = self.0.lock();
         if cache.valid_until < now {
             *cache = ProcessCache {
-                valid_until: now.saturating_add(DELAY),
+                valid_until: now.saturating_add(EVENT_DELAY),
                 processes: Arc::new(list_processes()),
                 visible_tasks: HashMap::new(),
             };
@@ -141,12 +141,15 @@ fn read_stat(pid: u32) -> Option<ProcessStat> {
 fn parse_stat(stat: &str) -> Option<ProcessStat> {
     /// The kernel's flag for a process that has not called `exec` since it was forked; `ps` shows it as well.
     const FORKED: u32 = 0x40;
+    /// The positions of two more fields, counted from the first field after the program's name.
+    const THREADS_FIELD: usize = 17;
+    const START_TIME_FIELD: usize = 19;
     // The program's name comes in parentheses and may itself contain spaces or `)`. So count the fields from the last
     // `)`.
     let (_, after_name) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = after_name.split_whitespace().collect();
     let [state, parent, _, _, _, _, flags, ..] = fields[..] else { return None };
-    let threads: u32 = fields.get(17)?.parse().ok()?;
+    let threads: u32 = fields.get(THREADS_FIELD)?.parse().ok()?;
 
     // A process is also shown as a zombie if only its first thread has exited, and the others are still running.
     let has_exited = matches!(state, "Z" | "X") && threads <= 1;
@@ -155,7 +158,7 @@ fn parse_stat(stat: &str) -> Option<ProcessStat> {
     }
     Some(ProcessStat {
         parent: parent.parse().ok()?,
-        started: fields.get(19)?.parse().ok()?,
+        started: fields.get(START_TIME_FIELD)?.parse().ok()?,
         is_forked: flags.parse::<u32>().ok()? & FORKED != 0,
     })
 }
@@ -233,10 +236,11 @@ fn read_status(pid: u32) -> Option<Status> {
 
 /// Follows the parents of `pid` until it reaches the container's first process, or leaves the container.
 fn walk_ancestors(mut pid: u32, first_process: u32, status_of: impl Fn(u32) -> Option<Status>) -> Opener {
+    let knows_first_process = first_process > 0;
     let mut child = None;
     for _ in 0..PARENTS_MAX {
         let status = status_of(pid);
-        if first_process > 0 && pid == first_process {
+        if knows_first_process && pid == first_process {
             return Opener::Program;
         }
         let Some(status) = status else {
@@ -255,11 +259,12 @@ fn walk_ancestors(mut pid: u32, first_process: u32, status_of: impl Fn(u32) -> O
             // namespace of its own, the reader was started from outside, as by `docker exec`. If it shares the host's,
             // the reader could also be a daemon that the program forked, so we cannot tell.
             let has_own_pids =
-                first_process > 0 && status_of(first_process).is_some_and(|first| first.container_pid.is_some());
+                knows_first_process && status_of(first_process).is_some_and(|first| first.container_pid.is_some());
             if has_own_pids {
                 return Opener::Other;
             }
-            if status.parent == 0 {
+            let has_no_parent = status.parent == 0;
+            if has_no_parent {
                 return Opener::Unsure;
             }
         }

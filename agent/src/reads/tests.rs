@@ -12,7 +12,7 @@ use rustix::fd::AsFd;
 use tempfile::TempDir;
 
 use super::event_thread::tests::{fanotify, inotify};
-use super::processes::{DELAY, ProcFs, ProcessTable};
+use super::processes::{EVENT_DELAY, ProcFs, ProcessTable};
 use super::*;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -129,7 +129,7 @@ fn a_new_version_counts_as_read_once_no_process_has_the_old_one() {
     run(&format!("mkfifo {path}.wait; (read line < {path}.wait) &"));
     let processes = ProcFs::default();
     let forked = processes.now();
-    while processes.now() <= forked + DELAY {
+    while processes.now() <= forked + EVENT_DELAY {
         std::thread::yield_now();
     }
     run(&format!("read value < {path}"));

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::processes::{DELAY, PARENTS_MAX, Process, ProcessStat, ProcessTable, Ticks};
+use super::processes::{EVENT_DELAY, PARENTS_MAX, Process, ProcessStat, ProcessTable, Ticks};
 
 /// A version of a secret, as the secret's id and the version number.
 pub(super) type Version = (String, u32);
@@ -41,7 +41,8 @@ pub(super) struct TargetReads {
 /// The stored form of [`TargetReads`], in the record of a task.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SavedReads {
-    present: Version,
+    #[serde(rename = "present")]
+    current: Version,
     waits_for: Option<Process>,
     by_process: Vec<(Process, ReadHistory)>,
     by_any: ReadHistory,
@@ -51,7 +52,7 @@ pub(crate) struct SavedReads {
 impl TargetReads {
     pub(super) fn save(&self) -> SavedReads {
         SavedReads {
-            present: self.current.clone(),
+            current: self.current.clone(),
             waits_for: self.waits_for,
             by_process: self.by_process.clone().into_iter().collect(),
             by_any: self.by_any.clone(),
@@ -64,7 +65,7 @@ impl TargetReads {
     /// `is_read` starts out false. The earlier run's report may never have reached the managers, so the next read must
     /// be reported again.
     pub(super) fn restore(saved: SavedReads) -> Self {
-        let SavedReads { present: current, waits_for, by_process, by_any, is_incomplete } = saved;
+        let SavedReads { current, waits_for, by_process, by_any, is_incomplete } = saved;
         let by_process = by_process.into_iter().collect();
         Self { current, waits_for, by_process, by_any, is_incomplete, is_read: false, prune_above: 0 }
     }
@@ -117,6 +118,7 @@ impl TargetReads {
         }
         if let Some(reader) = reader {
             self.by_process.entry(reader).or_default().push(read);
+            // Drop exited processes whenever the table has doubled, so that it stays bounded at a small cost per read.
             if self.by_process.len() > self.prune_above.max(PROCESSES_MAX) {
                 self.forget_exited(processes);
                 self.prune_above = 2 * self.by_process.len();
@@ -127,7 +129,7 @@ impl TargetReads {
 
     /// Updates the state after `reader` has read `version`. Returns `true` if the current version has thereby just come
     /// to count as read, meaning that no process of the task has an older one.
-    pub(super) fn becomes_read(
+    pub(super) fn update_after_read(
         &mut self,
         version: &Version,
         reader: Option<Process>,
@@ -201,7 +203,7 @@ impl TargetReads {
         let now = processes.now();
         self.by_process.retain(|process, _| {
             // A process that has only just started may be missing from the cached list.
-            let is_new = process.started.saturating_add(DELAY) >= now;
+            let is_new = process.started.saturating_add(EVENT_DELAY) >= now;
             is_new || stats.get(&process.pid).is_some_and(|stat| stat.started == process.started)
         });
     }
@@ -215,7 +217,7 @@ impl TargetReads {
         task: &str,
         processes: &impl ProcessTable,
     ) -> Option<&Version> {
-        // A child inherits only what its ancestor has read before the fork.
+        // A child inherits only what its ancestor has read before the fork. The process's own reads have no such limit.
         let mut forked_at = Ticks::MAX;
         for _ in 0..PARENTS_MAX {
             let stat = stats.get(&pid)?;
@@ -227,7 +229,7 @@ impl TargetReads {
             if !stat.is_forked {
                 return None;
             }
-            forked_at = forked_at.min(stat.started.saturating_add(DELAY));
+            forked_at = forked_at.min(stat.started.saturating_add(EVENT_DELAY));
 
             if self.history_of(stat.parent, stats).is_none() {
                 // Stop early for unrelated processes, which are most of those on the machine: they were forked before

@@ -23,7 +23,7 @@ fn version(number: u32) -> Version {
 /// Reads a version. Returns whether the present version counts as read since then.
 fn read(reads: &mut TargetReads, number: u32, reader: Option<Process>, processes: &Processes) -> bool {
     reads.record_read(&version(number), reader, processes)
-        && reads.becomes_read(&version(number), reader, TASK, processes)
+        && reads.update_after_read(&version(number), reader, TASK, processes)
 }
 
 #[test]

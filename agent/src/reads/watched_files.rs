@@ -124,7 +124,7 @@ impl WatchedFiles {
         self.files.get(&id).map(|file| Arc::clone(&file.readers))
     }
 
-    /// Whether handling an opening of this file may need the list of all processes.
+    /// Whether [`Self::record_opening`] may need the list of all processes for this file.
     pub(super) fn needs_search(&self, id: FileId) -> bool {
         let Some(file) = self.files.get(&id) else {
             return false;
@@ -132,9 +132,9 @@ impl WatchedFiles {
         file.keys.iter().any(|key| self.targets.get(&key.into()).is_some_and(TargetReads::needs_search))
     }
 
-    /// Handles the opening of a file. `reader` is `None` if the process is unknown or has ended. A version is reported
-    /// as read once no process of the task has another version.
-    pub(super) fn handle_opening(
+    /// Records that a process has opened a file, and returns the reports that follow. `reader` is `None` if the process
+    /// is unknown or has ended. A version is reported as read once no process of the task has another version.
+    pub(super) fn record_opening(
         &mut self,
         id: FileId,
         opener: Opener,
@@ -151,6 +151,7 @@ impl WatchedFiles {
         for key in keys {
             let version: Version = (key.secret.clone(), key.version);
             let reads = self.targets.entry(key.into()).or_default();
+            // An unidentified reader adds nothing to a version that already counts as read.
             if is_anonymous && reads.counts_as_read(&version) {
                 continue;
             }
@@ -163,9 +164,11 @@ impl WatchedFiles {
                         continue;
                     }
                     if reader.is_some() {
+                        // The task saves its known readers in its record, which is now outdated.
                         readers.new_reader.notify_one();
                     }
-                    if reads.becomes_read(&version, reader, &key.task, processes) {
+                    let has_become_read = reads.update_after_read(&version, reader, &key.task, processes);
+                    if has_become_read {
                         reports.push((key.clone(), reading_to_report(reads, now)));
                     }
                 }
@@ -180,8 +183,8 @@ impl WatchedFiles {
         self.targets.values().filter_map(TargetReads::waits_for).collect()
     }
 
-    /// Handles the exit of an awaited process. Returns reports for the versions that count as read now.
-    pub(super) fn handle_exit(&mut self, process: Process, now: Instant, processes: &impl ProcessTable) -> Vec<Report> {
+    /// Forgets what an exited process had read. Returns reports for the versions that count as read without it.
+    pub(super) fn record_exit(&mut self, process: Process, now: Instant, processes: &impl ProcessTable) -> Vec<Report> {
         let mut reports = Vec::new();
         for (TargetKey { task, target }, reads) in &mut self.targets {
             reads.forget(process);
@@ -195,7 +198,7 @@ impl WatchedFiles {
     }
 
     /// Notes that the kernel has dropped events. Returns all watched files, because each of them may have been read.
-    pub(super) fn handle_lost_events(&mut self) -> Vec<ReceiptKey> {
+    pub(super) fn record_lost_events(&mut self) -> Vec<ReceiptKey> {
         for reads in self.targets.values_mut() {
             reads.is_incomplete = true;
         }
@@ -210,11 +213,12 @@ fn reading_to_report(reads: &TargetReads, now: Instant) -> Reading {
 }
 
 impl Readers {
-    /// Resolves an `Unsure` opener where possible.
+    /// Resolves an `Unsure` opener where possible. An `Other` opener during a session is remembered as evidence that
+    /// sessions read the files.
     ///
     /// If no health check or `exec` session is running, an unidentified process must be the task's program. If one is
-    /// running, and such sessions have been seen reading the files before, we blame the session. Otherwise it stays
-    /// `Unsure`.
+    /// running, and sessions have been seen reading the files before, the opener counts as that session. Otherwise the
+    /// opener stays `Unsure`.
     fn attribute(&self, opener: Opener) -> Opener {
         let has_session = !self.sessions.lock().is_empty();
         match opener {

@@ -19,7 +19,7 @@ fn watched() -> (WatchedFiles, Arc<Readers>) {
 
 /// Handles the opening of the file by a process that the kernel does not name.
 fn opened(watched: &mut WatchedFiles, now: Instant) -> Opening {
-    watched.handle_opening(FILE, Opener::Unsure, None, now, &Processes::default())
+    watched.record_opening(FILE, Opener::Unsure, None, now, &Processes::default())
 }
 
 #[test]
@@ -39,11 +39,11 @@ fn only_the_first_reading_by_the_program_is_reported() {
     let now = Instant::now();
     let processes = Processes::default().with(7, 1, 0, false);
     let program = processes.find(7);
-    assert_eq!(watched.handle_opening(FILE, Opener::Other, program, now, &processes), NOTHING);
+    assert_eq!(watched.record_opening(FILE, Opener::Other, program, now, &processes), NOTHING);
     let read = Opening::New(vec![(key(1), Reading::Read(now))]);
-    assert_eq!(watched.handle_opening(FILE, Opener::Program, program, now, &processes), read);
-    assert_eq!(watched.handle_opening(FILE, Opener::Program, program, now, &processes), Opening::Repeated);
-    assert_eq!(watched.handle_opening(FILE, Opener::Program, None, now, &processes), NOTHING);
+    assert_eq!(watched.record_opening(FILE, Opener::Program, program, now, &processes), read);
+    assert_eq!(watched.record_opening(FILE, Opener::Program, program, now, &processes), Opening::Repeated);
+    assert_eq!(watched.record_opening(FILE, Opener::Program, None, now, &processes), NOTHING);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn an_unknown_reader_counts_unless_a_session_is_running() {
     let processes = Processes::default();
     readers.sessions.lock().insert("check".into());
     assert_eq!(opened(&mut watched, now), Opening::New(vec![(key(1), Reading::Unknown)]));
-    assert_eq!(watched.handle_opening(FILE, Opener::Other, None, now, &processes), NOTHING);
+    assert_eq!(watched.record_opening(FILE, Opener::Other, None, now, &processes), NOTHING);
     assert_eq!(opened(&mut watched, now), NOTHING, "checks are known to read it");
     readers.sessions.lock().clear();
     assert_eq!(opened(&mut watched, now), Opening::New(vec![(key(1), Reading::Read(now))]));
@@ -65,14 +65,14 @@ fn an_erased_file_is_forgotten_and_its_id_may_be_reused() {
     let now = Instant::now();
     watched.add(FILE, &[key(2)], Arc::clone(&readers), now);
     watched.forget(&key(1));
-    assert_eq!(watched.handle_lost_events(), [key(2)], "the number belongs to the later file");
+    assert_eq!(watched.record_lost_events(), [key(2)], "the number belongs to the later file");
     watched.add(FileId::Watch(8), &[key(2)], readers, now);
     assert_eq!(opened(&mut watched, now), NOTHING, "written again, under another number");
     watched.add(FILE, &[key(3)], Arc::default(), now);
     watched.forget_task("tas");
-    assert_eq!(watched.handle_lost_events(), [key(2), key(3)]);
+    assert_eq!(watched.record_lost_events(), [key(2), key(3)]);
     watched.forget_task("task");
-    assert!(watched.handle_lost_events().is_empty() && watched.files.is_empty() && watched.targets.is_empty());
+    assert!(watched.record_lost_events().is_empty() && watched.files.is_empty() && watched.targets.is_empty());
 }
 
 #[test]
@@ -80,9 +80,9 @@ fn after_lost_events_a_later_version_does_not_count_as_read() {
     let (mut watched, readers) = watched();
     let now = Instant::now();
     let processes = Processes::default().with(7, 1, 0, false);
-    assert_eq!(watched.handle_lost_events(), [key(1)]);
+    assert_eq!(watched.record_lost_events(), [key(1)]);
     watched.add(FileId::Watch(8), &[key(2)], readers, now);
-    let opened = watched.handle_opening(FileId::Watch(8), Opener::Program, processes.find(7), now, &processes);
+    let opened = watched.record_opening(FileId::Watch(8), Opener::Program, processes.find(7), now, &processes);
     assert_eq!(opened, Opening::New(vec![(key(2), Reading::Unknown)]), "another process may have read v1 unnoticed");
 }
 
@@ -91,13 +91,13 @@ fn a_version_that_only_some_processes_have_read_is_reported_when_the_previous_on
     let (mut watched, readers) = watched();
     let processes = Processes::default().with(7, 1, 0, false).with(8, 1, 0, false);
     let now = Instant::now();
-    watched.handle_opening(FILE, Opener::Program, processes.find(7), now, &processes);
+    watched.record_opening(FILE, Opener::Program, processes.find(7), now, &processes);
     assert_eq!(watched.add(FileId::Watch(8), &[key(2)], Arc::clone(&readers), now), []);
-    let opened = watched.handle_opening(FileId::Watch(8), Opener::Program, processes.find(8), now, &processes);
+    let opened = watched.record_opening(FileId::Watch(8), Opener::Program, processes.find(8), now, &processes);
     assert_eq!(opened, NOTHING, "the other process still has v1");
     let partly_read = [(key(2), Reading::Read(now))];
     assert_eq!(watched.add(FileId::Watch(9), &[key(1)], readers, now), partly_read, "the failed version is in use");
-    let opened = watched.handle_opening(FileId::Watch(9), Opener::Program, processes.find(8), now, &processes);
+    let opened = watched.record_opening(FileId::Watch(9), Opener::Program, processes.find(8), now, &processes);
     assert_eq!(opened, Opening::New(vec![(key(1), Reading::Read(now))]), "both have v1 again");
 }
 
@@ -109,7 +109,7 @@ fn a_template_that_is_expanded_again_has_to_be_read_again_for_its_new_input() {
     let now = Instant::now();
     let read = Reading::Read(now);
     watched.add(FileId::Watch(6), &[template.clone(), inserted(1)], Arc::default(), now);
-    let first = watched.handle_opening(FileId::Watch(6), Opener::Unsure, None, now, &Processes::default());
+    let first = watched.record_opening(FileId::Watch(6), Opener::Unsure, None, now, &Processes::default());
     assert_eq!(first, Opening::New(vec![(template.clone(), read), (inserted(1), read)]));
     watched.add(FILE, &[template, inserted(2)], Arc::default(), now);
     watched.forget(&inserted(1));

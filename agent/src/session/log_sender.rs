@@ -36,7 +36,7 @@ pub(crate) async fn serve(keeper: &SessionKeeper, client: &Client, session_id: &
     loop {
         let request = LogRequestsRequest { session_id: session_id.to_owned() };
         match client.clone().log_requests(request).await {
-            Ok(requests) => handle_requests(requests.into_inner(), keeper, session_id, manager).await,
+            Ok(requests) => serve_requests(requests.into_inner(), keeper, session_id, manager).await,
             Err(status) => tracing::debug!(%status, "cannot receive requests for logs"),
         }
         sleep(RETRY_DELAY).await;
@@ -44,7 +44,7 @@ pub(crate) async fn serve(keeper: &SessionKeeper, client: &Client, session_id: &
 }
 
 /// Starts sending logs for each request, and stops when the leader says that the request is over.
-async fn handle_requests(mut requests: Streaming<LogRequest>, keeper: &SessionKeeper, session_id: &str, manager: &str) {
+async fn serve_requests(mut requests: Streaming<LogRequest>, keeper: &SessionKeeper, session_id: &str, manager: &str) {
     let mut cancellations: BTreeMap<String, CancellationToken> = BTreeMap::new();
     let mut senders = FuturesUnordered::new();
     loop {
@@ -111,7 +111,8 @@ impl LogCursor {
     /// Creates a cursor at the first line that `request` selects. Returns `None` if this worker has no such log.
     fn new(task: TaskId, request: &LogRequest, logs: &Logs) -> Option<Self> {
         let log = logs.find(&task)?;
-        // `since` and `tail` apply to the line about the task's end, too.
+        // A reader can ask for a last line that says how the task has ended. `since` and `tail` apply to that line too.
+        let wants_ending = request.ends;
         let is_ending_excluded =
             log.ending().is_some_and(|ending| ending.at_ms < request.since_ms || request.tail == Some(0));
         let selected_lines = log.select_lines(request.tail, request.since_ms);
@@ -120,7 +121,7 @@ impl LogCursor {
             next_line: selected_lines.start,
             remaining_lines: if request.follow { usize::MAX } else { selected_lines.count() },
             changes: log.changes(),
-            must_send_ending: request.ends && !is_ending_excluded,
+            must_send_ending: wants_ending && !is_ending_excluded,
             log,
         })
     }
@@ -196,6 +197,7 @@ impl LogReader {
             for cursor in &mut self.cursors {
                 cursor.changes.mark_unchanged();
             }
+            // Check this before reading too. A log that ends in between may have lines that were not read.
             let have_all_ended = self.cursors.iter().all(|cursor| cursor.log.ending().is_some());
             let lines = self.read_lines();
 

@@ -125,6 +125,7 @@ impl From<Status> for SessionEnd {
         {
             return Self::NotLeader(Some(address.to_owned()));
         }
+        // If the leader's address is missing, only this code shows that the manager is not the leader.
         if status.code() == Code::FailedPrecondition {
             return Self::NotLeader(None);
         }
@@ -204,6 +205,7 @@ impl SessionKeeper {
                 }
                 NextStep::Wait(wait) => wait,
             };
+            // If no attempt finishes in time, they all keep running while the next manager is tried.
             let Ok((address, result)) = timeout(wait, first_to_finish(&mut attempts)).await else {
                 continue;
             };
@@ -312,7 +314,7 @@ impl SessionKeeper {
 
     /// Cleans up after a panic in the session. The panic may have left a message half applied, so the assignments are
     /// forgotten, and every task in the next message counts as changed.
-    pub(crate) fn recover(&self) {
+    pub(crate) fn reset_after_panic(&self) {
         self.note_session_closed();
         self.worker.lock().assignments = Assignments::default();
     }
@@ -343,8 +345,9 @@ impl SessionKeeper {
                 biased;
                 message = assignments.message() => message?,
                 // We have erased a value whose lease expired, but the manager believes that we still have it and will
-                // not send it again. End the session, because a new one starts with all values.
-                _ = leases.wait_for(|leases| leases.any_expired), if reader.is_complete() => {
+                // not send it again. End the session, because the first message of a new one has all values. If this
+                // session's first message is still to come, it brings the value back, so wait for it instead.
+                _ = leases.wait_for(|leases| leases.any_expired), if reader.has_read_first_message() => {
                     return Err(SessionError::LeaseExpired.into());
                 }
             };
@@ -397,8 +400,8 @@ impl SessionKeeper {
             }
 
             last_sent_at = Instant::now();
-            // End the session after a single unanswered heartbeat. A worker is marked as down after three missed ones,
-            // and this leaves time to find another manager.
+            // End the session after a single unanswered heartbeat. The worker then has time to find another manager,
+            // because it is marked as down only after three missed heartbeats.
             let deadline = period.max(Duration::from_secs(1));
             let heartbeat = request(HeartbeatRequest { session_id: session_id.to_owned() }, deadline);
             let response = with_timeout(deadline, client.heartbeat(heartbeat)).await?.into_inner();

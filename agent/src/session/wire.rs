@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use wardroom_api::v1;
-use wardroom_api::v1::assignment_change::Change as Wire;
+use wardroom_api::v1::assignment_change::Change as WireChange;
 use wardroom_keys::{Random, TransitDecryptor, TransitError, TransitOffer};
 
 use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey, ServiceInfo, Update};
@@ -28,8 +28,7 @@ impl AssignmentsReader {
         (Self { offer: Some(offer), decryptor: None }, transit_key)
     }
 
-    /// Whether the first message has been read. That message lists all assignments.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub(crate) fn has_read_first_message(&self) -> bool {
         self.decryptor.is_some()
     }
 
@@ -52,9 +51,9 @@ impl AssignmentsReader {
 }
 
 /// Adds one change to `update`, where it replaces an earlier change of the same value or task.
-fn add_change(update: &mut Update, change: Wire, decryptor: &mut TransitDecryptor) -> Result<(), TransitError> {
+fn add_change(update: &mut Update, change: WireChange, decryptor: &mut TransitDecryptor) -> Result<(), TransitError> {
     match change {
-        Wire::Secret(secret) => {
+        WireChange::Secret(secret) => {
             let decrypted = decryptor.decrypt(&secret.version_id, &secret.encrypted)?;
             let value = Value {
                 bytes: decrypted.value,
@@ -64,7 +63,7 @@ fn add_change(update: &mut Update, change: Wire, decryptor: &mut TransitDecrypto
             };
             update.values.insert(VersionId::new(secret.version_id), Some(value));
         }
-        Wire::Task(task) => {
+        WireChange::Task(task) => {
             if !task.registry_credentials.is_empty() {
                 let decrypted = decryptor.decrypt(&task.id, &task.registry_credentials)?;
                 let credentials = Value { bytes: decrypted.value, ..Value::default() };
@@ -73,13 +72,13 @@ fn add_change(update: &mut Update, change: Wire, decryptor: &mut TransitDecrypto
             let task = to_assigned_task(task);
             update.tasks.insert(task.id.clone(), Some(task));
         }
-        Wire::SecretRemoved(version) => {
+        WireChange::SecretRemoved(version) => {
             update.values.insert(VersionId::new(version), None);
         }
-        Wire::TaskRemoved(task) => {
+        WireChange::TaskRemoved(task) => {
             update.tasks.insert(TaskId::new(task), None);
         }
-        Wire::TaskForgotten(task) => update.forgotten.push(TaskId::new(task)),
+        WireChange::TaskForgotten(task) => update.forgotten.push(TaskId::new(task)),
     }
     Ok(())
 }
@@ -121,7 +120,7 @@ fn to_file_key(file: v1::ReplacedFile) -> FileKey {
 }
 
 /// The prefix that distinguishes the name of a config from that of a secret.
-const CONFIG: &str = "config/";
+const CONFIG_PREFIX: &str = "config/";
 
 fn to_assigned_file(file: v1::SecretFile) -> AssignedFile {
     let signal = if file.on_change() == v1::OnChange::Signal { Some(file.signal) } else { None };
@@ -134,7 +133,7 @@ fn to_assigned_file(file: v1::SecretFile) -> AssignedFile {
         gid: file.gid,
         mode: file.mode,
         signal,
-        is_config: file.secret_name.starts_with(CONFIG),
+        is_config: file.secret_name.starts_with(CONFIG_PREFIX),
     }
 }
 
@@ -149,9 +148,9 @@ mod tests {
         let leader = TransitOffer::new(&SeededRandom::new(1));
         let (mut reader, transit_key) = AssignmentsReader::new(&SeededRandom::new(2));
         let first = v1::AssignmentsMessage { transit_key: leader.public().to_vec(), ..Default::default() };
-        assert!(!reader.is_complete());
+        assert!(!reader.has_read_first_message());
         reader.read(first).expect("a fresh key");
-        assert!(reader.is_complete());
+        assert!(reader.has_read_first_message());
         (leader.encryptor(&transit_key).expect("a fresh key"), reader)
     }
 
@@ -172,7 +171,7 @@ mod tests {
     fn a_value_of_another_stream_is_an_error() {
         let (mut encryptor, mut reader) = transit();
         let _missed = encrypted(&mut encryptor);
-        let change = Some(Wire::Secret(encrypted(&mut encryptor)));
+        let change = Some(WireChange::Secret(encrypted(&mut encryptor)));
         let message = v1::AssignmentsMessage { changes: vec![v1::AssignmentChange { change }], ..Default::default() };
         assert!(reader.read(message).is_err());
     }
@@ -192,7 +191,7 @@ mod tests {
             complete: true,
             results_in: 4,
             changes: vec![
-                v1::AssignmentChange { change: Some(Wire::Secret(secret)) },
+                v1::AssignmentChange { change: Some(WireChange::Secret(secret)) },
                 v1::AssignmentChange { change: None },
             ],
             ..Default::default()

@@ -38,10 +38,12 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
     // A container is created with only one network. It is connected to the others afterwards.
     let first_network = run.networks.first();
     let networks = first_network.map(|name| json!({ "EndpointsConfig": { name.as_str(): endpoint(job, name) } }));
+    // Only the mounts that ask for an `SELinux` label have to go in `Binds`.
     let (mounts, binds) = mounts_and_binds(job, needs_selinux_labels, |mount| !mount.relabel.is_empty());
 
     let mut body = settings::container_request(run);
     if run.options.as_ref().is_some_and(|options| options.no_entrypoint) {
+        // An empty list would keep the image's entrypoint. Docker removes it only for a list with one empty string.
         body["Entrypoint"] = json!([""]);
     }
     body["Labels"] = json!(labels.for_container(job));
@@ -69,8 +71,10 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
 
 /// Builds the create request for a container that belongs to no task, such as a one-off container or the self-test's.
 pub(crate) fn standalone_request(job: &Job, needs_selinux_labels: bool) -> Value {
-    let mut body = body(job, &Labels::new("", ""), needs_selinux_labels);
-    body["Labels"].take();
+    // The container must not have a task's labels, or a worker could remove it as a leftover.
+    let placeholder_labels = Labels::new("", "");
+    let mut body = body(job, &placeholder_labels, needs_selinux_labels);
+    body["Labels"] = Value::Null;
     // Send every mount that has a source as a `Binds` entry. Only then does the engine create a missing source
     // directory, as `docker run -v` does.
     let (mounts, binds) = mounts_and_binds(job, needs_selinux_labels, |mount| !mount.source.is_empty());
@@ -79,13 +83,17 @@ pub(crate) fn standalone_request(job: &Job, needs_selinux_labels: bool) -> Value
     body
 }
 
-/// Returns the engine's `Mounts` and `Binds` for the secrets directory and the service's mounts. `is_bind` selects the
-/// mounts that need the older `Binds` syntax, which is the only one that can request an `SELinux` label.
-fn mounts_and_binds(job: &Job, needs_selinux_labels: bool, is_bind: fn(&Mount) -> bool) -> (Vec<Value>, Vec<String>) {
+/// Returns the engine's `Mounts` and `Binds` for the secrets directory and the service's mounts. `goes_in_binds`
+/// selects the mounts that need the older `Binds` syntax, which is the only one that can request an `SELinux` label.
+fn mounts_and_binds(
+    job: &Job,
+    needs_selinux_labels: bool,
+    goes_in_binds: fn(&Mount) -> bool,
+) -> (Vec<Value>, Vec<String>) {
     let mut mounts = Vec::new();
     let mut binds = Vec::new();
     for mount in &job.run.mounts {
-        if is_bind(mount) {
+        if goes_in_binds(mount) {
             binds.push(format_bind(mount));
         } else {
             mounts.push(mount_object(mount));

@@ -22,11 +22,12 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Asks the containers of an earlier run of this node to stop, and waits until each has ended or has had its grace
 /// period. Errors are ignored, because [`remove_all`] kills the containers afterwards.
-pub(super) async fn stop_containers(docker: &Docker, agent: &Labels) {
-    let Ok(Ok(containers)) = timeout(LIST_TIMEOUT, list_containers(docker, agent)).await else { return };
+pub(super) async fn stop_containers(docker: &Docker, this_run: &Labels) {
+    let Ok(Ok(containers)) = timeout(LIST_TIMEOUT, list_containers(docker, this_run)).await else { return };
     // Stop only this node's containers gracefully. Those of other dead workers on this machine are simply killed later,
     // so that they do not delay the start of this worker.
-    let node_containers = containers.iter().filter(|container| container.labels.get(NODE_LABEL) == Some(&agent.node));
+    let node_containers =
+        containers.iter().filter(|container| container.labels.get(NODE_LABEL) == Some(&this_run.node));
     join_all(node_containers.map(|container| stop_container(docker, &container.id))).await;
 }
 
@@ -53,16 +54,16 @@ async fn stop_container(docker: &Docker, id: &str) -> Result<(), EngineError> {
 }
 
 /// Lists the containers that an earlier run of this worker, or another ended worker, has left behind.
-async fn list_containers(docker: &Docker, agent: &Labels) -> Result<Vec<Summary>, EngineError> {
+async fn list_containers(docker: &Docker, this_run: &Labels) -> Result<Vec<Summary>, EngineError> {
     let path = format!("/containers/json?all=1&{}", filters_query(&[("label", &[NODE_LABEL])]));
     let mut containers: Vec<Summary> = docker.read(&path).await?;
-    containers.retain(|container| is_left_behind(&container.labels, agent, is_abandoned));
+    containers.retain(|container| is_left_behind(&container.labels, this_run, is_abandoned));
     Ok(containers)
 }
 
 /// Kills and removes the containers that ended workers have left behind, and removes their networks and images.
-pub(super) async fn remove_all(docker: &Docker, agent: &Labels) -> Result<(), EngineError> {
-    for Summary { id, .. } in list_containers(docker, agent).await? {
+pub(super) async fn remove_all(docker: &Docker, this_run: &Labels) -> Result<(), EngineError> {
+    for Summary { id, .. } in list_containers(docker, this_run).await? {
         match remove_container(docker, &id).await {
             Ok(()) => tracing::info!(container = id, "removed a container of a worker that was killed"),
             // Another process is removing the container.
@@ -71,12 +72,12 @@ pub(super) async fn remove_all(docker: &Docker, agent: &Labels) -> Result<(), En
         }
     }
 
-    networks::sweep(docker, |labels| has_no_running_worker(labels, agent)).await?;
+    networks::sweep(docker, |labels| has_no_running_worker(labels, this_run)).await?;
 
     let images: Vec<Summary> =
         docker.read(&format!("/images/json?{}", filters_query(&[("label", &[LINKS_LABEL])]))).await?;
     for Summary { id, labels, .. } in images {
-        if has_no_running_worker(&labels, agent) {
+        if has_no_running_worker(&labels, this_run) {
             // This fails if a container still uses the image, in which case the image should stay anyway.
             let _ = docker.delete(&format!("/images/{id}")).await;
         }
@@ -87,19 +88,19 @@ pub(super) async fn remove_all(docker: &Docker, agent: &Labels) -> Result<(), En
 /// Whether the worker that created a network or image with these labels is gone, so that the object may be removed.
 ///
 /// Being unused is not enough: a running worker may be just about to create a container with that network or image.
-fn has_no_running_worker(labels: &BTreeMap<String, String>, agent: &Labels) -> bool {
+fn has_no_running_worker(labels: &BTreeMap<String, String>, this_run: &Labels) -> bool {
     let is_from_earlier_release = !labels.contains_key(NODE_LABEL);
-    is_from_earlier_release || is_left_behind(labels, agent, is_abandoned)
+    is_from_earlier_release || is_left_behind(labels, this_run, is_abandoned)
 }
 
 /// Whether the Docker object with these labels is a leftover that should be removed.
 ///
 /// An object of this node is a leftover if an earlier run created it and its task was not adopted. An object of another
 /// node is a leftover if `is_abandoned` says that nobody uses that node's secrets directory any more.
-fn is_left_behind(labels: &BTreeMap<String, String>, agent: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
-    if label(labels, NODE_LABEL) == agent.node {
-        let is_from_earlier_run = label(labels, INSTANCE_LABEL) != agent.instance;
-        return is_from_earlier_run && !agent.adopted.contains(&TaskId::new(label(labels, TASK_LABEL)));
+fn is_left_behind(labels: &BTreeMap<String, String>, this_run: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
+    if label(labels, NODE_LABEL) == this_run.node {
+        let is_from_earlier_run = label(labels, INSTANCE_LABEL) != this_run.instance;
+        return is_from_earlier_run && !this_run.adopted.contains(&TaskId::new(label(labels, TASK_LABEL)));
     }
     let root = Path::new(label(labels, ROOT_LABEL));
     root.is_absolute() && is_abandoned(root)

@@ -106,6 +106,7 @@ impl ContainerFileSystem<'_> {
             if let Some(stat) = self.stat(&real_path).await?
                 && !stat.link_target.is_empty()
             {
+                // The engine reports a link's final target as an absolute path, so it replaces the whole path so far.
                 stat.link_target.trim_end_matches('/').clone_into(&mut real_path);
             }
         }
@@ -150,7 +151,8 @@ async fn commit_with_links(
     labels: &BTreeMap<&str, String>,
     paths: &[String],
 ) -> Result<String, SetUpError> {
-    create_links(docker, container, &[], paths).await?;
+    let no_mounts = [];
+    create_links(docker, container, &no_mounts, paths).await?;
     let response = docker.post(&format!("/commit?container={container}"), &json!({ "Labels": labels })).await?;
     Ok(json::read::<Created>(&response).id)
 }
@@ -170,6 +172,7 @@ fn parent_directories<'a>(paths: impl Iterator<Item = &'a String>) -> BTreeSet<S
 
 /// Builds a tar archive with the `directories` and the `links`, which map each link's path to the file it points to.
 fn build_archive(directories: &BTreeSet<String>, links: &BTreeMap<String, String>) -> std::io::Result<Vec<u8>> {
+    // Paths in an archive are relative, so `[1..]` drops the leading slash.
     let mut archive = tar::Builder::new(Vec::new());
     for directory in directories {
         let mut header = tar::Header::new_gnu();

@@ -161,7 +161,8 @@ impl Executor for Containers {
     }
 
     async fn node_attributes(&self) -> BTreeMap<String, String> {
-        // Prefer fresh info to the cached copy, because the engine may have joined or left a Docker Swarm since.
+        // The engine may have joined or left a Docker Swarm since `self.info` was cached, so ask it again. That is not
+        // needed if the cache is still empty, because `connect` then fills it.
         let was_cached = self.info.initialized();
         if let Ok(docker) = self.connect().await
             && was_cached

@@ -66,6 +66,7 @@ pub(super) async fn release_networks(docker: &Docker, names: Vec<String>) {
     for name in names {
         match use_counts.get_mut(&name) {
             Some(count) if *count > 1 => *count -= 1,
+            // This was the last user.
             _ => {
                 use_counts.remove(&name);
                 let _ = remove(docker, &name).await;

@@ -21,7 +21,7 @@ use super::remove_container;
 /// The hidden subcommand with which the wardroom binary is started as the helper process that removes the container.
 const COMMAND: &str = "internal-remove-container";
 /// The Docker label by which the helper process finds the container. Its value is unique to one run of the command.
-const RUN: &str = "wardroom.run";
+const RUN_LABEL: &str = "wardroom.run";
 /// How many times the helper looks for the container. Docker may still be creating it when the command is killed.
 const TRIES: u32 = 60;
 const PAUSE: Duration = Duration::from_millis(500);
@@ -45,7 +45,7 @@ impl Remover {
 
     /// The labels by which the helper process finds the container.
     pub(crate) fn labels(&self) -> Value {
-        json!({ RUN: self.run })
+        json!({ RUN_LABEL: self.run })
     }
 
     /// Ends the helper process. Call this only when it is certain that no container exists.
@@ -80,10 +80,10 @@ pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> O
     }
 }
 
-/// Removes the container whose `RUN` label has the value `run`. If none appears within `TRIES` attempts, then none was
+/// Removes the container whose `RUN_LABEL` has the value `run`. If none appears within `TRIES` attempts, then none was
 /// created, which counts as success.
 async fn remove_container_of_run(docker: &Docker, run: &str) -> Result<(), EngineError> {
-    let path = format!("/containers/json?all=1&{}", filters_query(&[("label", &[&format!("{RUN}={run}")])]));
+    let path = format!("/containers/json?all=1&{}", filters_query(&[("label", &[&format!("{RUN_LABEL}={run}")])]));
     for _ in 0..TRIES {
         let containers: Vec<Summary> = docker.read(&path).await?;
         if let Some(container) = containers.first() {

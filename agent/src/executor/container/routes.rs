@@ -54,10 +54,11 @@ fn check_with(network: &Network, ipv4_table: &str, ipv6_table: &str) -> Result<(
 /// Parses a line of `/proc/net/route` into the destination and the interface.
 fn parse_ipv4_route(line: &str) -> Option<(IpNet, &str)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
-    let address = parse_ipv4_address(fields.get(1)?)?;
-    let netmask = parse_ipv4_address(fields.get(7)?)?;
+    let [interface, address, _, _, _, _, _, netmask, ..] = fields[..] else { return None };
+    let address = parse_ipv4_address(address)?;
+    let netmask = parse_ipv4_address(netmask)?;
     let destination = IpNet::with_netmask(address.into(), netmask.into()).ok()?;
-    Some((destination, fields[0]))
+    Some((destination, interface))
 }
 
 /// Parses an address that the kernel has printed as one hexadecimal number, in this machine's byte order.

@@ -209,7 +209,8 @@ impl Container {
         }
     }
 
-    /// Inspects the container, and subscribes to its events if it is still running.
+    /// Inspects the container, and subscribes to its events if it is still running. After a failed attempt, this first
+    /// waits until the retry is due.
     ///
     /// Returns a `WorkloadEvent::Unknown` if Docker has just become unreachable or reachable again, and `None`
     /// otherwise.
@@ -218,6 +219,7 @@ impl Container {
             sleep_until(retry_at).await;
         }
         let was_unreachable = self.retry_at.is_some();
+        // Take the time before inspecting, so that the subscription also covers the events in between.
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         if let Err(error) = self.read_state().await {
             self.retry_at = Some(Instant::now() + self.backoff.record_failure());
@@ -235,6 +237,7 @@ impl Container {
         self.subscription = Some(self.subscribe(since));
         self.backoff.reset();
         self.retry_at = None;
+        // An empty reason means that the state is known again.
         if was_unreachable { Some(WorkloadEvent::Unknown(String::new())) } else { None }
     }
 
@@ -264,7 +267,7 @@ impl Container {
         event
     }
 
-    /// Waits for one event from the engine, and handles it. If the container exits or a stream breaks, the subscription
+    /// Waits for one event from the engine, and records it. If the container exits or a stream breaks, the subscription
     /// is dropped, so that `resubscribe` finds out what has happened.
     async fn receive_event(&mut self) {
         let Some(subscription) = self.subscription.as_mut() else { return };
@@ -274,12 +277,13 @@ impl Container {
             event = subscription.events.next() => event,
         };
         match event {
-            Some(Ok(event)) => self.handle_event(wardroom_engine::json::read(&event)),
+            Some(Ok(event)) => self.record_event(wardroom_engine::json::read(&event)),
             _ => self.subscription = None,
         }
     }
 
-    fn handle_event(&mut self, Event { action, actor }: Event) {
+    /// Notes what an event says about the container's `exec` sessions or its health.
+    fn record_event(&mut self, Event { action, actor }: Event) {
         if action.starts_with("exec_") {
             self.track_session(&action, actor.attributes.exec_id.as_deref());
             return;
@@ -373,16 +377,17 @@ impl Container {
         };
         let output = self.log.excerpt(check.output.as_bytes());
         let code = check.exit_code.unwrap_or(-1);
+        let has_run = code >= 0;
         if output.is_empty() {
             format!("exit code {code}")
-        } else if code >= 0 {
+        } else if has_run {
             format!("{output} (exit code {code})")
         } else {
             output
         }
     }
 
-    /// Kills and removes the container, and retries until the engine has done so.
+    /// Kills and removes the container, and retries until the engine has done so. Then releases its networks and image.
     pub(super) async fn remove_with_retries(&mut self) {
         if self.phase == Phase::Removed {
             return;
