@@ -1,7 +1,7 @@
 //! Chooses the version of Docker's API for requests about containers.
 //!
-//! That is not always the engine's newest version. Versions after 1.47 refuse sysctls for `eth0`. They also leave out
-//! fields that are expected by the Docker clients whose requests wardroom forwards to the engine.
+//! That is not always the engine's newest version. Versions after 1.47 refuse sysctls for `eth0`. Their responses also
+//! lack fields that Docker clients expect, which matters when wardroom forwards a client's request to the engine.
 
 /// The newest version of the API that wardroom uses for containers, unless the engine no longer accepts it.
 pub(crate) const FOR_CONTAINERS: &str = "1.47";

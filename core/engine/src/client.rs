@@ -45,6 +45,9 @@ const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// How long to wait for ssh to exit with an error message, after its connection has closed.
 const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The API version to assume if an engine does not state its own.
+const FALLBACK_API_VERSION: &str = "1.41";
+
 /// The path of the request for the unlock key of a Docker Swarm.
 pub const UNLOCK_KEY_PATH: &str = "/swarm/unlockkey";
 
@@ -73,7 +76,7 @@ pub fn filters_query(values: &[(&str, &[&str])]) -> String {
 #[derive(Clone)]
 pub struct Engine {
     address: EngineAddress,
-    /// The newest API version that the engine supports, once it has been asked. Requests use this version by default,
+    /// The newest API version that the engine supports, cached at first use. Requests use this version by default,
     /// because responses in an older version lack some fields.
     newest_version: Arc<OnceCell<String>>,
     /// The API version for requests about containers, if the engine's newest version is too new for them.
@@ -398,7 +401,7 @@ impl Engine {
 
     async fn request_newest_version(&self) -> Result<String, EngineError> {
         let (response, connection) = self.exchange(Method::GET, "/_ping", Vec::new(), Vec::new()).await?;
-        let version = header_text(&response, "api-version").unwrap_or("1.41").to_owned();
+        let version = header_text(&response, "api-version").unwrap_or(FALLBACK_API_VERSION).to_owned();
         read_body(response).await?;
         self.keep_for_reuse(connection).await;
         Ok(version)
@@ -456,7 +459,8 @@ impl Engine {
     /// `change` edits the current spec, and returns whether it has changed anything. If it has not, nothing is sent,
     /// and the result is `false`. If another client updates the object in the meantime, `change` is called again.
     pub async fn edit(&self, object: &str, change: impl Fn(&mut Value) -> bool) -> Result<bool, EngineError> {
-        self.edit_version(object, None, change).await
+        let any_version = None;
+        self.edit_version(object, any_version, change).await
     }
 
     /// Updates the spec of an object like [`Self::edit`]. If `expected_version` is set and the object has another

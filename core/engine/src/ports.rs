@@ -23,8 +23,8 @@ impl From<v1::Port> for PortBinding {
 /// Sets the exposed ports and their bindings in a request that creates a container.
 pub fn set_port_bindings(request: &mut Value, bindings: impl IntoIterator<Item = PortBinding>) {
     let mut bindings_by_port: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    for PortBinding { port, published_range_end: last_choice } in bindings {
-        let host_port = match (port.published, last_choice) {
+    for PortBinding { port, published_range_end } in bindings {
+        let host_port = match (port.published, published_range_end) {
             // An empty port lets the engine choose any free one.
             (0, _) => String::new(),
             (published, None) => published.to_string(),

@@ -81,6 +81,7 @@ pub async fn pin_digest(
         return Ok(None);
     }
 
+    // This is the digest of the engine's own copy of the image, if the engine cannot tell whether it built that copy.
     let digest_of_unknown_origin = match find_origin(&engine, image).await {
         Some(Origin::ThisEngine) => return Ok(None),
         Some(Origin::Unknown { digest }) => Some(digest),
@@ -165,7 +166,7 @@ async fn query_registry(engine: &Engine, image: &str, headers: Headers) -> Resul
 fn is_missing(error: &RegistryError, image: &str) -> bool {
     let RegistryError::Engine(error) = error else { return false };
     // For an image that does not exist, Docker Hub answers "access denied", just as for a private image. But a private
-    // image has an owner in its name, as in `acme/web`. Without one, a denial means that the image is missing.
+    // image has an owner in its name, as in `acme/web`. For a name without an owner, a denial means "not found".
     let is_denied = matches!(error.status(), Some(401 | 403));
     let could_be_private = repository(image).contains('/');
     error.is_not_found() || error.mentions("manifest unknown") || (is_denied && !could_be_private)

@@ -161,6 +161,7 @@ pub fn normalize(spec: &mut ServiceSpec) {
     let is_job = spec.is_job();
     if let Some(run) = &mut spec.run {
         if let Some(options) = &mut run.options {
+            // For these numeric options, 0 is the same as not set.
             options.tuning.retain(|_, number| *number != 0);
         }
         run.options.take_if(|options| **options == ContainerOptions::default());
