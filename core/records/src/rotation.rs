@@ -64,7 +64,9 @@ const ROLLED_BACK: MessageFormat = MessageFormat { prefix: "rolled back due to "
 const FAILED: MessageFormat = MessageFormat { prefix: "failed due to ", suffix: "" };
 
 impl<'a> RotationMessage<'a> {
+    /// Returns `None` for any other message, which is free text for people.
     pub fn parse(text: &'a str) -> Option<Self> {
+        // `SWARM_NOT_SYNCED` must be tried before `SWARM_BUSY`, which matches the same messages and more.
         if let Some(service) = UPDATE_PAUSED.extract_field(text) {
             Some(Self::UpdatePaused { service })
         } else if let Some(service) = READERS_PAUSED.extract_field(text) {

@@ -115,9 +115,9 @@ impl ServiceChange {
         if let Some((from, to)) = text.split_once(" -> ") {
             return Some(Self::Scaled { from: parse_count(from, "replica")?, to: parse_count(to, "replica")? });
         }
-        let (symbol, grant) = text.split_at_checked(1)?;
+        let (plus_or_minus, grant) = text.split_at_checked(1)?;
         let (secret, settings) = grant.split_once(' ')?;
-        match symbol {
+        match plus_or_minus {
             "+" => Some(Self::GrantAdded { secret: secret.to_owned(), settings: settings.to_owned() }),
             "-" => Some(Self::GrantRemoved { secret: secret.to_owned(), settings: settings.to_owned() }),
             _ => None,
@@ -193,7 +193,7 @@ impl<'a> DeniedCall<'a> {
     }
 
     /// If the request was denied for a missing permission, returns the action that the caller is not allowed to take,
-    /// such as `remove secrets`.
+    /// such as `remove secrets`. It is the text between ` may not ` and the next `;` or `:` in the error message.
     pub fn forbidden_action(&self) -> Option<&'a str> {
         let (_caller, action_and_advice) = self.reason.split_once(" may not ")?;
         action_and_advice.split([';', ':']).next()

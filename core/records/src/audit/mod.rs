@@ -1,9 +1,7 @@
 //! Converts between an [`Event`] and the texts of its audit record.
 //!
-//! Not every audited action has a variant in `Event`.
-//!
-//! One is needed only if code has to parse the record's details. To add one, extend [`Event::encode`], [`Event::parse`]
-//! and the table of released texts in `tests.rs`.
+//! An audited action needs a variant in `Event` only if code has to parse the record's details. To add a variant,
+//! extend [`Event::encode`], [`Event::parse`] and the table of released texts in `tests.rs`.
 
 mod fields;
 #[cfg(test)]
@@ -140,6 +138,14 @@ pub struct Encoded {
     pub detail: String,
 }
 
+/// The action of the record that says that one manager was made the only one, after a restore or a loss of the quorum.
+pub const FORCE_NEW_CLUSTER_ACTION: &str = "cluster.force-new";
+
+/// Whether the actor of a record, such as `admin:ada`, has the role of an admin or an operator.
+pub fn is_operator(actor: &str) -> bool {
+    ["admin:", "remote-admin:", "operator:"].iter().any(|prefix| actor.starts_with(prefix))
+}
+
 const COPY_IS_GONE: &str = ": the rendered copy is gone";
 const SAME_AS: &str = ", the value of v";
 
@@ -226,6 +232,7 @@ impl<'a> Event<'a> {
             "secret.rotate" => parse_rotation(object, detail)?,
             "secret.revoke" => parse_revocation(object, detail),
             "secret.destroy" => Self::Destroyed { versions: Versions::parse(object), note: detail },
+            // The erasure of a worker's file has this action too, but was parsed as a receipt above.
             "secret.erase" => {
                 Self::CopyErased { versions: Versions::parse(object), location: detail.strip_suffix(COPY_IS_GONE)? }
             }
@@ -261,6 +268,7 @@ impl<'a> Event<'a> {
                 let (from, to) = change.split_once(" -> ")?;
                 Self::NodeState { hostname: object, from, to, reason }
             }
+            // The detail of a failed backup is only the error message.
             "backup.write" if !has_failed => {
                 let (path, hostname) = detail.rsplit_once(" on ")?;
                 Self::BackupWritten { cluster: object, path, hostname }
