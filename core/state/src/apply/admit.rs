@@ -6,7 +6,7 @@ use super::node::{backfill_root_key_id, check_key_is_unique};
 use super::runner;
 use super::transaction::Transaction;
 use crate::model::ids::OperatorId;
-use crate::model::node::{Node, NodeState, Role};
+use crate::model::node::{NO_RAFT_ID, Node, NodeState, Role};
 use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
@@ -76,7 +76,7 @@ pub(super) fn check_ids(state: &State, node: &Node) -> Result<(), Refusal> {
     }
     match node.role {
         Role::Manager => check_raft_id(state, node.raft_id),
-        Role::Worker if node.raft_id != 0 => Err(Refusal::NodeInvalid { problem: "a worker has no Raft id".into() }),
+        Role::Worker if node.is_in_raft() => Err(Refusal::NodeInvalid { problem: "a worker has no Raft id".into() }),
         Role::Worker => Ok(()),
     }
 }
@@ -84,7 +84,7 @@ pub(super) fn check_ids(state: &State, node: &Node) -> Result<(), Refusal> {
 /// Checks that a manager's Raft id has never been used. If a manager returned under its old id but without its log,
 /// Raft could lose entries that the manager had acknowledged.
 pub(super) fn check_raft_id(state: &State, raft_id: u64) -> Result<(), Refusal> {
-    if raft_id == 0 {
+    if raft_id == NO_RAFT_ID {
         return Err(Refusal::RaftIdMissing);
     }
     if state.raft_id_used(raft_id) {
@@ -112,15 +112,15 @@ pub(super) fn insert_joined(transaction: &mut Transaction<'_>, node: &Node, role
 /// Counts one use of the role's join token, and returns a note for the audit record, such as ` (use 2 of 5)`. The note
 /// is empty if the token can be used any number of times.
 fn count_token_use(transaction: &mut Transaction<'_>, role: Role) -> String {
-    let mut description = String::new();
+    let mut use_note = String::new();
     transaction.edit_cluster_unversioned(|cluster| {
         let token = cluster.token_mut(role);
         token.uses = token.uses.saturating_add(1);
         if token.max_uses > 0 {
-            description = format!(" (use {} of {})", token.uses, token.max_uses);
+            use_note = format!(" (use {} of {})", token.uses, token.max_uses);
         }
     });
-    description
+    use_note
 }
 
 /// Updates a node that joins again with the same key. It keeps its role, labels and Raft id.

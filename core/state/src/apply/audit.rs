@@ -14,6 +14,7 @@ use crate::event::ObjectKey;
 use crate::model::audit::{AUDIT_KEPT, AuditRecord};
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::NodeId;
+use crate::store::Feature;
 
 impl Transaction<'_> {
     pub(super) fn audit_event(&mut self, event: &Event<'_>) {
@@ -69,12 +70,15 @@ impl Transaction<'_> {
     }
 
     /// Makes space for one more record if the audit log is full. Since format 5, a dropped record that describes an
-    /// operator's change moves to the archive of earlier changes.
+    /// operator's change is not deleted, but moved to an archive (`earlier_changes`).
     fn drop_oldest_audit_records(&mut self) {
         while self.state.base.audit.len() >= AUDIT_KEPT {
             let Some(oldest) = self.state.base.audit.pop_front() else { return };
-            let archive_undo =
-                if self.state.format() >= 5 { self.state.format5.earlier_changes.archive(&oldest) } else { None };
+            let archive_undo = if self.state.supports(Feature::AUDIT_ARCHIVE) {
+                self.state.format5.earlier_changes.archive(&oldest)
+            } else {
+                None
+            };
             self.on_undo(move |state| {
                 if let Some(archive_undo) = archive_undo {
                     state.format5.earlier_changes.undo_archive(archive_undo);
@@ -124,7 +128,7 @@ impl Transaction<'_> {
 /// the `reason` of repeated requests ends with their number, as in `(40 times)`.
 pub(super) fn note_refusal(transaction: &mut Transaction<'_>, method: &str, reason: &str) {
     transaction.audit_outcome(DeniedCall::ACTION, shorten(method, 200), Outcome::Denied, shorten(reason, 500));
-    if transaction.state.format() >= 6 {
+    if transaction.state.supports(Feature::DENIED_CALL_COUNT) {
         let old_count = transaction.state.format6.refusals;
         transaction.state.format6.refusals = old_count.saturating_add(DeniedCall::parse(reason).count.into());
         transaction.on_undo(move |state| state.format6.refusals = old_count);

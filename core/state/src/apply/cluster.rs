@@ -13,8 +13,8 @@ use crate::model::network::Network;
 use crate::model::node::{Node, Role};
 use crate::model::operator::OperatorRole;
 use crate::refusal::{Noun, Refusal};
-use crate::store::Format5;
 use crate::store::indexes::{NETWORKS, RESTORE_CONFIRMED};
+use crate::store::{Feature, Format5};
 use crate::validate;
 
 /// Creates the cluster with its first nodes.
@@ -59,13 +59,13 @@ fn check_first_nodes(nodes: &[Node]) -> Result<(), Refusal> {
         if !key.is_empty() && !keys.insert(key) {
             return Err(invalid_member(node, "another node has its key"));
         }
-        match (node.role, node.raft_id) {
-            (Role::Manager, 0) => return Err(invalid_member(node, "a manager needs a Raft id")),
-            (Role::Worker, 1..) => return Err(invalid_member(node, "a worker has no Raft id")),
-            (Role::Manager, raft_id) if !raft_ids.insert(raft_id) => {
+        match node.role {
+            Role::Manager if !node.is_in_raft() => return Err(invalid_member(node, "a manager needs a Raft id")),
+            Role::Worker if node.is_in_raft() => return Err(invalid_member(node, "a worker has no Raft id")),
+            Role::Manager if !raft_ids.insert(node.raft_id) => {
                 return Err(invalid_member(node, "another manager has its Raft id"));
             }
-            _ => {}
+            Role::Manager | Role::Worker => {}
         }
     }
     Ok(())
@@ -115,7 +115,8 @@ pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateCluster) -> 
 /// Replaces a join token. The old one admits no node from now on.
 pub(super) fn rotate_token(transaction: &mut Transaction<'_>, role: Role, token: &JoinToken) -> Result<(), Refusal> {
     check_token(token)?;
-    if transaction.state.token_by_digest(&token.digest).is_some() {
+    let is_current_token = transaction.state.token_by_digest(&token.digest).is_some();
+    if is_current_token {
         return Err(Refusal::TokenInvalid);
     }
     let details = format!("{}, {}", describe_lifetime(token), describe_uses(token.max_uses));
@@ -153,15 +154,18 @@ fn describe_uses(max_uses: u32) -> String {
 pub(super) fn set_refuse_env(transaction: &mut Transaction<'_>, refuse_env: bool) {
     if transaction.state.cluster().is_some_and(|cluster| cluster.refuse_env != refuse_env) {
         transaction.edit_cluster(|cluster| cluster.refuse_env = refuse_env);
-        audit_policy(transaction, "secrets in environments", !refuse_env);
+        let allowed = !refuse_env;
+        audit_policy(transaction, "secrets in environments", allowed);
     }
 }
 
 /// Sets whether operators who are not admins may run programs on manager nodes, if those programs would have access to
 /// the machine itself.
 pub(super) fn allow_operators_on_managers(transaction: &mut Transaction<'_>, allowed: bool) {
-    if transaction.state.format() >= 5 && transaction.state.operators_on_managers() != allowed {
-        transaction.edit_part(|state| &mut state.format5.operators_on_managers, |is_allowed| *is_allowed = allowed);
+    if transaction.state.supports(Feature::OPERATORS_ON_MANAGERS_POLICY)
+        && transaction.state.operators_on_managers() != allowed
+    {
+        transaction.set_unhashed_part(|state| &mut state.format5.operators_on_managers, allowed);
         audit_policy(transaction, "operators' programs on managers", allowed);
     }
 }
@@ -186,16 +190,17 @@ pub(super) fn raise_format(transaction: &mut Transaction<'_>, new_format: u8) {
     // upgrade of an existing cluster.
     let is_upgrade = transaction.state.audit_length() > 1;
 
-    if old_format < 5 && new_format >= 5 {
+    let added_formats = old_format + 1..=new_format;
+    if added_formats.contains(&5) {
         initialize_format5(transaction);
     }
-    transaction.edit_part(|state| &mut state.format_offset, |offset| *offset = new_format - OLDEST_FORMAT);
-    if old_format < 6 && new_format >= 6 {
+    transaction.set_unhashed_part(|state| &mut state.format_offset, new_format - OLDEST_FORMAT);
+    if added_formats.contains(&6) {
         transaction.emit_change(ObjectKey::Monitoring);
         transaction.emit_change(ObjectKey::Teams);
         super::unconfirmed_copy::backfill_removed_nodes(transaction);
     }
-    if old_format < 7 && new_format >= 7 {
+    if added_formats.contains(&7) {
         super::suspect_machine::backfill(transaction);
         super::operator::history::begin(transaction, is_upgrade);
     }
@@ -219,7 +224,7 @@ fn initialize_format5(transaction: &mut Transaction<'_>) {
         outside_held_since_ms: transaction.state.restored_at_ms(),
         ..Format5::default()
     };
-    transaction.edit_part(|state| &mut state.format5, |part| *part = format5);
+    transaction.set_unhashed_part(|state| &mut state.format5, format5);
 }
 
 /// Stops this cluster from making changes in other systems, such as setting new database passwords.
@@ -227,9 +232,8 @@ fn initialize_format5(transaction: &mut Transaction<'_>) {
 /// This is done after a restore. The original cluster may still be running, and the two would overwrite each other's
 /// changes.
 pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
-    if transaction.state.format() >= 5 {
-        let now_ms = transaction.now_ms;
-        transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |since_ms| *since_ms = Some(now_ms));
+    if transaction.state.supports(Feature::RESTORE_RECORD) {
+        transaction.set_unhashed_part(|state| &mut state.format5.outside_held_since_ms, Some(transaction.now_ms));
     }
 }
 
@@ -237,11 +241,12 @@ pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
 ///
 /// These changes are suspended after a restore, until an admin confirms that the original cluster no longer runs.
 pub(super) fn confirm_old_cluster_gone(transaction: &mut Transaction<'_>) {
-    if transaction.state.format5.outside_held_since_ms.is_none() {
+    let is_suspended = transaction.state.format5.outside_held_since_ms.is_some();
+    if !is_suspended {
         return;
     }
-    transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |since_ms| *since_ms = None);
-    if transaction.state.format() >= 8 {
+    transaction.set_unhashed_part(|state| &mut state.format5.outside_held_since_ms, None);
+    if transaction.state.supports(Feature::RESTORE_CONFIRMATION_TIME) {
         transaction.set_part(
             RESTORE_CONFIRMED,
             |state| &mut state.format8.restore_confirmed_at_ms,
@@ -338,7 +343,7 @@ pub(super) fn retire_root(transaction: &mut Transaction<'_>, fingerprint: &str) 
 
 /// Creates a network. Networks exist only since state format 5, so in an older format this does nothing.
 pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, settings: &[u8]) -> Result<(), Refusal> {
-    if transaction.state.format() < 5 {
+    if !transaction.state.supports(Feature::NETWORKS) {
         return Ok(());
     }
     if transaction.state.networks().contains_key(name) {
@@ -353,7 +358,7 @@ pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, sett
 
 /// Removes a network that no service uses. Does nothing before format 5.
 pub(super) fn remove_network(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
-    if transaction.state.format() < 5 {
+    if !transaction.state.supports(Feature::NETWORKS) {
         return Ok(());
     }
     if !transaction.state.networks().contains_key(name) {

@@ -29,6 +29,7 @@ use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::Node;
 use crate::model::task::{SecretFile, TaskState};
+use crate::store::Feature;
 
 /// The message that a file record gets if its node is removed before it has confirmed that the file is erased.
 const UNCONFIRMED: &str = "node removed before it confirmed";
@@ -38,19 +39,15 @@ pub(super) fn key_for_file(task: &TaskId, node: &NodeId, file: &SecretFile) -> F
 }
 
 impl FileRecord {
-    /// Sets the state and the message, and clears `verified` and `erasure_pending`.
-    fn reset_to(&mut self, state: FileRecordState, message: &str) {
-        *self = Self {
-            state,
-            since_ms: self.since_ms,
-            verified: false,
-            erasure_pending: false,
-            message: message.to_owned(),
-        };
+    /// Sets the state, and clears `verified`, `erasure_pending` and the message.
+    fn reset_to(&mut self, state: FileRecordState) {
+        *self =
+            Self { state, since_ms: self.since_ms, verified: false, erasure_pending: false, message: String::new() };
     }
 }
 
-/// Starts to track the files that a task on this node is about to receive.
+/// Starts to track the files that a task on this node is about to receive. If the task will copy their values into
+/// rendered files or a Docker Swarm, also starts to track those copies.
 pub(super) fn assign(transaction: &mut Transaction<'_>, task: &TaskId, node: &NodeId, files: &[SecretFile]) {
     for file in files {
         let key = key_for_file(task, node, file);
@@ -61,7 +58,7 @@ pub(super) fn assign(transaction: &mut Transaction<'_>, task: &TaskId, node: &No
             // content need not be verified again.
             Some(file_record) if file_record.is_live() && !file_record.erasure_pending => {}
             Some(_) => {
-                transaction.edit_file_record(&key, |file_record| file_record.reset_to(FileRecordState::Pending, ""));
+                transaction.edit_file_record(&key, |file_record| file_record.reset_to(FileRecordState::Pending));
             }
             None => insert(transaction, key, FileRecordState::Pending),
         }
@@ -91,14 +88,15 @@ pub(super) fn is_needed(transaction: &Transaction<'_>, key: &FileRecordKey) -> b
 /// The record is created only if the task was given both the template and the value, so that a worker cannot invent
 /// records.
 pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
-    if transaction.state.format() < 7 {
+    if !transaction.state.supports(Feature::INSERTIONS) {
         return;
     }
     let Some(insertion) = key.insertion() else { return };
 
     let file_records = transaction.state.file_records();
-    let input_key = FileRecordKey { target: insertion.input.to_owned(), ..key.clone() };
-    let has_value = file_records.get(&input_key).is_some_and(FileRecord::is_live) && input_key.insertion().is_none();
+    let value_key = FileRecordKey { target: insertion.input.to_owned(), ..key.clone() };
+    let is_ordinary_file = value_key.insertion().is_none();
+    let has_value = is_ordinary_file && file_records.get(&value_key).is_some_and(FileRecord::is_live);
     let has_template =
         transaction.state.file_records_of_task(&key.task).any(|(other, _)| other.target == insertion.template);
     if has_value && has_template && !file_records.contains_key(key) {
@@ -126,7 +124,7 @@ pub(super) fn update_insertions(transaction: &mut Transaction<'_>, task: &TaskId
 }
 
 /// Orders the erasure of a file that may exist. This includes a failed write, which may have left a file behind. If the
-/// node has left the cluster, the file counts as erased at once.
+/// node has left the cluster, the file counts as erased at once, which may destroy its version (see [`mark_erased`]).
 ///
 /// Returns whether the worker still has to send an erasure receipt.
 pub(super) fn order_erasure(transaction: &mut Transaction<'_>, key: &FileRecordKey) -> bool {
@@ -135,6 +133,7 @@ pub(super) fn order_erasure(transaction: &mut Transaction<'_>, key: &FileRecordK
     };
     let was_pending = file_record.erasure_pending;
     if !file_record.is_live() {
+        // The file is already erased, or no worker is left to erase it.
         return was_pending;
     }
 
@@ -151,7 +150,8 @@ pub(super) fn order_erasure(transaction: &mut Transaction<'_>, key: &FileRecordK
 
 /// Whether the node has left the cluster, and has therefore erased all its files. Always false before format 4.
 fn has_node_left(transaction: &Transaction<'_>, node: &NodeId) -> bool {
-    transaction.state.has_format_4() && transaction.state.nodes().get(node).is_some_and(Node::has_left)
+    transaction.state.supports(Feature::ERASURE_BY_LEAVING)
+        && transaction.state.nodes().get(node).is_some_and(Node::has_left)
 }
 
 /// Marks the pending erasures of a node that has left the cluster as done, because it will send no more receipts.
@@ -180,7 +180,7 @@ pub(super) fn mark_erased(transaction: &mut Transaction<'_>, key: &FileRecordKey
     if !transaction.state.file_records().get(key).is_some_and(FileRecord::is_live) {
         return;
     }
-    transaction.edit_file_record(key, |file_record| file_record.reset_to(FileRecordState::Erased, ""));
+    transaction.edit_file_record(key, |file_record| file_record.reset_to(FileRecordState::Erased));
     transaction.audit_receipt(ReceiptKind::Erasure, key, Outcome::Ok, detail);
     clean_up_after_last_receipt(transaction, key);
 }
@@ -188,7 +188,10 @@ pub(super) fn mark_erased(transaction: &mut Transaction<'_>, key: &FileRecordKey
 /// Records that the erasure of a file will never be confirmed, because its node is being removed.
 pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     unconfirmed_copy::open_for_removed_node(transaction, key);
-    transaction.edit_file_record(key, |file_record| file_record.reset_to(FileRecordState::Unconfirmed, UNCONFIRMED));
+    transaction.edit_file_record(key, |file_record| {
+        file_record.reset_to(FileRecordState::Unconfirmed);
+        UNCONFIRMED.clone_into(&mut file_record.message);
+    });
     let detail = format!("target {}: {UNCONFIRMED}", key.target);
     transaction.audit_receipt(ReceiptKind::Erasure, key, Outcome::Failed, &detail);
     clean_up_after_last_receipt(transaction, key);
@@ -213,7 +216,7 @@ fn clean_up_after_last_receipt(transaction: &mut Transaction<'_>, key: &FileReco
 /// that the worker rejected, because that task never had its files.
 pub(super) fn mark_undelivered_as_erased(transaction: &mut Transaction<'_>, task: &TaskId, detail: &str) {
     let had_files = transaction.state.tasks().get(task).is_some_and(|task| task.status.state != TaskState::Rejected);
-    let waits_for_failed_erasures = had_files && transaction.state.format() >= 5;
+    let waits_for_failed_erasures = had_files && transaction.state.supports(Feature::WAITING_FOR_FAILED_ERASURES);
 
     for key in transaction.file_record_keys_of(task) {
         let Some(file_record) = transaction.state.file_records().get(&key) else { continue };

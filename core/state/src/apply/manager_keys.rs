@@ -208,13 +208,15 @@ pub(super) fn describe_pending_managers(state: &State, dek_order: u64) -> String
     format!("{} {verb} it", counted(pending_count, "manager"))
 }
 
-/// Records which keys a manager uses and which DEK orders it has fulfilled. A repeated report changes nothing.
+/// Records which keys a manager uses and which DEK orders it has fulfilled. This may finish DEK orders, and delete
+/// earlier unlock keys that no manager needs any more. A repeated report changes nothing.
 pub(super) fn record_reported_keys(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
     reported: &ManagerKeys,
 ) -> Result<(), Refusal> {
     check_reported_keys(transaction.state, id, reported)?;
+    // A report is a repetition if only its time differs.
     if let Some(recorded) = transaction.state.keys().managers.get(id)
         && *recorded == (ManagerKeys { at_ms: recorded.at_ms, ..reported.clone() })
     {

@@ -10,7 +10,7 @@
 //! - [`Command::All`] is atomic: if one of its commands is refused, the earlier ones are undone.
 //! - Every object that changes visibly appears in the returned events, because workers and clients never poll.
 //! - A log entry of an earlier format gives the same state as it did in the release that wrote it. Old and new managers
-//!   share one log during an upgrade, so new behavior is guarded by [`State::format`]. This includes the order of
+//!   share one log during an upgrade, so new behavior is guarded by [`State::supports`]. This includes the order of
 //!   checks, and the order and text of audit records, which are hashed.
 //!
 //! # Assumptions
@@ -122,6 +122,8 @@ fn apply_atomically(transaction: &mut Transaction<'_>, commands: &[Command]) -> 
 /// Calls the handler of the command.
 #[expect(clippy::too_many_lines, reason = "one arm for each command")]
 fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal> {
+    // For the reports that, unlike `ReportWithSyncing`, do not list what each task is syncing into its Docker Swarm.
+    let no_syncing_lists = BTreeMap::new();
     match command {
         Command::Bootstrap { cluster, nodes } => cluster::bootstrap(transaction, cluster, nodes)?,
         Command::CreateSecret(new) => secret::create(transaction, new)?,
@@ -136,7 +138,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::CreateTasks { tasks } => task::create(transaction, tasks)?,
         Command::ChangeTasks { changes } => task::change(transaction, changes)?,
         Command::Report { node, tasks, receipts, inventory } => {
-            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
+            report::apply(transaction, node, tasks, receipts, *inventory, &no_syncing_lists)?;
         }
         Command::SetNodeState { node, state, message } => node::set_state(transaction, node, *state, message)?,
         Command::SetAvailability { node, availability } => node::set_availability(transaction, node, *availability)?,
@@ -156,8 +158,14 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::SetLabels { node, labels } => node::set_labels(transaction, node, labels)?,
         Command::RemoveNode { node, force } => node::remove(transaction, node, *force)?,
         Command::ForceNewCluster { node } => node::force_new_cluster(transaction, node)?,
-        Command::AddOperator { operator } => operator::add(transaction, operator, None)?,
-        Command::RemoveOperator { id } => operator::remove(transaction, id, "")?,
+        Command::AddOperator { operator } => {
+            let runner_token = None;
+            operator::add(transaction, operator, runner_token)?;
+        }
+        Command::RemoveOperator { id } => {
+            let audit_note = "";
+            operator::remove(transaction, id, audit_note)?;
+        }
         Command::UpdateSecret(new) => secret::update(transaction, new)?,
         Command::DescribeNode { node, hostname, version } => node::describe(transaction, node, hostname, version)?,
         Command::SetLock { autolock, unlock_key, expected } => {
@@ -188,11 +196,11 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::Vacant(never) => match *never {},
         Command::RaiseFormat { format } => cluster::raise_format(transaction, *format),
         Command::ReportWithReads { node, tasks, receipts, reads, inventory } => {
-            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
+            report::apply(transaction, node, tasks, receipts, *inventory, &no_syncing_lists)?;
             report::apply_reads(transaction, node, reads);
         }
         Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms } => {
-            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
+            report::apply(transaction, node, tasks, receipts, *inventory, &no_syncing_lists)?;
             report::apply_reads(transaction, node, reads);
             unconfirmed_copy::swarm::apply_reports(transaction, node, swarms);
         }
@@ -203,9 +211,9 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         }
         Command::All(commands) => apply_atomically(transaction, commands)?,
         Command::EraseOld { rotation } => transaction.set_erase_old(rotation, true),
-        Command::SetNodeInfo { node, info: facts } => {
+        Command::SetNodeInfo { node, info } => {
             transaction.state.require(node)?;
-            transaction.set_node_info(node, facts);
+            transaction.set_node_info(node, info);
         }
         Command::SetTimeBack => time::set_back(transaction),
         Command::CreateNetwork { name, settings } => cluster::create_network(transaction, name, settings)?,
@@ -216,8 +224,8 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::AllowRunners { allowed } => runner::allow(transaction, *allowed),
         Command::CloseCopies { copies, closure } => unconfirmed_copy::close(transaction, copies, closure),
         Command::SetIssuerCa { operator, pem } => runner::set_issuer_ca(transaction, operator, pem)?,
-        Command::SetValueExpiry { secret, version, expiry: end } => {
-            version::set_expiry(transaction, secret, version, end.as_ref())?;
+        Command::SetValueExpiry { secret, version, expiry } => {
+            version::set_expiry(transaction, secret, version, expiry.as_ref())?;
         }
         Command::Monitoring(change) => monitoring::apply(transaction, change)?,
         Command::Team(change) => operator::team::apply(transaction, change)?,

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use wardroom_records::audit::Event;
+use wardroom_records::audit::{Event, FORCE_NEW_CLUSTER_ACTION};
 
 use super::admit::{VERSION_LENGTH_MAX, check_raft_id};
 use super::audit::{counted, or_none, shorten};
@@ -14,12 +14,13 @@ use super::transaction::Transaction;
 use super::{cluster, file_record, manager_keys, suspect_machine};
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{NodeId, TaskId};
-use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
+use crate::model::node::{Availability, Certificate, NO_RAFT_ID, Node, NodeState, Role};
 use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
-/// Records whether a node is reachable. If it has left the cluster, its pending erasures count as done.
+/// Records whether a node is reachable. A node that has left the cluster has erased everything, so its pending erasures
+/// count as done, and it is no longer suspected of holding secret values.
 pub(super) fn set_state(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
@@ -92,6 +93,8 @@ pub(super) fn set_certificate(
 }
 
 /// Records a node's certificate, if it is new. The caller has checked that no other node has its key.
+///
+/// A former manager deletes its state when it gets a new certificate, so it is then no longer a suspect machine.
 pub(super) fn record_certificate(transaction: &mut Transaction<'_>, id: &NodeId, certificate: &Certificate) {
     let node = transaction.state.nodes().get(id);
     if node.is_some_and(|node| node.certificate != *certificate) {
@@ -187,7 +190,8 @@ fn lowercase_name(value: impl fmt::Debug) -> String {
     format!("{value:?}").to_lowercase()
 }
 
-/// Starts to promote or demote a node. The leader completes the change with [`set_role`].
+/// Starts to promote or demote a node. `raft_id` is the node's new Raft id, and is ignored for a demotion. The leader
+/// completes the change with [`set_role`].
 pub(super) fn set_desired_role(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
@@ -262,7 +266,8 @@ pub(super) fn set_role(
         check_key_is_unique(transaction.state, id, certificate)?;
     }
 
-    let leaves_raft = to == Role::Worker && raft_id != 0;
+    // If a promotion was cancelled, the node is a worker already (`from == to`), but still has a Raft id to give up.
+    let leaves_raft = to == Role::Worker && raft_id != NO_RAFT_ID;
     if from != to || leaves_raft {
         transaction.edit(id, |node| node.role = to);
         let detail = if from == to {
@@ -287,7 +292,7 @@ pub(super) fn set_role(
 /// that copy.
 fn remove_from_raft(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) {
     transaction.edit(id, |node| {
-        node.raft_id = 0;
+        node.raft_id = NO_RAFT_ID;
         node.address.clear();
     });
     transaction.retire_raft_id(raft_id);
@@ -315,6 +320,8 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &NodeId, force: bool
 }
 
 /// Makes the survivor the only manager and removes the others, after a restore or a permanent loss of the quorum.
+///
+/// The removed managers and the workers become suspect machines: they may hold values that this state has no record of.
 pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {
     check_survivor(transaction.state, survivor)?;
     let other_managers: Vec<(NodeId, String)> = transaction
@@ -341,7 +348,7 @@ pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &No
     }
 
     let detail = format!("the only manager; {} removed", counted(other_managers.len(), "other manager"));
-    transaction.audit("cluster.force-new", &survivor.hostname, detail);
+    transaction.audit(FORCE_NEW_CLUSTER_ACTION, &survivor.hostname, detail);
     manager_keys::update_key_progress(transaction);
     Ok(())
 }

@@ -30,6 +30,7 @@ use crate::model::ids::{NodeId, TaskId};
 use crate::model::task::{Task, TaskState, TaskStatus};
 use crate::model::unconfirmed_copy::Syncing;
 use crate::refusal::Refusal;
+use crate::store::Feature;
 
 /// The message of a file record whose receipt has the wrong digest.
 const DIGEST_MISMATCH: &str = "the bytes read back are not this version's";
@@ -38,7 +39,7 @@ const DIGEST_MISMATCH: &str = "the bytes read back are not this version's";
 /// was erased or has failed.
 ///
 /// If `is_inventory` is set, the receipts list every file that the worker has, so a file without a receipt is not on
-/// the worker.
+/// the worker. `syncing` lists the secrets that each task is still copying into its Docker Swarm.
 pub(super) fn apply(
     transaction: &mut Transaction<'_>,
     node: &NodeId,
@@ -51,6 +52,7 @@ pub(super) fn apply(
     let (failure_receipts, other_receipts): (Vec<&Receipt>, Vec<&Receipt>) =
         receipts.iter().partition(|receipt| may_be_failed_erasure(receipt, tasks));
 
+    // A value that a template has inserted has no file record until its first receipt, so create those records first.
     for receipt in &other_receipts {
         if receipt.state == FileRecordState::Present {
             add_insertion(transaction, &receipt_key(node, receipt));
@@ -66,8 +68,8 @@ pub(super) fn apply(
         apply_task_status(transaction, node, report, syncing.get(&report.task));
     }
 
-    // Apply the failure receipts only now, after the task states. When a task finishes, its failed files may be taken
-    // as never delivered, and marked as erased. That must not happen to a file that the worker has just failed to
+    // Apply the failure receipts only now, after the task states. When a task finishes, its `Failed` files may count as
+    // never delivered, and be marked as erased. That must not happen to a file that the worker has just failed to
     // erase.
     for receipt in failure_receipts {
         apply_receipt(transaction, node, receipt);
@@ -116,6 +118,7 @@ fn apply_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Rec
 
     let is_secret_removed = !transaction.state.secrets().contains_key(&key.secret);
     match receipt.state {
+        // Only the managers set these two states.
         FileRecordState::Pending | FileRecordState::Unconfirmed => {}
         FileRecordState::Present | FileRecordState::Failed if is_secret_removed => {
             record_file_of_removed_secret(transaction, &key, receipt.state);
@@ -136,7 +139,9 @@ fn apply_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Rec
 /// The file's digest can no longer be verified, but the record must still leave `Pending`. Otherwise the file would be
 /// taken as never delivered when its task finishes, and would count as erased without the worker's confirmation.
 fn record_file_of_removed_secret(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState) {
-    if file_state(transaction, key) == Some(FileRecordState::Pending) && transaction.state.format() >= 6 {
+    if file_state(transaction, key) == Some(FileRecordState::Pending)
+        && transaction.state.supports(Feature::LATE_FILES_OF_REMOVED_SECRETS)
+    {
         transaction.edit_file_record(key, |file_record| file_record.state = state);
     }
 }
@@ -154,7 +159,8 @@ fn has_correct_digest(transaction: &Transaction<'_>, key: &FileRecordKey, receip
     version.is_some_and(|version| receipt.digest == Some(version.receipt_digest))
 }
 
-/// Records a verified delivery, unless it is already recorded.
+/// Records a verified delivery, unless it is already recorded. Versions that were replaced by this one before they
+/// reached the worker then count as erased.
 fn record_delivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let Some(file_record) = transaction.state.file_records().get(key) else {
         return;
@@ -169,11 +175,12 @@ fn record_delivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let was_failed_template =
         file_record.state == FileRecordState::Failed && transaction.state.is_template(&key.secret);
     let is_marked_unread = transaction.state.reading(key) == Some(Reading::Watched);
-    if was_failed_template && is_marked_unread && transaction.state.format() >= 8 {
+    if was_failed_template && is_marked_unread && transaction.state.supports(Feature::UNREAD_FAILED_TEMPLATES) {
         transaction.set_reading(key, None);
     }
 
-    set_reported_state(transaction, key, FileRecordState::Present, "");
+    let message = "";
+    set_reported_state(transaction, key, FileRecordState::Present, message);
     transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Ok, &format!("{}, proven", describe_target(key)));
     mark_skipped_versions_as_erased(transaction, key);
 }
@@ -197,7 +204,10 @@ fn record_failure(transaction: &mut Transaction<'_>, key: &FileRecordKey, messag
     // `Reading::Watched` records exactly that.
     let is_unexpanded_template =
         file_record.state == FileRecordState::Pending && transaction.state.is_template(&key.secret);
-    if is_unexpanded_template && transaction.state.format() >= 8 && transaction.state.reading(key).is_none() {
+    if is_unexpanded_template
+        && transaction.state.supports(Feature::UNREAD_FAILED_TEMPLATES)
+        && transaction.state.reading(key).is_none()
+    {
         transaction.set_reading(key, Some(Reading::Watched));
     }
 
@@ -225,7 +235,7 @@ fn set_reported_state(transaction: &mut Transaction<'_>, key: &FileRecordKey, st
     }
 }
 
-/// Marks the versions as erased that the worker has skipped at the path of the `delivered` file.
+/// Finds the versions that the worker has skipped at the path of the `delivered` file, and marks their files as erased.
 ///
 /// A version can be assigned to a task and then replaced before the worker receives it. The worker sends no receipt for
 /// such a version, but the delivery of the replacement shows that it is not there.
@@ -233,12 +243,13 @@ fn mark_skipped_versions_as_erased(transaction: &mut Transaction<'_>, delivered:
     let is_delivered_file_needed = is_needed(transaction, delivered);
     let mut skipped_keys = Vec::new();
     for (key, file_record) in transaction.state.file_records_at_same_target(delivered) {
-        let was_never_reported = file_record.state == FileRecordState::Pending && file_record.erasure_pending;
+        let was_never_reported = file_record.state == FileRecordState::Pending;
         // This receipt may have been delayed, and a newer file may be on its way to the same path by now. Since format
         // 8, a delivery therefore only proves the absence of earlier versions of the same secret.
         let is_earlier_version = key.secret == delivered.secret && key.version < delivered.version;
-        let was_replaced = transaction.state.format() < 8 || (is_delivered_file_needed && is_earlier_version);
-        if key != delivered && was_never_reported && was_replaced {
+        let was_replaced = !transaction.state.supports(Feature::LATE_DELIVERY_RECEIPTS)
+            || (is_delivered_file_needed && is_earlier_version);
+        if key != delivered && was_never_reported && file_record.erasure_pending && was_replaced {
             skipped_keys.push(key.clone());
         }
     }
@@ -248,8 +259,8 @@ fn mark_skipped_versions_as_erased(transaction: &mut Transaction<'_>, delivered:
     }
 }
 
-/// Compares the node's file records with the worker's list of all its files. A file that is listed as `Failed` may
-/// still exist, so it does not count as missing.
+/// Takes `receipts` as the list of all files that the worker has, and records that the node's other files are missing.
+/// A file that is listed as `Failed` may still exist, so it does not count as missing.
 fn apply_inventory(transaction: &mut Transaction<'_>, node: &NodeId, receipts: &[Receipt]) {
     let listed_keys: BTreeSet<FileRecordKey> = receipts
         .iter()
@@ -273,17 +284,18 @@ fn apply_inventory(transaction: &mut Transaction<'_>, node: &NodeId, receipts: &
 fn record_missing_file(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let is_assigned = is_assigned(transaction, key);
     let state = file_state(transaction, key);
-    let format = transaction.state.format();
 
     // The delivery has failed, so the file is expected to be missing. Leave the record as it is, because it holds the
     // reason for the failure and the inventory does not.
-    if state == Some(FileRecordState::Failed) && is_assigned && format >= 7 {
+    let is_failed_delivery = state == Some(FileRecordState::Failed) && is_assigned;
+    if is_failed_delivery && transaction.state.supports(Feature::KEEPING_FAILED_DELIVERIES) {
         return;
     }
     // The leader may have sent a pending file just after the worker listed its files, so its absence proves nothing.
-    // That holds even if the file is no longer assigned: the worker will then confirm the erasure, or the leader will
-    // if it never sent the file.
-    if state == Some(FileRecordState::Pending) && (is_assigned || format >= 5) {
+    // Since format 5, such a file is left alone even if it is no longer assigned: the worker will confirm the erasure,
+    // or the leader will if it never sent the file.
+    let is_pending = state == Some(FileRecordState::Pending);
+    if is_pending && (is_assigned || transaction.state.supports(Feature::WAITING_FOR_PENDING_FILES)) {
         return;
     }
 
@@ -299,7 +311,10 @@ fn is_assigned(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     key.insertion().is_none() && is_needed(transaction, key)
 }
 
-/// Updates a task's status from a report. Ignores tasks of other nodes, and states that the task cannot change to.
+/// Updates a task's status from a report, and the list of secrets that it is still `syncing` into a Docker Swarm. If
+/// the task has finished, orders the erasure of its files.
+///
+/// Ignores tasks of other nodes, and states that the task cannot change to.
 fn apply_task_status(transaction: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, syncing: Option<&Syncing>) {
     let Some(task) = transaction.state.tasks().get(&report.task) else {
         return;
@@ -396,6 +411,6 @@ fn is_new_reading(transaction: &Transaction<'_>, key: &FileRecordKey, reported: 
     let Some(Reading::Read(reported_ms)) = reported else {
         return false;
     };
-    let mut reads = transaction.state.reads_at_same_target(key);
-    reads.any(|(other, read_at_ms)| other != key && recorded_ms < read_at_ms && read_at_ms <= reported_ms)
+    let mut other_reads = transaction.state.reads_at_same_target(key).filter(|(other, _)| *other != key);
+    other_reads.any(|(_, other_read_ms)| recorded_ms < other_read_ms && other_read_ms <= reported_ms)
 }

@@ -20,6 +20,7 @@ use wardroom_records::audit::{Event, Versions};
 use super::audit::counted;
 use super::secret::{credential, retire};
 use super::transaction::Transaction;
+use super::version::every_version;
 use super::{check_unchanged, file_record, manager_keys, rotation, unconfirmed_copy, version};
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
@@ -73,7 +74,7 @@ pub(super) fn shred(
     Ok(())
 }
 
-/// Revokes every version of the secret, and removes its grants from all services.
+/// Revokes every version of the secret, aborts its running rotation, and removes its grants from all services.
 fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
@@ -93,8 +94,7 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
         });
     }
     credential::include_other_account(transaction, id);
-    // `|_| true` selects every version, including those that are already destroyed.
-    let erasure_note = revoke_values(transaction, id, &versions, |_| true);
+    let erasure_note = revoke_values(transaction, id, &versions, every_version);
 
     let note = format!("every version, cut from {}, {erasure_note}", counted(services.len(), "service"));
     transaction.audit_event(&Event::Revoked { versions: Versions::all(&name), note: &note });
@@ -105,8 +105,8 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
 }
 
 /// Revokes one version and keeps the grants. If it was the current version, the secret has no current version until its
-/// next rotation.
-fn revoke_version(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
+/// next rotation. A running rotation to this version is aborted.
+pub(super) fn revoke_version(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     if !secret.versions.contains_key(&number) {
@@ -131,8 +131,8 @@ fn revocable_versions(secret: &Secret) -> Vec<u32> {
     versions.map(|version| version.number).collect()
 }
 
-/// Does the work of a revoke: deletes the stored values of `versions`, orders the erasure of files, and marks
-/// credentials for withdrawal.
+/// Deletes the stored values of `versions`, takes files away from tasks and orders their erasure, and marks credentials
+/// for withdrawal.
 ///
 /// `is_affected` selects the version numbers whose files and credentials are affected. It may select more than
 /// `versions`, because a version that is already destroyed can still have copies in a Docker Swarm.

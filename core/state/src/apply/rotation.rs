@@ -26,13 +26,14 @@ use crate::model::ids::{RotationId, SecretId};
 use crate::model::rotation::{Rotation, RotationPhase, RotationProgress, RotationSteer};
 use crate::model::secret::{Secret, VersionState};
 use crate::refusal::{Noun, Refusal};
-use crate::store::State;
+use crate::store::{Feature, State};
 use crate::validate;
 
 /// The number of finished rotations to keep for each secret.
 pub(super) const ROTATIONS_KEPT: usize = 10;
 
-/// Makes a new version current, and starts its rotation.
+/// Makes a new version current, and starts its rotation. Aborts the secret's running rotation, and destroys the unused
+/// old versions beyond the number to keep.
 pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) -> Result<(), Refusal> {
     let RotateSecret { secret: id, version: new, rotation, .. } = command;
     let secret = transaction.state.require(id)?;
@@ -49,8 +50,12 @@ pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) 
 
     let from = secret.current;
     let secret_name = secret.name.to_string();
-    let same_value = secret.versions.values().rev().find(|version| version.fingerprint == new.fingerprint);
-    let same_as = if transaction.state.format() >= 6 { same_value.map(|version| version.number) } else { None };
+    let newest_with_same_value = secret.versions.values().rfind(|version| version.fingerprint == new.fingerprint);
+    let same_as = if transaction.state.supports(Feature::AUDIT_OF_REUSED_VALUES) {
+        newest_with_same_value.map(|version| version.number)
+    } else {
+        None
+    };
 
     abort_running(transaction, id, &format!("overtaken by the rotation to v{number}"));
     let version = build_version(transaction, new, number, &name);
@@ -91,7 +96,7 @@ impl State {
             if self.secret_named(&name.to_lowercase()).is_none() {
                 return Ok((number, name));
             }
-            if self.format() < 6 || number == u32::MAX {
+            if !self.supports(Feature::SKIPPING_TAKEN_VERSION_NAMES) || number == u32::MAX {
                 return Err(Refusal::VersionNameTaken { secret: secret.name.to_string(), version: number, name });
             }
         }
@@ -140,6 +145,9 @@ fn version_or_none(number: Option<u32>) -> String {
 }
 
 /// Records the phase and the progress of a rotation, as the leader has proposed them.
+///
+/// When a rollback starts, the previous version becomes current again. When the rotation ends, the unused old versions
+/// beyond the number to keep are destroyed.
 pub(super) fn advance(
     transaction: &mut Transaction<'_>,
     id: &RotationId,
@@ -181,8 +189,8 @@ pub(super) fn advance(
     Ok(())
 }
 
-/// If the secret is rotated on a schedule, tells clients to read it again. They show when its next rotation is due, and
-/// that date depends on whether the last rotation succeeded.
+/// Tells clients to read the secret again if it is rotated on a schedule. Clients show when the next rotation is due,
+/// and that date depends on whether the last rotation succeeded.
 fn emit_secret_if_scheduled(transaction: &mut Transaction<'_>, id: &SecretId) {
     if transaction.state.secrets().get(id).is_some_and(|secret| secret.schedule.is_some()) {
         transaction.emit_change(ObjectKey::Secret(id.clone()));

@@ -10,6 +10,7 @@ use crate::model::ids::{NodeId, OperatorId};
 use crate::model::node::{Node, Role};
 use crate::model::runner::Runner;
 use crate::refusal::Refusal;
+use crate::store::Feature;
 use crate::store::indexes::{ISSUER_CAS, REMOVED, RUNNER_NODES, RUNNERS};
 
 /// Stores the token settings of an operator with the runner role, or deletes them if `runner` is `None`.
@@ -34,7 +35,7 @@ pub(super) fn set_issuer_ca(
     pem: &str,
 ) -> Result<(), Refusal> {
     transaction.state.require(operator)?;
-    if transaction.state.format() >= 6 {
+    if transaction.state.supports(Feature::ISSUER_CAS) {
         transaction.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
         transaction.emit_change(ObjectKey::Operator(operator.clone()));
     }
@@ -85,11 +86,11 @@ fn delete_expired_runner_records(transaction: &mut Transaction<'_>) {
 /// Sets whether the cluster allows runners. Does nothing before format 5.
 pub(super) fn allow(transaction: &mut Transaction<'_>, allowed: bool) {
     let was_allowed = !transaction.state.refuses_runners();
-    if transaction.state.format() < 5 || was_allowed == allowed {
+    if !transaction.state.supports(Feature::RUNNERS) || was_allowed == allowed {
         return;
     }
     let refused_since_ms = if allowed { None } else { Some(transaction.now_ms) };
-    transaction.edit_part(|state| &mut state.format5.runners_refused_since_ms, |since_ms| *since_ms = refused_since_ms);
+    transaction.set_unhashed_part(|state| &mut state.format5.runners_refused_since_ms, refused_since_ms);
     audit_policy(transaction, "runners", allowed);
 }
 

@@ -16,12 +16,13 @@ use crate::model::ids::{ServiceId, TaskId};
 use crate::model::service::{Grant, Mode, OnChange, Service, ServiceSpec, UpdateState, UpdateStatus};
 use crate::model::task::TaskState;
 use crate::refusal::{Noun, Refusal};
-use crate::store::State;
+use crate::store::{Feature, State};
 use crate::validate;
 
 pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
-    // A new service has no earlier grants (`&[]`), so every secret that it uses must have a value.
-    let spec = check_and_normalize(transaction.state, spec, &[])?;
+    // A new service has no earlier grants, so every secret that it uses must have a value.
+    let old_grants = &[];
+    let spec = check_and_normalize(transaction.state, spec, old_grants)?;
     if transaction.state.services().contains_key(id) {
         return Err(Refusal::IdTaken { noun: Noun::Service, id: id.to_string() });
     }
@@ -250,13 +251,14 @@ fn start_update(transaction: &mut Transaction<'_>, id: &ServiceId, spec: Service
 
     // New placement constraints may require tasks to move to other nodes. Since format 4, they are moved one after the
     // other in a rolling update.
-    let moves_tasks = transaction.state.has_format_4() && old.constraints != spec.constraints;
+    let moves_tasks = transaction.state.supports(Feature::ROLLING_CONSTRAINTS) && old.constraints != spec.constraints;
     let needs_rollout = old.run != spec.run || old.grants != spec.grants || moves_tasks || service.is_paused();
     let status = if needs_rollout {
         Some(new_status(transaction, UpdateState::Updating, "update in progress"))
     } else {
         service.update_status.clone()
     };
+    // An unchanged spec only resumes a paused update, which must keep the spec that it would roll back to.
     let (previous, changes) = if is_same_spec {
         (service.previous.clone(), vec![ServiceChange::Other("resumed".to_owned())])
     } else {
@@ -321,7 +323,7 @@ impl Service {
 }
 
 impl State {
-    /// Returns the names of the secrets that `spec` uses and `other` does not, as far as they are shared secrets.
+    /// Returns the names of the shared secrets that `spec` uses and `other` does not.
     ///
     /// A secret counts as shared if the service belongs to a team, and that team does not own the secret.
     pub fn shared_secrets_only_in<'a>(
@@ -377,8 +379,8 @@ pub(super) fn roll_back(
     Ok(())
 }
 
-/// Records the progress of an update, as proposed by the leader. As in Docker, a failed update that is rolled back
-/// leaves no previous spec.
+/// Records the progress of an update, as proposed by the leader. A change to `RollbackStarted` also restores the
+/// service's previous spec.
 pub(super) fn advance(
     transaction: &mut Transaction<'_>,
     id: &ServiceId,
@@ -400,7 +402,9 @@ pub(super) fn advance(
     if is_new_state && to == UpdateState::RollbackStarted {
         let spec = transaction.state.rollback_spec(service)?.clone();
         let status = new_status(transaction, to, &message);
-        replace_spec(transaction, id, spec, None, Some(status));
+        // As in Docker, the spec of the failed update is not kept, so there is nothing left to roll back to.
+        let previous = None;
+        replace_spec(transaction, id, spec, previous, Some(status));
     } else {
         let completed_at_ms = if to.is_finished() { transaction.now_ms } else { 0 };
         let status =

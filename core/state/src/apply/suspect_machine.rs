@@ -23,7 +23,9 @@ use super::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::NodeId;
+use crate::model::node::NO_RAFT_ID;
 use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, Suspicion};
+use crate::store::Feature;
 use crate::store::indexes::SUSPECT_MACHINES;
 
 /// Records that a manager that is being demoted or removed may still hold secret values. It keeps its copy of the state
@@ -36,7 +38,8 @@ pub(super) fn add_former_manager(transaction: &mut Transaction<'_>, id: &NodeId)
     }
 }
 
-/// Records that every worker may hold secret values that the state does not know about.
+/// Records that the workers may hold secret values that the state does not know about. Runners, nodes that run no tasks
+/// and nodes that have left the cluster are not included.
 ///
 /// This is done after a restore at `since_ms`, because the restored state lacks the deliveries that happened after the
 /// backup was made.
@@ -63,7 +66,7 @@ pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
 /// the managers that were removed, and all workers if the cluster was restored.
 pub(super) fn backfill(transaction: &mut Transaction<'_>) {
     let removed_managers: Vec<_> =
-        transaction.state.removed().values().filter(|tombstone| tombstone.raft_id != 0).cloned().collect();
+        transaction.state.removed().values().filter(|tombstone| tombstone.raft_id != NO_RAFT_ID).cloned().collect();
     for manager in removed_managers {
         add(transaction, &NodeId::new(manager.id), manager.name, manager.removed_at_ms, Suspicion::FormerManager);
     }
@@ -76,7 +79,7 @@ pub(super) fn backfill(transaction: &mut Transaction<'_>) {
 
 /// Creates or replaces the record of a suspect machine. Does nothing before format 7.
 fn add(transaction: &mut Transaction<'_>, id: &NodeId, hostname: String, since_ms: i64, suspicion: Suspicion) {
-    if transaction.state.format() >= 7 {
+    if transaction.state.supports(Feature::SUSPECT_MACHINES) {
         store(transaction, id, Some(SuspectMachine { hostname, since_ms, suspicion, written_off: BTreeSet::new() }));
     }
 }
@@ -85,7 +88,7 @@ fn add(transaction: &mut Transaction<'_>, id: &NodeId, hostname: String, since_m
 /// it is no longer suspected of holding secret values.
 pub(super) fn note_certificate(transaction: &mut Transaction<'_>, id: &NodeId) {
     if suspicion_of(transaction, id) == Some(&Suspicion::FormerManager) {
-        store(transaction, id, None);
+        clear_suspicion(transaction, id);
     }
 }
 
@@ -93,11 +96,11 @@ pub(super) fn note_certificate(transaction: &mut Transaction<'_>, id: &NodeId) {
 /// suspected of holding secret values.
 pub(super) fn note_departure(transaction: &mut Transaction<'_>, id: &NodeId) {
     if suspicion_of(transaction, id).is_some() {
-        store(transaction, id, None);
+        clear_suspicion(transaction, id);
     }
 }
 
-/// Handles the list of all `files` that a worker has, if the worker has been suspect since a restore.
+/// Narrows or clears the suspicion against a worker after a restore, now that it has listed all its `files`.
 ///
 /// The worker stays suspect only for the listed files that the state has no record of. It will erase those files, but
 /// only after the programs that use them have stopped.
@@ -129,7 +132,7 @@ pub(super) fn note_erasures(
 /// longer suspect.
 fn set_unknown_files(transaction: &mut Transaction<'_>, id: &NodeId, files: BTreeSet<FileRecordKey>) {
     if files.is_empty() {
-        store(transaction, id, None);
+        clear_suspicion(transaction, id);
     } else if let Some(machine) = transaction.state.suspect_machines().get(id).cloned() {
         store(transaction, id, Some(SuspectMachine { suspicion: Suspicion::UnknownFiles(files), ..machine }));
     }
@@ -155,13 +158,17 @@ pub(super) fn write_off(
             store(transaction, id, Some(machine));
         } else {
             transaction.audit("node.write-off", machine.hostname, format!("{location}: {reason}"));
-            store(transaction, id, None);
+            clear_suspicion(transaction, id);
         }
     }
 }
 
 fn suspicion_of<'a>(transaction: &'a Transaction<'_>, id: &NodeId) -> Option<&'a Suspicion> {
     transaction.state.suspect_machines().get(id).map(|machine| &machine.suspicion)
+}
+
+fn clear_suspicion(transaction: &mut Transaction<'_>, id: &NodeId) {
+    store(transaction, id, None);
 }
 
 /// Stores the record of a suspect machine, or deletes it if `machine` is `None`.

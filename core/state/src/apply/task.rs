@@ -49,13 +49,15 @@ fn build_task(transaction: &Transaction<'_>, new: &NewTask) -> Result<Task, Refu
     if let Some(node) = &new.node {
         transaction.state.require(node)?;
     }
+    // The tasks of a replicated service are numbered from 1. Those of a global service have slot 0, and need a node.
     let name_suffix = match (service.spec.mode, new.slot, &new.node) {
         (Mode::Replicated(_), 1.., _) => new.slot.to_string(),
         (Mode::Global, 0, Some(node)) => node.to_string(),
         _ => return Err(Refusal::SlotInvalid),
     };
     let files = sorted_by_target(&new.files);
-    check_files(transaction.state, service, &[], &files)?;
+    let old_files = &[];
+    check_files(transaction.state, service, old_files, &files)?;
 
     let state = if new.node.is_some() { TaskState::Assigned } else { TaskState::Pending };
     Ok(Task {
@@ -169,7 +171,11 @@ fn check_changes(state: &State, changes: &[TaskChange]) -> Result<(), Refusal> {
                 check_can_remove(state, task)?;
                 removed_tasks.insert(id);
             }
-            _ => {}
+            // These need no check. New files for a task that is not live are ignored.
+            TaskChange::Files { .. }
+            | TaskChange::Desire { .. }
+            | TaskChange::Orphan { .. }
+            | TaskChange::Wait { .. } => {}
         }
     }
     Ok(())
@@ -200,6 +206,7 @@ fn check_can_remove(state: &State, task: &Task) -> Result<(), Refusal> {
 
 /// Changes a task's desired state, which can only move forward. Orders the erasure of its files once it should stop.
 fn set_desired_state(transaction: &mut Transaction<'_>, id: &TaskId, desired: TaskState) {
+    // The only state after `Remove` is `Orphaned`, which can be observed but not desired.
     let desired = desired.min(TaskState::Remove);
     let Some(task) = transaction.state.tasks().get(id) else { return };
     if desired <= task.desired {

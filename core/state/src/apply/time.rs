@@ -96,14 +96,10 @@ fn set_back_reads(transaction: &mut Transaction<'_>) {
 /// each machine became suspect.
 fn set_back_cluster(transaction: &mut Transaction<'_>) {
     let now_ms = transaction.now_ms;
-    transaction.edit_part(
-        |state| &mut state.format5.outside_held_since_ms,
-        |since_ms| *since_ms = since_ms.map(|since_ms| since_ms.min(now_ms)),
-    );
-    transaction.edit_part(
-        |state| &mut state.format5.runners_refused_since_ms,
-        |since_ms| *since_ms = since_ms.map(|since_ms| since_ms.min(now_ms)),
-    );
+    let restored_at_ms = transaction.state.format5.outside_held_since_ms.map(|since_ms| since_ms.min(now_ms));
+    transaction.set_unhashed_part(|state| &mut state.format5.outside_held_since_ms, restored_at_ms);
+    let refused_since_ms = transaction.state.format5.runners_refused_since_ms.map(|since_ms| since_ms.min(now_ms));
+    transaction.set_unhashed_part(|state| &mut state.format5.runners_refused_since_ms, refused_since_ms);
 
     let future_networks: Vec<Network> =
         transaction.state.networks().values().filter(|network| network.created_at_ms > now_ms).cloned().collect();
@@ -141,9 +137,9 @@ fn set_back_monitoring(transaction: &mut Transaction<'_>) {
 fn edit_all<I: Id<Object: PartialEq>>(transaction: &mut Transaction<'_>, edit: impl Fn(&mut I::Object)) {
     let mut changed_ids = Vec::new();
     for (id, object) in I::objects(&transaction.state.base) {
-        let mut trial = object.clone();
-        edit(&mut trial);
-        if trial != *object {
+        let mut edited_copy = object.clone();
+        edit(&mut edited_copy);
+        if edited_copy != *object {
             changed_ids.push(id.clone());
         }
     }

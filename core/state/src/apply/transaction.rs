@@ -15,10 +15,10 @@ use crate::model::cluster::Cluster;
 use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, ServiceId, TaskId};
 use crate::model::keys::ClusterKeys;
-use crate::model::node::Tombstone;
+use crate::model::node::{NO_RAFT_ID, Tombstone};
 use crate::model::unconfirmed_copy::Syncing;
-use crate::store::State;
 use crate::store::indexes::{ERASE_OLD, Id, IndexChange, NODE_INFO, READS, REMOVED, SYNCING, hash_part};
+use crate::store::{Feature, State};
 
 /// Reverts one write.
 type UndoAction = Box<dyn FnOnce(&mut State)>;
@@ -138,8 +138,8 @@ impl<'a> Transaction<'a> {
         self.edit(id, |_| {});
     }
 
-    /// Removes an object, but not the data that belongs to it. For nodes, operators, tasks, file records and rotations,
-    /// use the `remove_*` methods instead, which also clean up that data.
+    /// Removes an object and returns it, but leaves the data that belongs to it. For nodes, operators, tasks, file
+    /// records and rotations, use the `remove_*` methods instead, which also clean up that data.
     pub(super) fn remove<I: Id>(&mut self, id: &I) -> Option<I::Object> {
         self.save_for_undo(id);
         let old = self.state.replace(id, None)?;
@@ -158,7 +158,7 @@ impl<'a> Transaction<'a> {
 
     /// Prevents a Raft id from being used again. The caller must change or remove the node that had it.
     pub(super) fn retire_raft_id(&mut self, raft_id: u64) {
-        if raft_id != 0 && self.state.base.retired_raft_ids.insert(raft_id) {
+        if raft_id != NO_RAFT_ID && self.state.base.retired_raft_ids.insert(raft_id) {
             self.on_undo(move |state| {
                 state.base.retired_raft_ids.remove(&raft_id);
             });
@@ -168,7 +168,7 @@ impl<'a> Transaction<'a> {
     /// Removes an operator permanently. Its id cannot be used again.
     pub(super) fn remove_operator(&mut self, id: &OperatorId) {
         if let Some(operator) = self.remove(id) {
-            self.add_tombstone(id.as_str(), operator.name, 0);
+            self.add_tombstone(id.as_str(), operator.name, NO_RAFT_ID);
         }
     }
 
@@ -205,11 +205,15 @@ impl<'a> Transaction<'a> {
         self.edit_part(|state| &mut state.base.keys, edit);
     }
 
-    /// Changes the field of the state that `part` selects, and emits an event for the cluster object.
-    ///
-    /// This does not update the state's incremental hash. For a field that the hash covers, use [`Self::set_part`]
-    /// instead.
-    pub(super) fn edit_part<T: Clone + 'static>(&mut self, part: fn(&mut State) -> &mut T, edit: impl FnOnce(&mut T)) {
+    /// Replaces the field of the state that `part` selects, and emits an event for the cluster object, even if the
+    /// value is the same. For a field that the incremental hash covers, use [`Self::set_part`] instead.
+    pub(super) fn set_unhashed_part<T: Clone + 'static>(&mut self, part: fn(&mut State) -> &mut T, new: T) {
+        self.edit_part(part, |value| *value = new);
+    }
+
+    /// Applies `edit` to the field of the state that `part` selects, and emits an event for the cluster object. This
+    /// does not update the state's incremental hash.
+    fn edit_part<T: Clone + 'static>(&mut self, part: fn(&mut State) -> &mut T, edit: impl FnOnce(&mut T)) {
         if self.undo_log.is_some() {
             let old = part(self.state).clone();
             self.on_undo(move |state| *part(state) = old);
@@ -249,7 +253,7 @@ impl<'a> Transaction<'a> {
         self.on_undo(move |state| drop(replace_hashed_entry(state, name, map, &key, old)));
     }
 
-    /// Records which secrets a task is still syncing into its Docker Swarm.
+    /// Records which secrets a task is still syncing into its Docker Swarm. `None` deletes the record.
     pub(super) fn set_syncing(&mut self, task: &TaskId, syncing: Option<Syncing>) {
         if self.state.syncing(task) != syncing.as_ref() {
             self.set_entry(SYNCING, |state| &mut state.format8.syncing, task, syncing);
@@ -257,7 +261,7 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Removes a task with its file records.
+    /// Removes a task with its file records, and its run spec if that is outdated and no other task uses it.
     pub(super) fn remove_task(&mut self, id: &TaskId) {
         self.set_syncing(id, None);
         for key in self.file_record_keys_of(id) {
@@ -296,7 +300,7 @@ impl<'a> Transaction<'a> {
 
     /// Records whether a program has read a file; `None` means unknown. The file record must exist.
     pub(super) fn set_reading(&mut self, key: &FileRecordKey, reading: Option<Reading>) {
-        if self.state.has_format_4() && self.state.reading(key) != reading {
+        if self.state.supports(Feature::READS) && self.state.reading(key) != reading {
             self.set_entry(READS, |state| &mut state.format4.reads, key, reading);
             self.emit_change(ObjectKey::FileRecord(key.clone()));
         }
@@ -320,7 +324,7 @@ impl<'a> Transaction<'a> {
     /// Sets whether a rotation destroys the previous version once it is done. Does nothing if the rotation does not
     /// exist.
     pub(super) fn set_erase_old(&mut self, id: &RotationId, erase_old: bool) {
-        if !self.state.has_format_4() || !self.state.rotations().contains_key(id) {
+        if !self.state.supports(Feature::ERASE_OLD) || !self.state.rotations().contains_key(id) {
             return;
         }
         if self.state.erases_old(id) == erase_old {
@@ -334,7 +338,7 @@ impl<'a> Transaction<'a> {
 
     /// Replaces what a node has reported about its platform and engine.
     pub(super) fn set_node_info(&mut self, id: &NodeId, info: &BTreeMap<String, String>) {
-        if self.state.has_format_4() && self.state.node_info(id) != info {
+        if self.state.supports(Feature::NODE_INFO) && self.state.node_info(id) != info {
             // An empty map is stored as no entry, so that equal states have equal encodings.
             let entry = if info.is_empty() { None } else { Some(info.clone()) };
             self.set_entry(NODE_INFO, |state| &mut state.format4.node_info, id, entry);

@@ -31,12 +31,17 @@ use crate::model::ids::{NodeId, SecretId, VersionId};
 use crate::model::secret::{Secret, ValueExpiry, Version, VersionState};
 use crate::model::task::Task;
 use crate::refusal::Refusal;
-use crate::store::State;
 use crate::store::indexes::{SAME_VALUES, VALUE_EXPIRIES};
+use crate::store::{Feature, State};
 
 /// How many destroyed versions a secret keeps in its list. They have no value any more, but their fingerprints let
 /// wardroom notice when somebody reuses an old value.
 const DESTROYED_KEPT: usize = if cfg!(test) { 20 } else { 500 };
+
+/// A filter for version numbers that accepts all of them, including those of destroyed versions.
+pub(super) fn every_version(_number: u32) -> bool {
+    true
+}
 
 impl Secret {
     /// Changes the state of a version, if it exists. `Revoked` and `Destroyed` also delete its encrypted value.
@@ -159,7 +164,7 @@ fn check_can_destroy(state: &State, secret: &Secret, number: u32) -> Result<(), 
     Ok(())
 }
 
-/// Destroys whatever was only being kept for a file of this version. Call it once that file is erased or its node is
+/// Destroys the versions that no longer have to be kept, after a file of version `number` was erased or its node was
 /// removed.
 ///
 /// If the version is revoked, this may finish the revocation. If it is an old version, this destroys the secret's old
@@ -186,7 +191,7 @@ pub(super) fn finish_revocation(transaction: &mut Transaction<'_>, secret: &Secr
         .count();
     let reason = if unconfirmed_count == 0 {
         "revoked, and no worker holds it".to_owned()
-    } else if state.format() >= 6 {
+    } else if state.supports(Feature::UNCONFIRMED_COPIES) {
         format!("revoked; {} not confirmed", counted(unconfirmed_count, "erasure"))
     } else {
         format!("revoked; {} never came: node removed", counted(unconfirmed_count, "erasure receipt"))
@@ -254,10 +259,11 @@ fn is_last_read_of_live_task(state: &State, key: &FileRecordKey) -> bool {
     state.reads_at_same_target(key).all(|(_, other_read_at_ms)| other_read_at_ms <= read_at_ms)
 }
 
-/// Removes the oldest destroyed versions from the secret's list, so that the newest [`DESTROYED_KEPT`] remain. A
-/// version stays listed if anything still refers to it. Does nothing before format 6.
+/// Removes the oldest destroyed versions from the secret's list, together with their credential records, so that the
+/// newest [`DESTROYED_KEPT`] remain. A version stays listed while a service, file record, task or rotation refers to
+/// it.
 pub(super) fn forget_oldest_destroyed(transaction: &mut Transaction<'_>, id: &SecretId) {
-    if transaction.state.format() < 6 {
+    if !transaction.state.supports(Feature::FORGETTING_DESTROYED_VERSIONS) {
         return;
     }
     let Some(secret) = transaction.state.secrets().get(id) else {
@@ -286,7 +292,7 @@ pub(super) fn set_expiry(
     let secret = transaction.state.require(id)?;
     let version = secret.require_version(version_id)?;
     let number = version.number;
-    if transaction.state.format() < 6 || transaction.state.value_expiry(id, number) == expiry {
+    if !transaction.state.supports(Feature::VALUE_EXPIRIES) || transaction.state.value_expiry(id, number) == expiry {
         return Ok(());
     }
     let is_created_by_this_entry =

@@ -66,6 +66,7 @@ impl Command {
             Self::UpdateServices { updates } => {
                 updates.iter().map(|update| format_of_spec(&update.spec)).fold(OLDEST_FORMAT, u8::max)
             }
+            // These two commands were themselves added in format 4.
             Self::RaiseFormat { format } => (*format).max(4),
             Self::All(commands) => commands.iter().map(Self::format).fold(4, u8::max),
             _ if self.needs_format_4() => 4,

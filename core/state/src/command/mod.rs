@@ -48,7 +48,7 @@ pub struct Actor {
 }
 
 /// A change of the state. Commands are encoded by their position, so a variant never moves or changes its meaning, and
-/// new variants go at the end.
+/// new variants go at the end. A command of a newer format is proposed only once every manager supports that format.
 ///
 /// A field named `expected` holds the `version_index` that the caller has seen. If the object has changed since, the
 /// command is refused.
@@ -75,7 +75,8 @@ pub enum Command {
     CreateTasks { tasks: Vec<NewTask> },
     /// Changes desired states, files or placement, or removes finished tasks. Proposed by the leader's reconcile loop.
     ChangeTasks { changes: Vec<TaskChange> },
-    /// A worker's report about its tasks and files. The worker is identified by its certificate.
+    /// A worker's report about its tasks and files. The worker is identified by its certificate. If `inventory` is set,
+    /// the receipts list every file that the worker has.
     Report { node: NodeId, tasks: Vec<TaskReport>, receipts: Vec<Receipt>, inventory: bool },
     /// Records whether the leader can reach a node.
     SetNodeState { node: NodeId, state: NodeState, message: String },
@@ -181,8 +182,8 @@ pub enum Command {
     /// A placeholder for a command that no longer exists. Commands are encoded by their position in this enum, so
     /// removing the variant would change the encoding of all later ones.
     Vacant(Never),
-    /// The commands from here on belong to format 4. They are proposed only once every manager supports it.
-    ///
+
+    // The commands from here on belong to format 4.
     /// Upgrades the cluster to a newer format of commands and states, once every manager supports that format.
     RaiseFormat { format: u8 },
     /// Like [`Command::Report`], but also says which secret files the tasks' programs have read.
@@ -199,8 +200,8 @@ pub enum Command {
     EraseOld { rotation: RotationId },
     /// Replaces the data that a node's agent reports about its platform and engine.
     SetNodeInfo { node: NodeId, info: BTreeMap<String, String> },
-    /// The commands from here on belong to format 5. They are proposed only once every manager supports it.
-    ///
+
+    // The commands from here on belong to format 5.
     /// Sets the state's time back to that of the proposal, after a wrong clock has moved it ahead. Timeouts that
     /// started in the future start again now.
     SetTimeBack,
@@ -224,8 +225,8 @@ pub enum Command {
     /// Sets whether runners (short-lived workers such as CI jobs) may join the cluster. Turning this off also ends the
     /// access of the runners that have already joined.
     AllowRunners { allowed: bool },
-    /// The commands from here on belong to format 6. They are proposed only once every manager supports it.
-    ///
+
+    // The commands from here on belong to format 6.
     /// Stops tracking these unconfirmed copies of secret values, because they were erased or an admin accepts that they
     /// may still exist.
     CloseCopies { copies: Vec<FileRecordKey>, closure: Closure },
@@ -238,8 +239,8 @@ pub enum Command {
     Monitoring(MonitoringChange),
     /// Changes teams, their members, or the roles of Unix users.
     Team(TeamChange),
-    /// The commands from here on belong to format 7. They are proposed only once every manager supports it.
-    ///
+
+    // The commands from here on belong to format 7.
     /// Records that an admin accepts that these machines may still hold `values`, or any value at all if `values` is
     /// `None`.
     WriteOffMachines { nodes: Vec<NodeId>, values: Option<SecretValues>, reason: String },
@@ -256,8 +257,8 @@ pub enum Command {
     /// Sets or removes a secret's retire hook, the program that revokes old values at their provider. In format 7, this
     /// command also records the start and the end of each run of the hook.
     Retire { secret: SecretId, change: RetireChange },
-    /// The commands from here on belong to format 8. They are proposed only once every manager supports it.
-    ///
+
+    // The commands from here on belong to format 8.
     /// Moves a database account, or a key with a retire hook, through its life cycle.
     Credential(CredentialChange),
     /// Limits the automatic rotation of a secret that has reached its maximum age to certain hours. `hours` is the text

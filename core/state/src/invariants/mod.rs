@@ -11,7 +11,7 @@ use crate::model::audit::{AUDIT_KEPT, AuditRecord, EarlierChanges, chain_hash};
 use crate::model::cluster::{Cluster, JoinToken};
 use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
 use crate::model::keys::{ClusterKeys, DekOrder, FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, UNFINISHED_ORDERS_MAX};
-use crate::model::node::{Node, Role};
+use crate::model::node::{NO_RAFT_ID, Node, Role};
 use crate::model::secret::{Secret, Version, VersionState};
 use crate::model::service::{Grant, Service};
 use crate::model::task::{SecretFile, Task, TaskState};
@@ -50,6 +50,7 @@ impl State {
 
         let networks_match_keys = self.networks().iter().all(|(name, network)| *name == network.name);
         ensure!(violations, networks_match_keys, "a network is stored under another name");
+        // `Indexes::build` does not compute the hash, so copy it to leave it out of the comparison.
         let rebuilt_indexes = Indexes { hash: self.indexes.hash.clone(), ..Indexes::build(&self.base) };
         ensure!(violations, self.indexes == rebuilt_indexes, "the indexes differ from the facts");
         violations
@@ -89,8 +90,8 @@ fn check_version(state: &State, secret: &Secret, version: &Version, violations: 
     let value_agrees = version_state.is_without_value() == version.encrypted.is_none();
     ensure!(violations, value_agrees, "{name} v{number} is {version_state:?} but its sealed value does not match");
 
-    // A version is marked as destroyed when the last thing that it waits for has happened. If a revoked version waits
-    // for nothing, it would stay `Revoked` forever.
+    // A revoked version becomes `Destroyed` when its last erasure is confirmed, or its retire hook has finished. If it
+    // waited for neither, it would stay `Revoked` forever.
     if version_state == VersionState::Revoked {
         let is_waiting =
             state.has_pending_erasure(&secret.id, number) || state.retains_revoked_value(&secret.id, number);
@@ -349,7 +350,7 @@ fn check_operators(state: &State, violations: &mut Vec<String>) {
 fn check_tombstones(state: &State, violations: &mut Vec<String>) {
     for (id, tombstone) in state.removed() {
         ensure!(violations, *id == tombstone.id, "the removed {id} is stored under another id");
-        if tombstone.raft_id != 0 {
+        if tombstone.raft_id != NO_RAFT_ID {
             let is_raft_id_retired = state.base.retired_raft_ids.contains(&tombstone.raft_id);
             ensure!(violations, is_raft_id_retired, "the Raft id of the removed {id} could be reused");
         }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use wardroom_records::audit::{Outcome, is_operator};
 
 pub use crate::model::audit_records::AuditRecords;
 
@@ -55,8 +56,7 @@ impl AuditRecord {
     /// Only such records are archived. Denied requests do not count: the archive has a fixed size, so anybody could
     /// push real changes out of it by sending many requests that are denied.
     fn is_change_by_operator(&self) -> bool {
-        const OPERATOR_PREFIXES: [&str; 3] = ["admin:", "remote-admin:", "operator:"];
-        self.outcome != "denied" && OPERATOR_PREFIXES.iter().any(|prefix| self.actor.starts_with(prefix))
+        self.outcome != Outcome::Denied.as_str() && is_operator(&self.actor)
     }
 }
 

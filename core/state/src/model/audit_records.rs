@@ -59,6 +59,7 @@ impl Block {
     fn push_front(&mut self, record: &AuditRecord) {
         let record = encode(record, Vec::new());
         self.bytes.splice(..0, record.iter().copied());
+        // The new record starts out as an empty one. Then every end, including its own, moves by its length.
         self.end_offsets.insert(0, 0);
         for end in &mut self.end_offsets {
             *end += record.len();
@@ -181,7 +182,9 @@ struct CompactRecord {
     sequence: u64,
     index: u64,
     at_ms: i64,
+    /// `actor`, `from`, `action`, `object`, `outcome` and `detail`.
     texts: [Text; 6],
+    /// `previous` and `hash`.
     hashes: [[u8; 32]; 2],
 }
 

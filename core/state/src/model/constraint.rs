@@ -95,6 +95,7 @@ impl Constraint {
             "node.id" => Some(node.id.as_str()),
             "node.hostname" => Some(&node.hostname),
             ROLE_KEY => Some(node.role.as_str()),
+            // The keys of `node_info` have no `node.` prefix: `platform.os`, `engine.labels.disk`.
             _ if self.is_on_node_info() => node_info.get(key.strip_prefix("node.").unwrap_or(key)).map(String::as_str),
             _ => node.labels.get(key.strip_prefix(LABEL_PREFIX)?).map(String::as_str),
         }

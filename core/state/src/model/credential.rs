@@ -84,6 +84,7 @@ pub enum Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Stage {
     InUse,
+    /// The withdrawal has begun, but has not succeeded yet, so the value may still work.
     Unused,
     /// The database account can no longer log in, but its existing sessions may still be open.
     Disabled,
@@ -200,8 +201,8 @@ impl Identity {
     /// If the second account is the only one left to withdraw, it is returned after all.
     pub fn issued_accounts(&self) -> Vec<&str> {
         match self {
-            Self::Account { names, others, .. } if !names.is_subset(others) => {
-                names.difference(others).map(String::as_str).collect()
+            Self::Account { names, others: second_account, .. } if !names.is_subset(second_account) => {
+                names.difference(second_account).map(String::as_str).collect()
             }
             _ => self.accounts(),
         }

@@ -20,7 +20,7 @@ pub const FINISHED_ORDERS_KEPT: usize = 16;
 /// that are behind catch up or are removed.
 pub const UNFINISHED_ORDERS_MAX: usize = 256;
 
-/// The cluster's record of its managers' keys. `Default` is a cluster without autolock and without a rotation.
+/// The cluster's record of its managers' keys. `Default` is a cluster that has never replaced an unlock key or a DEK.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterKeys {
     /// The current unlock key; `None` while the cluster still has its first one.

@@ -9,6 +9,9 @@ use wardroom_records::node::NodeMessage;
 use crate::encoding::FORMAT;
 use crate::model::ids::NodeId;
 
+/// The `raft_id` of a node that is not part of Raft.
+pub(crate) const NO_RAFT_ID: u64 = 0;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     pub id: NodeId,
@@ -71,7 +74,7 @@ impl Node {
 
     /// Whether the node is a manager, is being promoted, or may still be a member of Raft.
     pub fn is_in_raft(&self) -> bool {
-        self.raft_id != 0
+        self.raft_id != NO_RAFT_ID
     }
 
     /// Whether the node is a manager and is not being demoted. A node that is still being promoted does not count.

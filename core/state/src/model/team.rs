@@ -86,6 +86,7 @@ pub(crate) fn patterns_overlap(one: &str, other: &str) -> bool {
     let one = one.to_lowercase();
     let other = other.to_lowercase();
     match (prefix_and_suffix(&one), prefix_and_suffix(&other)) {
+        // A pattern without `*` is a single name, which the other pattern must match.
         (None, _) => glob(&other, &one),
         (_, None) => glob(&one, &other),
         // Each pattern has a `*` that can match the middle of the other, so only the prefixes and suffixes can

@@ -8,7 +8,7 @@ use crate::model::rotation::{Rotation, RotationProgress};
 use crate::model::secret::{Version, VersionState};
 use crate::model::service::{Grant, OnChange, Service};
 use crate::model::task::{SecretFile, Task};
-use crate::store::State;
+use crate::store::{Feature, State};
 
 impl State {
     /// Builds the files for a task of the service, sorted by target. `choose_version` picks the version for each grant,
@@ -58,7 +58,7 @@ impl State {
     /// This needs format 7. Older managers would refuse to finish a rotation until those tasks had confirmed the new
     /// version, which they cannot do.
     pub fn keeps_unreachable_tasks(&self) -> bool {
-        self.format() >= 7
+        self.supports(Feature::UNREACHABLE_TASKS)
     }
 
     /// Counts, for each service in the rotation, the tasks that must get the new version and those that have verified

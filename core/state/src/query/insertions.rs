@@ -15,6 +15,7 @@ impl State {
     /// Each copy is returned as a `SecretFile`, so that callers can treat it like any other file. It has the target of
     /// the copy's file record, and the `on-change` action of the template.
     pub fn insertions(&self, task: &Task, file: &SecretFile) -> Vec<SecretFile> {
+        // Several versions can have a record at the same target. The map keeps one copy for each target.
         let mut by_target = BTreeMap::new();
         for (key, file_record) in self.file_records_of_task(&task.id) {
             let Some(insertion) = key.insertion() else { continue };
@@ -40,8 +41,7 @@ impl State {
         files
     }
 
-    /// Returns the service's grants of those templates that contain the value of the grant `input`, in at least one
-    /// live task.
+    /// Returns the grant of each of the service's templates into which a live task has inserted the value of `input`.
     pub fn templates_inserting<'a>(&self, service: &'a Service, input: &Grant) -> Vec<&'a Grant> {
         let templates = service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret));
         templates

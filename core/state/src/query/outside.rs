@@ -4,9 +4,11 @@
 //! database accounts, and lock out each other's programs. The restored cluster therefore changes nothing at other
 //! systems until an admin has confirmed that the old one is gone.
 
+use wardroom_records::audit::FORCE_NEW_CLUSTER_ACTION;
+
 use crate::model::monitoring::Receiver;
 use crate::model::secret::Schedule;
-use crate::store::State;
+use crate::store::{Feature, State};
 use crate::validate::SOURCE_PREFIX;
 
 /// The label, on the secret that stores a source's credentials, that says what kind of source it is.
@@ -21,7 +23,7 @@ impl State {
     /// If the cluster has stopped making changes in other systems because it was restored from a backup, returns since
     /// when. Returns `None` if it may make such changes.
     pub fn outside_held_since_ms(&self) -> Option<i64> {
-        if self.format() < 5 { self.restored_at_ms() } else { self.format5.outside_held_since_ms }
+        if self.supports(Feature::RESTORE_RECORD) { self.format5.outside_held_since_ms } else { self.restored_at_ms() }
     }
 
     /// If this schedule must not create new values because the cluster was restored, returns since when. Returns `None`
@@ -69,7 +71,8 @@ impl State {
         if self.at_ms().saturating_sub(only_manager.created_at_ms) >= RECENT_RESTORE_MS {
             return None;
         }
-        let force_record = self.audit().rev().find(|record| record.action == "cluster.force-new")?;
-        if force_record.at_ms == only_manager.created_at_ms { Some(force_record.at_ms) } else { None }
+        let force_record = self.audit().rev().find(|record| record.action == FORCE_NEW_CLUSTER_ACTION)?;
+        let has_added_manager = force_record.at_ms == only_manager.created_at_ms;
+        if has_added_manager { Some(force_record.at_ms) } else { None }
     }
 }

@@ -44,7 +44,8 @@ impl Validity {
         delay_ms.min((remaining_ms / 4).max(min_delay_ms))
     }
 
-    /// The delay before the next attempt, after a rotation that was due at `due_ms` has failed.
+    /// The delay before the next attempt, after a rotation that was due at `due_ms` has failed. It is the time for
+    /// which the rotation was overdue, within limits, so it doubles with each failure.
     fn delay_after_failed_rotation(self, due_ms: i64, failed_at_ms: i64) -> i64 {
         let min_delay_ms = (self.lifetime_ms() / 50).clamp(SECOND_MS, HOUR_MS);
         let overdue_ms = failed_at_ms.saturating_sub(due_ms);
@@ -78,9 +79,11 @@ impl State {
             due_ms = due_ms.max(failed_at_ms.saturating_add(delay_ms));
         }
 
-        // Back off after a failure to create the new value.
+        // The new value could not be created. Wait as long as the secret was overdue, which doubles the delay each
+        // time.
         if let Some(&(failed_at_ms, _)) = secret.schedule_failure.as_deref() {
-            let mut delay_ms = failed_at_ms.saturating_sub(due_ms).clamp(MINUTE_MS, HOUR_MS);
+            let overdue_ms = failed_at_ms.saturating_sub(due_ms);
+            let mut delay_ms = overdue_ms.clamp(MINUTE_MS, HOUR_MS);
             if let Some(validity) = validity {
                 delay_ms = validity.shorten_delay(delay_ms, failed_at_ms, SECOND_MS);
             }

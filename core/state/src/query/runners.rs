@@ -85,6 +85,7 @@ impl State {
     /// When a runner loses or has lost its access. That is the earliest of the expiry of its certificate, the expiry or
     /// removal of its token, and the time at which the cluster stopped allowing runners.
     pub fn runner_expires_at_ms(&self, node: &Node) -> i64 {
+        // An unknown token counts as expired long ago.
         let token_expires_at_ms = self.runner_token_expires_at_ms(&node.id).unwrap_or(0);
         let refused_since_ms = self.format5.runners_refused_since_ms.unwrap_or(i64::MAX);
         token_expires_at_ms.min(node.certificate.not_after_ms).min(refused_since_ms)

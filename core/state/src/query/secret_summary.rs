@@ -43,7 +43,8 @@ impl State {
 
         // A secret that is past its maximum age is normally overdue. But if it may be rotated only during certain
         // hours, it may just be waiting for them, so always include it and let the client decide.
-        let past_max_age = self.indexes.secrets.aging.range(..(now_ms, SecretId::new(""))).map(|(_, id)| id);
+        let lowest_id = SecretId::new("");
+        let past_max_age = self.indexes.secrets.aging.range(..(now_ms, lowest_id)).map(|(_, id)| id);
         included.extend(past_max_age.clone().filter(|id| self.rotate_hours(id).is_some()));
         let overdue: Vec<&SecretId> =
             past_max_age.filter(|id| !included.contains(id) && !sources.contains(id)).collect();
@@ -54,6 +55,7 @@ impl State {
         categorized.extend(&self.indexes.secrets.without_value);
         let (unused_examples, unused_count) = self.unused_secrets(&categorized);
 
+        // Include only the first few overdue and unused secrets, and count the rest of each group under its first one.
         let mut alike = BTreeMap::new();
         for (group, group_size) in [(&overdue, overdue.len()), (&unused_examples, unused_count)] {
             included.extend(group.iter().take(EXAMPLES_MAX));
@@ -126,11 +128,13 @@ impl State {
         ids.extend(pending_erasures.map(|(key, _)| &key.secret));
         ids.extend(self.unconfirmed_copies().map(|(key, _)| &key.secret));
 
+        // Secrets that a service no longer uses, but would use again after a rollback.
         for service in self.services().values() {
             let previous_secrets = service.previous_grants().iter().map(|grant| &grant.secret);
             ids.extend(previous_secrets.filter(|secret| !service.spec.grants_secret(secret)));
         }
 
+        // Secrets with an old key or database account that has yet to be withdrawn.
         ids.extend(self.retire_hooks().keys().filter(|id| !self.unretired_versions(id).is_empty()));
         for (key, credential) in self.credentials() {
             if credential.is_open() && self.current_version_number(&key.secret) != Some(key.version) {

@@ -35,6 +35,7 @@ impl State {
     /// Returns the service that keeps this copy in its Docker Swarm up to date, or `None` if that service was removed.
     pub fn service_of_copy(&self, copy: &SwarmCopy) -> Option<&Service> {
         let service = self.find_service(&copy.service).ok()?;
+        // `find_service` also matches ids and ignores case, and the name may since belong to another kind of service.
         let is_sync_service = service.spec.name == copy.service && service.spec.run.executor.is_swarm();
         if is_sync_service { Some(service) } else { None }
     }

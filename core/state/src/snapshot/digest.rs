@@ -7,25 +7,23 @@ use sha2::{Digest, Sha256};
 
 use crate::encoding::{TYPICAL_ENCODED_SIZE, encode};
 use crate::model::audit::EarlierChanges;
-use crate::store::{BaseState, Format5, Format6, Format7, Format8, State};
+use crate::store::{BaseState, Feature, Format5, Format6, Format7, Format8, State};
 
 impl State {
     /// Returns a SHA-256 hash of the format and the content.
     ///
-    /// Since format 5, this is cheap however large the state is.
-    ///
-    /// It uses the running hash of all objects, which each command keeps up to date, and the hash of the newest audit
-    /// record. For earlier formats it hashes the whole encoded state, because the managers of those releases do so and
-    /// must get the same result.
+    /// Since format 5, this is cheap however large the state is: it uses the incremental hash of all objects, which
+    /// each command keeps up to date, and the hash of the newest audit record. For earlier formats it hashes the whole
+    /// encoded state, because the managers of those releases do so and must get the same result.
     pub fn digest(&self) -> [u8; 32] {
-        if self.format() < 5 {
+        if !self.supports(Feature::INCREMENTAL_DIGEST) {
             let mut hash = Sha256::new();
             self.encode_without_index(&mut |piece| hash.update(piece));
             return hash.finalize().into();
         }
 
         // Name every field, so that adding a field is a compile error here. The fields that are ignored with `_` are
-        // already covered by the running hash of all objects, or by the hash chain of the audit records.
+        // already covered by the incremental hash of all objects, or by the hash chain of the audit records.
         let BaseState {
             at_ms,
             cluster,
@@ -69,7 +67,11 @@ impl State {
         let settings = (cluster, retired_raft_ids, keys, policies);
         let audit_chains = (audit_length, audit_head, archive_base, archive_head);
         let content = (self.format(), at_ms, settings, audit_chains, self.indexes.hash.words());
-        if self.format() < 6 { sha256_of_encoding(&content) } else { sha256_of_encoding(&(content, refusals)) }
+        if self.supports(Feature::DENIED_CALL_COUNT) {
+            sha256_of_encoding(&(content, refusals))
+        } else {
+            sha256_of_encoding(&content)
+        }
     }
 }
 

@@ -68,6 +68,7 @@ impl<'a> Reader<'a> {
     fn fill_buffer(&mut self) -> &[u8] {
         while self.offset == self.piece.len() {
             self.offset = 0;
+            // Free the finished piece before the next one is loaded.
             self.piece = Vec::new();
             match self.pieces.next() {
                 Some(piece) => self.piece = piece,

@@ -2,6 +2,7 @@
 //!
 //! Methods that only return stored data belong here. Methods that derive an answer from that data belong in `query`.
 
+mod feature;
 pub(crate) mod indexes;
 pub(crate) mod names;
 pub(crate) mod objects;
@@ -13,6 +14,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::feature::Feature;
 use crate::encoding::OLDEST_FORMAT;
 use crate::model::access::AccessHistory;
 use crate::model::audit::{AuditRecord, AuditRecords, EarlierChanges};
@@ -198,7 +200,7 @@ impl State {
     /// Whether operators who are not admins may run programs on manager nodes, if those programs would have access to
     /// the machine itself. Before format 5, they always may.
     pub fn operators_on_managers(&self) -> bool {
-        self.format() < 5 || self.format5.operators_on_managers
+        !self.supports(Feature::OPERATORS_ON_MANAGERS_POLICY) || self.format5.operators_on_managers
     }
 
     /// The expiry date of a version's value, if it is known.
@@ -379,7 +381,7 @@ impl State {
         &'a self,
         secret: &'a SecretId,
     ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
-        self.file_records_from(secret, 0).take_while(move |(key, _)| key.secret == *secret)
+        self.file_records_from(secret, u32::MIN).take_while(move |(key, _)| key.secret == *secret)
     }
 
     pub fn file_records_of_version<'a>(
@@ -415,7 +417,8 @@ impl State {
         self.file_records_of_task(&key.task).filter(|(other, _)| other.target == key.target)
     }
 
-    /// All file records in key order, starting with the first one of this version.
+    /// All file records in key order, starting with the first one of this version. Those of later versions and of other
+    /// secrets follow, so the caller must stop the iteration.
     fn file_records_from<'a>(
         &'a self,
         secret: &SecretId,

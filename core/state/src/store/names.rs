@@ -38,6 +38,7 @@ impl<V> Names<V> {
 
     /// The objects whose names begin with `prefix` and come after `after`, sorted by their names.
     pub(crate) fn list<'a>(&'a self, prefix: &'a str, after: &str) -> impl Iterator<Item = &'a V> + use<'a, V> {
+        // Start at whichever of the two comes later.
         let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
         let names = self.0.starting_at::<str>(from).take_while(move |(name, _)| name.starts_with(prefix));
         names.map(|(_, object)| &**object)

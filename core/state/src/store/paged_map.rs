@@ -69,8 +69,8 @@ impl<K: Ord, V> PagedMap<K, V> {
         entries(&page[first_position..], later_pages)
     }
 
-    /// The page that contains the key or would contain it, together with that page's own key. `None` if the map is
-    /// empty.
+    /// The page that contains the key or would contain it, together with that page's own key. A key that is smaller
+    /// than all others belongs in the first page. `None` if the map is empty.
     fn page<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &Arc<Page<K, V>>)>
     where
         K: Borrow<Q>,
@@ -102,6 +102,7 @@ impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
             self.pages.insert(key.clone(), page);
         }
         let Some((_, page)) = self.page_mut::<K>(&key) else {
+            // The map is empty.
             self.length = 1;
             self.pages.insert(key.clone(), Arc::new(vec![(key, value)]));
             return;

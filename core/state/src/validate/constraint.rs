@@ -16,7 +16,7 @@ impl Constraint {
         };
         let key = text[..position].to_owned();
         let equal = text[position..].starts_with("==");
-        let value = text[position + 2..].to_owned();
+        let value = text[position + "==".len()..].to_owned();
 
         // Refuse input such as `a! ==b`. Normalizing it would remove the space, and `a!==b` would then be parsed
         // differently, as the key `a`, the operator `!=` and the value `=b`.

@@ -14,6 +14,7 @@ use crate::refusal::Refusal;
 pub const TEMPLATE_START: &str = "{{";
 const IMAGE_MAX: usize = 512;
 const HOSTNAME_MAX: usize = 63;
+const HOSTNAME_TEMPLATE_MAX: usize = 512;
 const NAME_MAX: usize = 255;
 const NETWORKS_MAX: usize = 64;
 /// The names of the networks that every Docker engine has.
@@ -62,7 +63,7 @@ fn check_hostname(name: &str) -> Result<(), Refusal> {
         && is_alphanumeric_or(name, b"-.")
         && starts_with_alphanumeric(name)
         && ends_with_alphanumeric(name);
-    let is_template = name.contains(TEMPLATE_START) && name.len() <= IMAGE_MAX;
+    let is_template = name.contains(TEMPLATE_START) && name.len() <= HOSTNAME_TEMPLATE_MAX;
     require(name.is_empty() || is_dns_name || is_template, "hostname", || {
         format!("'{}' is not valid; use up to {HOSTNAME_MAX} characters from [a-zA-Z0-9-.]", escape_input(name))
     })

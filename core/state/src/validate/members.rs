@@ -91,13 +91,13 @@ pub fn team_patterns(patterns: &[String]) -> Result<(), Refusal> {
 }
 
 fn is_valid_team_pattern(pattern: &str) -> bool {
-    let symbols: &[u8] = if is_source_pattern(pattern) { b"-_.*:/@+=" } else { b"-_.*" };
-    is_valid_pattern(pattern, symbols)
+    let punctuation: &[u8] = if is_source_pattern(pattern) { b"-_.*:/@+=" } else { b"-_.*" };
+    is_valid_pattern(pattern, punctuation)
 }
 
-/// Whether the pattern has a valid length, and contains only letters, digits and the given symbols.
-fn is_valid_pattern(pattern: &str, symbols: &[u8]) -> bool {
-    (1..=PATTERN_LENGTH_MAX).contains(&pattern.len()) && is_alphanumeric_or(pattern, symbols)
+/// Whether the pattern has a valid length, and contains only letters, digits and the given punctuation.
+fn is_valid_pattern(pattern: &str, punctuation: &[u8]) -> bool {
+    (1..=PATTERN_LENGTH_MAX).contains(&pattern.len()) && is_alphanumeric_or(pattern, punctuation)
 }
 
 /// Checks the name of a Unix user who is to get a role.

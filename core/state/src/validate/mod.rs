@@ -78,12 +78,16 @@ pub fn service_name(name: &str) -> Result<(), Refusal> {
 
 /// Checks that the value of a secret has 1 to 511,999 bytes.
 pub fn secret_size(bytes: usize) -> Result<(), Refusal> {
-    value_size("", bytes)
+    size_below(SECRET_SIZE_LIMIT, bytes)
 }
 
 /// Checks the size of a value of the secret or config with this name.
 pub fn value_size(name: &str, bytes: usize) -> Result<(), Refusal> {
     let limit = if name.starts_with(CONFIG_PREFIX) { CONFIG_SIZE_LIMIT } else { SECRET_SIZE_LIMIT };
+    size_below(limit, bytes)
+}
+
+fn size_below(limit: usize, bytes: usize) -> Result<(), Refusal> {
     if bytes == 0 || bytes >= limit { Err(Refusal::SizeInvalid) } else { Ok(()) }
 }
 
@@ -112,7 +116,7 @@ pub fn signal(name: &str) -> Result<(), Refusal> {
     Err(Refusal::SignalUnknown { signal: name.escape_default().take(40).collect() })
 }
 
-/// Checks everything in a service spec that does not depend on the state.
+/// Checks everything in a service spec that does not depend on the state's objects. `format` is the state's format.
 ///
 /// For the service's secret grants, this only checks that the executor supports their file paths. Call [`grants`] to
 /// check the rest.
@@ -121,7 +125,8 @@ pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
     run_spec::check(&spec.run)?;
     // A mount on the secrets directory would hide the service's own secret files. Since format 6, it is allowed if the
     // service has none, so that the service can read a volume that another service fills.
-    if format < 6 || !spec.grants.is_empty() {
+    let may_hide_secrets_dir = format >= 6 && spec.grants.is_empty();
+    if !may_hide_secrets_dir {
         container::check_secrets_are_visible(&spec.run.mounts)?;
     }
     update_settings::check_restart_policy(&spec.restart)?;
@@ -171,9 +176,9 @@ fn escape_input(text: &str) -> String {
     text.escape_default().take(80).collect()
 }
 
-/// Whether the text contains only ASCII letters, digits and the given symbols.
-fn is_alphanumeric_or(text: &str, symbols: &[u8]) -> bool {
-    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || symbols.contains(&byte))
+/// Whether the text contains only ASCII letters, digits and the given punctuation.
+fn is_alphanumeric_or(text: &str, punctuation: &[u8]) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || punctuation.contains(&byte))
 }
 
 fn starts_with_alphanumeric(text: &str) -> bool {

@@ -9,6 +9,8 @@ pub const STOP_SIGNALS: [&str; 13] = [
     "SIGHUP", "SIGINT", "SIGQUIT", "SIGABRT", "SIGKILL", "SIGUSR1", "SIGUSR2", "SIGPIPE", "SIGALRM", "SIGTERM",
     "SIGCONT", "SIGWINCH", "SIGPWR",
 ];
+/// The largest `N` in `SIGRTMIN+N`.
+const REAL_TIME_OFFSET_MAX: u8 = 15;
 const PATH_MAX: usize = 4_096;
 const USER_MAX: usize = 255;
 const ENV_ENTRIES_MAX: usize = 1_000;
@@ -94,6 +96,7 @@ fn check_environment(entries: &[String]) -> Result<(), Refusal> {
     const PART: &str = "environment";
     require(entries.len() <= ENV_ENTRIES_MAX, PART, || format!("it can have at most {ENV_ENTRIES_MAX} entries"))?;
     for (index, entry) in entries.iter().enumerate() {
+        // An entry without `=` gets an empty name.
         let (name, _) = entry.split_once('=').unwrap_or_default();
         require(!name.is_empty(), PART, || format!("entry {} is not NAME=value", index + 1))?;
         require(!entry.contains('\0') && !has_space_or_control(name), PART, || {
@@ -124,7 +127,7 @@ fn check_groups(groups: &[String]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether the text is a valid name or numeric id for a Unix user or group.
+/// Whether the text is a valid name for a Unix user or group, or a numeric id below 2^31.
 fn is_name_or_id(text: &str) -> bool {
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse::<u32>().is_ok_and(|id| i32::try_from(id).is_ok());
@@ -141,7 +144,7 @@ pub(super) fn check_absolute_path(part: &str, path: &str) -> Result<(), Refusal>
 /// Checks the full name of a stop signal, such as `SIGTERM`, or of a real-time signal, such as `SIGRTMIN+3`.
 pub fn stop_signal(name: &str) -> Result<(), Refusal> {
     let is_valid = match name.strip_prefix("SIGRTMIN+") {
-        Some(offset) => offset.parse::<u8>().is_ok_and(|offset| offset <= 15),
+        Some(offset) => offset.parse::<u8>().is_ok_and(|offset| offset <= REAL_TIME_OFFSET_MAX),
         None => STOP_SIGNALS.contains(&name),
     };
     require(is_valid, "stop signal", || {

@@ -20,7 +20,7 @@ pub fn schedule(schedule: &Schedule) -> Result<(), Refusal> {
     }
 }
 
-/// Checks the path and the polling interval of a secret that follows a source.
+/// Checks the path and the polling interval of a secret that follows a source. An interval of 0 means no polling.
 fn check_follow(from: &str, every_ms: u64) -> Result<(), Refusal> {
     require(is_source_path(from), "source", || {
         format!("'{}' is not a path at a source; write SOURCE:PATH#FIELD", escape_input(from))

@@ -13,6 +13,7 @@ use crate::refusal::{Noun, Refusal};
 pub(super) const ALERTS_CHANGED: &str = "alerts-changed";
 const RECEIVERS_MAX: usize = 16;
 const MUTES_MAX: usize = 200;
+const MINUTE_MS: u64 = 60_000;
 /// The maximum number of messages that wait for one receiver. Beyond that, the oldest are dropped.
 const WAITING_MAX: usize = if cfg!(test) { 3 } else { 500 };
 /// The text that is recorded as a receiver's last accepted message after a successful test.
@@ -38,7 +39,7 @@ impl Receiver {
         let Some(newest) = self.waiting.drain(..delivered_count).next_back() else { return };
         let text = match newest.kind {
             MessageKind::Ended => format!("{} has ended", newest.name),
-            _ => newest.text,
+            MessageKind::Began | MessageKind::Worsened(_) | MessageKind::Event => newest.text,
         };
         self.delivered = Some((now_ms, text));
     }
@@ -81,7 +82,8 @@ impl Monitoring {
 
 impl Transaction<'_> {
     /// Queues a one-time alert for every receiver about something that the author of the current command has done, such
-    /// as adding an admin. The alert names the author and where the request came from.
+    /// as adding an admin. `name` is the kind of alert, such as `new-admin`. The text consists of `description`, the
+    /// author, and where the request came from.
     pub(in crate::apply) fn alert(&mut self, name: &str, description: &str) {
         if self.state.monitoring().receivers.is_empty() {
             return;
@@ -132,7 +134,7 @@ pub(super) fn record_findings(transaction: &mut Transaction<'_>, changes: &Findi
     });
 }
 
-/// Mutes a finding until the given time, and deletes the mutes that have expired.
+/// Mutes a finding until the given time, and raises an alert about that. Also deletes the mutes that have expired.
 pub(super) fn mute(transaction: &mut Transaction<'_>, name: &str, reason: &str, until_ms: i64) -> Result<(), Refusal> {
     let now_ms = transaction.now_ms;
     let mut mutes = transaction.state.monitoring().mutes.clone();
@@ -144,8 +146,9 @@ pub(super) fn mute(transaction: &mut Transaction<'_>, name: &str, reason: &str, 
     }
 
     transaction.edit_monitoring(|monitoring| monitoring.mutes = mutes);
-    let minutes = u64::try_from(until_ms.saturating_sub(now_ms)).unwrap_or(0).div_ceil(60_000);
-    let detail = format!("for {}: {reason}", format_duration(minutes.saturating_mul(60_000)));
+    let duration_ms = u64::try_from(until_ms.saturating_sub(now_ms)).unwrap_or(0);
+    let rounded_up_ms = duration_ms.div_ceil(MINUTE_MS).saturating_mul(MINUTE_MS);
+    let detail = format!("for {}: {reason}", format_duration(rounded_up_ms));
     transaction.audit("alert.mute", name, &detail);
     transaction.alert(ALERTS_CHANGED, &format!("{name} was muted {detail}"));
     Ok(())
@@ -160,7 +163,8 @@ pub(super) fn unmute(transaction: &mut Transaction<'_>, name: &str) -> Result<()
     Ok(())
 }
 
-/// Adds a receiver. If `replace` is set, an existing one with this name is replaced, and its queued messages are kept.
+/// Adds a receiver, and queues messages about the open findings for it. If `replace` is set, an existing receiver with
+/// this name is replaced instead, which keeps its queue and raises an alert.
 pub(super) fn add_receiver(
     transaction: &mut Transaction<'_>,
     name: &str,
@@ -184,6 +188,7 @@ pub(super) fn add_receiver(
             destination: destination.clone(),
             waiting: [].into(),
             dropped: 0,
+            // The manager proposes this command only after the destination has accepted a test message.
             delivered: Some((now_ms, TEST_MESSAGE.to_owned())),
             failure: None,
         };

@@ -9,7 +9,7 @@ use crate::refusal::{Noun, Refusal};
 
 /// The maximum number of records of manual backups.
 const MANUAL_KEPT: usize = 50;
-/// How many records of scheduled backups are kept. There can be more backups than the schedule is set to keep, because
+/// The maximum number of records of scheduled backups. The schedule's own `keep` setting does not limit them, because
 /// old backup files on a manager that is no longer the leader are not deleted.
 const SCHEDULED_KEPT: usize = 500;
 
@@ -72,8 +72,9 @@ fn push_with_limit(backups: &mut Vec<Backup>, backup: Backup) {
     let limit = if is_scheduled { SCHEDULED_KEPT } else { MANUAL_KEPT };
     backups.push(backup);
 
-    let mut same_kind = backups.iter().enumerate().filter(|(_, other)| other.is_scheduled == is_scheduled);
-    if let Some((surplus_position, _)) = same_kind.nth_back(limit) {
+    let same_kind = backups.iter().enumerate().filter(|(_, other)| other.is_scheduled == is_scheduled);
+    let mut beyond_limit = same_kind.rev().skip(limit);
+    if let Some((surplus_position, _)) = beyond_limit.next() {
         backups.remove(surplus_position);
     }
 }

@@ -12,13 +12,14 @@ use crate::command::MonitoringChange;
 use crate::event::ObjectKey;
 use crate::model::monitoring::{FormerOperator, Forwarder, Monitoring, MonitoringSettings};
 use crate::refusal::{Noun, Refusal};
+use crate::store::Feature;
 use crate::store::indexes::MONITORING;
 
 const FORWARDERS_MAX: usize = 32;
 const FORMER_OPERATORS_KEPT: usize = 100;
 
 pub(super) fn apply(transaction: &mut Transaction<'_>, change: &MonitoringChange) -> Result<(), Refusal> {
-    if transaction.state.format() < 6 {
+    if !transaction.state.supports(Feature::MONITORING) {
         return Ok(());
     }
     match change {
@@ -52,7 +53,7 @@ impl Transaction<'_> {
     }
 }
 
-/// Changes the alert settings that are set in `new`, and keeps the others.
+/// Changes the alert settings that are set in `new`, keeps the others, and raises an alert about the change.
 fn configure(transaction: &mut Transaction<'_>, new: &MonitoringSettings) {
     let mut settings = transaction.state.monitoring().settings.clone();
     let mut changes = ChangeList::default();

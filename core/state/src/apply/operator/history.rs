@@ -12,8 +12,8 @@ use crate::event::ObjectKey;
 use crate::model::access::{Access, Period, Rights, Share, Subject};
 use crate::model::operator::Operator;
 use crate::model::service::Service;
-use crate::store::State;
 use crate::store::indexes::{ACCESS_SINCE, ENDED_ACCESS, OPEN_ACCESS};
+use crate::store::{Feature, State};
 
 /// The maximum number of ended periods in the history.
 const ENDED_KEPT: usize = if cfg!(test) { 8 } else { 5_000 };
@@ -37,7 +37,7 @@ pub(in crate::apply) fn begin(transaction: &mut Transaction<'_>, is_upgrade: boo
 ///
 /// If it has changed a team, all operators and services are checked, because any of them may be affected.
 pub(in crate::apply) fn record_access_changes(transaction: &mut Transaction<'_>) {
-    if transaction.state.format() < 7 {
+    if !transaction.state.supports(Feature::ACCESS_HISTORY) {
         return;
     }
     let mut subjects = BTreeSet::new();

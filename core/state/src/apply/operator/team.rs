@@ -8,12 +8,12 @@ use crate::model::ids::OperatorId;
 use crate::model::operator::OperatorRole;
 use crate::model::team::{Teams, patterns_overlap};
 use crate::refusal::{Noun, Refusal};
-use crate::store::State;
 use crate::store::indexes::TEAMS;
+use crate::store::{Feature, State};
 use crate::validate;
 
 pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &TeamChange) -> Result<(), Refusal> {
-    if transaction.state.format() < 6 {
+    if !transaction.state.supports(Feature::TEAMS) {
         return Ok(());
     }
     match change {
@@ -61,7 +61,8 @@ fn create(transaction: &mut Transaction<'_>, name: &str, patterns: &[String]) ->
     if transaction.state.teams().patterns.contains_key(name) {
         return Err(Refusal::NameTaken { noun: Noun::Team, name: name.to_owned() });
     }
-    set_patterns(transaction, name, Vec::new(), patterns)?;
+    let existing_patterns = Vec::new();
+    set_patterns(transaction, name, existing_patterns, patterns)?;
     transaction.audit("team.create", name, patterns.join(" "));
     Ok(())
 }
@@ -93,6 +94,7 @@ fn set_patterns(
     mut patterns: Vec<String>,
     additions: &[String],
 ) -> Result<(), Refusal> {
+    // `team_patterns` refuses an empty list. That is right for the result, but there need not be any additions.
     if !additions.is_empty() {
         validate::team_patterns(additions)?;
     }

@@ -80,13 +80,16 @@ fn track(
         return Ok(());
     }
 
+    // The secret may have been revoked before this credential was tracked. The version has then lost its value, and the
+    // secret has no current version. A lost value alone would not show that, because old versions are destroyed too.
+    let is_revoked = secret.current.is_none() && version.encrypted.is_none();
     let credential = Credential {
         secret_name: secret.name.to_string(),
         identity: identity.clone(),
         stage: Stage::InUse,
         since_ms: transaction.now_ms,
         uses: Vec::new(),
-        is_revoked: secret.current.is_none() && version.encrypted.is_none(),
+        is_revoked,
         is_running: false,
         failure: None,
         retained_value: None,
@@ -98,8 +101,8 @@ fn track(
     Ok(())
 }
 
-/// Corrects earlier credential records when the database account that they name has just been `issued` again. They are
-/// changed to name the role's other account.
+/// If earlier credential records name the database account that has just been `issued` to a new version, changes those
+/// records to name the role's other account.
 ///
 /// A database role has two accounts, and versions normally alternate between them. The same account is issued twice in
 /// a row only after a restore, if the original cluster had already moved on to the other account. That other account is
@@ -129,9 +132,10 @@ fn record_uses(transaction: &mut Transaction<'_>, key: &CredentialKey, uses: &[U
     let now_ms = transaction.now_ms;
     edit(transaction, key, |credential| {
         credential.uses = uses.to_vec();
-        // An earlier attempt to withdraw the credential has failed, so its value still works, and a service may have
-        // started to use it again. Move it back to `InUse`.
-        if credential.stage == Stage::Unused && !credential.is_running && !credential.is_revoked {
+        // After a failed attempt to withdraw the credential, its value still works, and a service may have started to
+        // use it again. A revoked credential is withdrawn regardless of that.
+        let has_attempt_failed = credential.stage == Stage::Unused && !credential.is_running;
+        if has_attempt_failed && !credential.is_revoked {
             credential.stage = Stage::InUse;
             credential.since_ms = now_ms;
         }
@@ -194,7 +198,8 @@ fn end_step(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &Ste
         match result {
             StepResult::StillWorks { error, sql } => record_failure(transaction, covered_key, error, sql),
             StepResult::SessionsRemain { error, sql } => {
-                advance_to_stage(transaction, covered_key, Stage::Disabled, 0);
+                let ended_sessions = 0;
+                advance_to_stage(transaction, covered_key, Stage::Disabled, ended_sessions);
                 record_failure(transaction, covered_key, error, sql);
             }
             StepResult::Closed { sessions } => advance_to_stage(transaction, covered_key, Stage::Closed, *sessions),
@@ -214,8 +219,8 @@ fn end_step(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &Ste
     Ok(())
 }
 
-/// Removes the database accounts in `closed`, whose sessions have just been ended, from other credentials that are
-/// disabled and still list them.
+/// Removes the `closed` database accounts from the `Disabled` credentials that still list them. The sessions of these
+/// accounts have just been ended, so nothing is left to do for them.
 ///
 /// When a whole secret is revoked, one credential lists both accounts of its database role. If their sessions cannot be
 /// ended, that credential stays `Disabled`. Later versions then reuse the two accounts, and close them one at a time.
@@ -314,7 +319,8 @@ fn hook_name(transaction: &Transaction<'_>, key: &CredentialKey) -> String {
     transaction.state.retire_hooks().get(&key.secret).map(|hook| hook.name.clone()).unwrap_or_default()
 }
 
-/// Deletes the copy of a revoked value that was retained for the retire hook, if there is one.
+/// Deletes the copy of a revoked value that was retained for the retire hook, if there is one. This may finish the
+/// version's revocation. If the version was shredded, it also orders every manager to replace its DEK.
 fn delete_retained_value(transaction: &mut Transaction<'_>, key: &CredentialKey) {
     let Some(credential) = transaction.state.credential(key).cloned() else { return };
     let Some(retained_value) = credential.retained_value else { return };
@@ -345,7 +351,7 @@ fn destroy_withdrawn_version(transaction: &mut Transaction<'_>, key: &Credential
     // The version may be in use again, for example because a worker reported its file during the withdrawal. In that
     // case revoke it instead, which waits until the file is erased.
     if transaction.state.reason_in_use(secret, *version).is_some() {
-        return revoke::apply(transaction, secret, Some(*version), None);
+        return revoke::revoke_version(transaction, secret, *version);
     }
     let reason = match kind {
         Kind::Account => "its database account is disabled",
@@ -363,7 +369,8 @@ pub(super) fn clear_failures(transaction: &mut Transaction<'_>, id: &SecretId) {
     }
 }
 
-/// Resumes the withdrawal of the secret's database accounts that an admin had given up on.
+/// Resumes the withdrawal of the database accounts that an admin had given up on, if they belong to the database role
+/// that the secret still follows. They are marked as revoked, so the withdrawal does not wait for programs.
 ///
 /// This happens only if the secret has no current version, because only then is no program supposed to use any of its
 /// accounts.
@@ -372,11 +379,11 @@ fn reopen_written_off_accounts(transaction: &mut Transaction<'_>, id: &SecretId)
     if secret.current.is_some() {
         return;
     }
-    let Some(Schedule::Follow { from, .. }) = secret.schedule.as_deref() else { return };
+    let Some(Schedule::Follow { from: followed_path, .. }) = secret.schedule.as_deref() else { return };
 
     let written_off_keys = keys_where(transaction, id, |_, credential| {
         credential.stage == Stage::WrittenOff
-            && credential.identity.source_path().is_some_and(|path| is_same_role(path, from))
+            && credential.identity.source_path().is_some_and(|path| is_same_role(path, followed_path))
     });
     for key in written_off_keys {
         edit(transaction, &key, |credential| {
@@ -392,9 +399,9 @@ fn reopen_written_off_accounts(transaction: &mut Transaction<'_>, id: &SecretId)
 /// so that users can see that they may still work.
 pub(super) fn give_up_keys(transaction: &mut Transaction<'_>, id: &SecretId) {
     if let Some(current) = transaction.state.current_version_number(id)
-        && let Some(current_key) = transaction.state.credential_of(id, current, Kind::Key)
+        && let Some(current_credential) = transaction.state.credential_of(id, current, Kind::Key)
     {
-        let current_identity = current_key.identity.clone();
+        let current_identity = current_credential.identity.clone();
         forget(transaction, id, |_, credential| credential.identity == current_identity);
     }
     for key in keys_where(transaction, id, |key, _| key.kind == Kind::Key) {
@@ -472,8 +479,8 @@ pub(in crate::apply) fn include_other_account(transaction: &mut Transaction<'_>,
     });
 }
 
-/// Notes that these versions were shredded on the copies of their values that are kept for the retire hook. When such a
-/// copy is deleted later, the managers are ordered to replace their DEKs again.
+/// If a copy of the value of one of these versions is kept for the retire hook, marks that copy as shredded. When it is
+/// deleted later, the managers are ordered to replace their DEKs again.
 pub(in crate::apply) fn mark_shredded(transaction: &mut Transaction<'_>, id: &SecretId, versions: &[u32]) {
     for key in keys_where(transaction, id, |key, _| versions.contains(&key.version)) {
         edit(transaction, &key, |credential| {
@@ -504,7 +511,9 @@ pub(super) fn check_keys_are_retired(transaction: &Transaction<'_>, id: &SecretI
 
 /// Deletes the credential records of a secret that was just removed, except those whose withdrawal is unfinished.
 pub(super) fn keep_only_open(transaction: &mut Transaction<'_>, id: &SecretId) {
-    for key in keys_where(transaction, id, |_, _| true) {
+    let keys: Vec<CredentialKey> = transaction.state.credentials_of(id).map(|(key, _)| key.clone()).collect();
+    for key in keys {
+        // Storing the record again deletes it unless it is open.
         let credential = transaction.state.credential(&key).cloned();
         store_for_removed_secret(transaction, &key, credential);
     }
@@ -522,7 +531,7 @@ pub(in crate::apply) fn forget(
     }
 }
 
-/// Returns the map keys of those of the secret's credentials that `is_selected` accepts, oldest version first.
+/// Returns the [`CredentialKey`] of each credential of the secret that `is_selected` accepts, oldest version first.
 fn keys_where(
     transaction: &Transaction<'_>,
     id: &SecretId,

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use super::audit::{ChangeList, Outcome, counted, format_duration, shorten};
 use super::transaction::Transaction;
-use super::version::{destroy_surplus_versions, forget_value_metadata};
+use super::version::{destroy_surplus_versions, every_version, forget_value_metadata};
 use super::{check_unchanged, file_record};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
 use crate::model::credential::{Kind, is_same_role};
@@ -19,12 +19,13 @@ use crate::model::ids::{RotationId, SecretId, ServiceId, TaskId};
 use crate::model::secret::{Schedule, Secret, Version, VersionState, Versions, is_sensitive};
 use crate::model::service::Service;
 use crate::refusal::{Noun, Refusal};
-use crate::store::State;
 use crate::store::indexes::ROTATE_HOURS;
+use crate::store::{Feature, State};
 use crate::validate;
 
 /// The number of superseded versions that a new secret keeps for a rollback.
 const KEEP_VERSIONS: u32 = 5;
+const FIRST_VERSION: u32 = 1;
 
 pub(super) fn create(transaction: &mut Transaction<'_>, new: &CreateSecret) -> Result<(), Refusal> {
     let CreateSecret { id, name, .. } = new;
@@ -41,12 +42,12 @@ pub(super) fn create(transaction: &mut Transaction<'_>, new: &CreateSecret) -> R
     }
 
     let mut versions = Versions::default();
-    versions.insert(build_version(transaction, &new.version, 1, name));
+    versions.insert(build_version(transaction, &new.version, FIRST_VERSION, name));
     let secret = Secret {
         id: id.clone(),
         name: name.as_str().into(),
         labels: new.labels.clone(),
-        current: Some(1),
+        current: Some(FIRST_VERSION),
         versions,
         max_age_ms: new.max_age_ms,
         keep_versions: KEEP_VERSIONS,
@@ -85,8 +86,8 @@ pub(super) fn build_version(transaction: &Transaction<'_>, new: &NewVersion, num
     }
 }
 
-/// Removes a secret with all its versions. Refused while the secret is in use, or while its retire hook has not retired
-/// all its keys.
+/// Removes a secret with all its versions, orders the erasure of its files, and marks its database accounts for
+/// withdrawal. Refused while the secret is in use, or while its retire hook has not retired all its keys.
 pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
@@ -103,8 +104,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result
     transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
 
     credential::include_other_account(transaction, id);
-    // Withdraw the credentials of all versions, since nothing may use them any more.
-    credential::revoke(transaction, id, |_| true);
+    credential::revoke(transaction, id, every_version);
     transaction.remove(id);
     credential::keep_only_open(transaction, id);
 
@@ -127,6 +127,7 @@ fn check_unused_by_services(state: &State, secret: &Secret) -> Result<(), Refusa
     let live_tasks = state.tasks_with(&secret.id).filter(|task| task.is_live());
     users.extend(live_tasks.filter_map(|task| state.services().get(&task.service)));
 
+    // If nothing uses the secret now, look for services that have it only in their previous spec.
     let only_previous = users.is_empty();
     if only_previous {
         users.extend(state.services_with(&secret.id).filter(|service| service.has_unfinished_update()));
@@ -209,14 +210,15 @@ fn order_erasure_of_all_files(transaction: &mut Transaction<'_>, id: &SecretId, 
     pending_count
 }
 
-/// Changes a secret's labels, maximum age, number of versions to keep, and lease.
+/// Changes a secret's labels, maximum age, number of versions to keep, and lease. Unused old versions beyond the new
+/// number to keep are destroyed at once.
 pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateSecret) -> Result<(), Refusal> {
     let secret = transaction.state.require(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
     if let Some(lease_ms) = new.lease_ms {
         validate::lease(lease_ms)?;
     }
-    let changes = describe_update(secret, new, transaction.state.format());
+    let changes = describe_update(transaction.state, secret, new);
     if changes.is_empty() {
         return Ok(());
     }
@@ -235,15 +237,13 @@ pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateSecret) -> R
 }
 
 /// Lists the settings that an update changes, for the audit record.
-fn describe_update(secret: &Secret, new: &UpdateSecret, format: u8) -> ChangeList {
+fn describe_update(state: &State, secret: &Secret, new: &UpdateSecret) -> ChangeList {
     let mut changes = ChangeList::default();
     if let Some(labels) = &new.labels
         && *labels != secret.labels
     {
         changes.push("new labels".to_owned());
-        // Releases before format 8 do not mention this change. All managers must write identical audit records, so
-        // mention it only once they all support format 8.
-        if format >= 8 {
+        if state.supports(Feature::AUDIT_OF_SENSITIVE_LABEL) {
             changes.push_if_changed("sensitive", is_sensitive(&secret.labels), Some(is_sensitive(labels)), |flag| {
                 flag.to_string()
             });
@@ -255,7 +255,8 @@ fn describe_update(secret: &Secret, new: &UpdateSecret, format: u8) -> ChangeLis
     changes
 }
 
-/// Changes how long a secret keeps old versions, and the schedule that creates new ones.
+/// Changes how long a secret keeps old versions, and the schedule that creates new ones. If the secret stops following
+/// a database role, the accounts that are in use are no longer tracked, and will not be disabled.
 pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRetention) -> Result<(), Refusal> {
     let secret = transaction.state.require(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
@@ -265,7 +266,7 @@ pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRe
 
     let old_schedule = secret.schedule.as_deref();
     let new_schedule = match &new.schedule {
-        Some(schedule) => schedule.as_ref(),
+        Some(replacement_or_none) => replacement_or_none.as_ref(),
         None => old_schedule,
     };
     let is_schedule_changed = new_schedule != old_schedule;

@@ -24,7 +24,7 @@ use super::credential;
 use crate::apply::audit::{Outcome, shorten};
 use crate::apply::revoke;
 use crate::apply::transaction::Transaction;
-use crate::apply::version::{destroy_surplus_versions, destroy_with_file_records};
+use crate::apply::version::{destroy_surplus_versions, destroy_with_file_records, every_version};
 use crate::command::RetireChange;
 use crate::event::ObjectKey;
 use crate::model::credential::{Credential, Kind};
@@ -34,8 +34,8 @@ use crate::model::rotation::RotationPhase;
 use crate::model::secret::{RetireAttempt, RetireHook, Secret, Version};
 use crate::model::unconfirmed_copy::UnconfirmedCopy;
 use crate::refusal::Refusal;
-use crate::store::State;
 use crate::store::indexes::RETIRE_HOOKS;
+use crate::store::{Feature, State};
 use crate::validate;
 
 const FAILED_ACTION: &str = "secret.retire.failed";
@@ -47,12 +47,14 @@ impl State {
         let Some(hook) = self.retire_hooks().get(id) else { return BTreeSet::new() };
         let Some(secret) = self.secrets().get(id) else { return BTreeSet::new() };
 
+        // Versions are visited oldest first, so a later version with the same value overwrites the entry.
         let mut newest_by_value = BTreeMap::new();
         for version in secret.versions.values() {
             if version.is_old() && !hook.exempt.contains(&version.number) {
                 newest_by_value.insert(version.fingerprint, version.number);
             }
         }
+        // The current value must keep working, even if an old version has it too.
         if let Some(current) = secret.current_version() {
             newest_by_value.remove(&current.fingerprint);
         }
@@ -86,7 +88,8 @@ impl State {
     /// later formats decide it in the `credential` module.
     pub(in crate::apply) fn may_retire(&self, id: &SecretId, number: u32) -> bool {
         let Some(secret) = self.secrets().get(id) else { return false };
-        if self.outside_held_since_ms().is_some() || !self.unretired_versions(id).contains(&number) {
+        let old_cluster_may_run = self.outside_held_since_ms().is_some();
+        if old_cluster_may_run || !self.unretired_versions(id).contains(&number) {
             return false;
         }
         // An earlier leader has already started the hook for this version. Nothing was allowed to start using the value
@@ -120,7 +123,8 @@ impl State {
             return false;
         }
 
-        // If two reads have the same time, the file that still exists counts as the later one.
+        // A program is assumed to hold only the version that it has read last at this path. If two reads have the same
+        // time, the file that still exists counts as the later one.
         let last_read = self
             .reads_at_same_target(key)
             .max_by_key(|&(other, read_at_ms)| (read_at_ms, self.file_records()[other].is_live(), other));
@@ -185,6 +189,7 @@ fn set_hook(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> Res
         },
     };
     name.clone_into(&mut hook.name);
+    // An attempt that is no longer running is the record of a failure.
     hook.attempts.retain(|_, attempt| attempt.is_running);
 
     credential::clear_failures(transaction, id);
@@ -206,14 +211,16 @@ fn exempt_versions(state: &State, secret: &Secret) -> BTreeSet<u32> {
     exempt
 }
 
-/// Removes the secret's retire hook, and gives up on the old keys that it has not retired. Refused while the hook runs.
+/// Removes the secret's retire hook, and gives up on the old keys that it has not retired. Their versions no longer
+/// wait for the hook, so those beyond the number to keep are destroyed. Refused while the hook runs.
 fn remove_hook(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     // Wait for a running hook, except after a restore. The run was then started by the original cluster, and this
     // cluster would never see it end.
+    let is_restored = transaction.state.outside_held_since_ms().is_some();
     if let Some(version) = version_with_running_hook(transaction.state, secret)
-        && transaction.state.outside_held_since_ms().is_none()
+        && !is_restored
     {
         return Err(Refusal::BeingRetired { secret: name, version });
     }
@@ -231,7 +238,7 @@ fn remove_hook(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), R
 
 /// The oldest version for which the retire hook is running.
 fn version_with_running_hook(state: &State, secret: &Secret) -> Option<u32> {
-    if state.format() < 8 {
+    if !state.supports(Feature::CREDENTIALS) {
         return state.versions_being_retired(secret).next().map(|version| version.number);
     }
     let mut credentials = state.credentials_of(&secret.id);
@@ -241,7 +248,7 @@ fn version_with_running_hook(state: &State, secret: &Secret) -> Option<u32> {
 /// Records that the leader is about to run the retire hook for a version. Since format 8 this is refused, because runs
 /// are recorded in the version's credential instead.
 fn begin_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
-    if transaction.state.format() >= 8 || !transaction.state.may_retire(id, number) {
+    if transaction.state.supports(Feature::CREDENTIALS) || !transaction.state.may_retire(id, number) {
         return Err(Refusal::OutOfSequence);
     }
     edit_attempt(transaction, id, number, |attempt| attempt.is_running = true);
@@ -258,7 +265,7 @@ fn end_attempt(
     number: u32,
     error: Option<&str>,
 ) -> Result<(), Refusal> {
-    if transaction.state.format() >= 8 || !transaction.state.is_retire_attempt_running(id, number) {
+    if transaction.state.supports(Feature::CREDENTIALS) || !transaction.state.is_retire_attempt_running(id, number) {
         return Err(Refusal::OutOfSequence);
     }
     let name = transaction.state.secret_name(id).to_owned();
@@ -289,19 +296,20 @@ fn destroy_retired_value(
     let old_versions = versions_with_same_value(secret, retired_number).filter(|version| version.is_old());
     let numbers: Vec<u32> = old_versions.map(|version| version.number).collect();
 
-    // Mark the versions as exempt from the hook first. Otherwise `revoke::apply` below would warn in the audit log that
-    // the hook has not retired them.
+    // Mark the versions as exempt from the hook first. Otherwise `revoke_version` below would warn in the audit log
+    // that the hook has not retired them.
     hook.exempt.extend(&numbers);
     store_hook(transaction, id, Some(hook.clone()));
 
     for number in numbers {
+        // An earlier round of this loop may have destroyed the version as a side effect.
         if !is_old_version(transaction.state, id, number) {
             continue;
         }
         // The version may be in use again, for example because a worker reported its file while the hook ran. In that
         // case revoke it instead, which waits until the file is erased.
         if transaction.state.reason_in_use(id, number).is_some() {
-            revoke::apply(transaction, id, Some(number), None)?;
+            revoke::revoke_version(transaction, id, number)?;
         } else {
             destroy_with_file_records(transaction, id, number, "retired at its provider");
         }
@@ -323,7 +331,7 @@ pub(super) fn remove_hook_with_secret(transaction: &mut Transaction<'_>, id: &Se
     if let Some(version) = transaction.state.unretired_versions(id).pop_first() {
         return Err(Refusal::NotRetired { secret: transaction.state.secret_name(id).to_owned(), version });
     }
-    audit_unretired_versions(transaction, id, |_| true, "removed");
+    audit_unretired_versions(transaction, id, every_version, "removed");
     store_hook(transaction, id, None);
     Ok(())
 }
@@ -331,8 +339,8 @@ pub(super) fn remove_hook_with_secret(transaction: &mut Transaction<'_>, id: &Se
 /// Warns in the audit log about keys that the retire hook will never get to revoke, and that may therefore still work.
 /// Does nothing for a secret without a hook.
 ///
-/// It looks at the current version and the versions that wait for the hook, as far as `is_selected` accepts them.
-/// `cause` says what has happened to them, such as `revoked`.
+/// The candidates are the current version and the versions that wait for the hook. `is_selected` picks those that are
+/// affected, and `cause` says what has happened to them, such as `revoked`.
 pub(in crate::apply) fn audit_unretired_versions(
     transaction: &mut Transaction<'_>,
     id: &SecretId,

@@ -25,8 +25,8 @@ use crate::event::ObjectKey;
 use crate::model::file_record::{FileRecordKey, FileRecordState};
 use crate::model::ids::{NodeId, OperatorId, TaskId};
 use crate::model::unconfirmed_copy::{Closure, Holder, NAMED_COPIES_MAX, RENDERED_FILES_LABEL, UnconfirmedCopy};
-use crate::store::State;
 use crate::store::indexes::UNCONFIRMED_COPIES;
+use crate::store::{Feature, State};
 
 const PATHS_CHARACTERS_MAX: usize = 4_096;
 /// The placeholder that is used as the target (file name) in the record of a copy in rendered files. No real target
@@ -90,7 +90,7 @@ pub(super) fn open_for_rendered_files(transaction: &mut Transaction<'_>, source:
 /// copies that this one is only counted.
 fn open(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) -> bool {
     let state = &*transaction.state;
-    if state.format() < 6 || state.unconfirmed_copy(key).is_some() {
+    if !state.supports(Feature::UNCONFIRMED_COPIES) || state.unconfirmed_copy(key).is_some() {
         return false;
     }
 

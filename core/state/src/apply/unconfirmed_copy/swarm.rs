@@ -42,7 +42,8 @@ pub(in crate::apply) fn open_for_assigned_file(transaction: &mut Transaction<'_>
         return;
     }
     let key = FileRecordKey { target: SWARM_TARGET.to_owned(), ..file.clone() };
-    store_swarm_copy(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, None);
+    let old_key = None;
+    store_swarm_copy(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, old_key);
 }
 
 /// If the worker has rejected the task, stops tracking the Swarm copies that were expected from it but never reported.
@@ -91,6 +92,7 @@ fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &Swarm
     }
     let Some(service) = sync_service_name(transaction, &task.id) else { return };
 
+    // Each copy that the report mentions is taken out of this list.
     let mut unreported = recorded_copies(transaction, &service, &report.swarm_id);
     for ((secret, version), reported) in &report.copies {
         let key = FileRecordKey::new(secret, *version, node, &report.task, SWARM_TARGET);
@@ -105,10 +107,12 @@ fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &Swarm
         update_record(transaction, &key, copy, recorded);
     }
 
+    // A copy that a complete report omits is gone from the Swarm, unless the task has yet to receive the value.
     if report.is_complete {
+        let empty_copy = SwarmCopy::default();
         for RecordedCopy { key, copy } in &unreported {
             if !is_on_its_way(transaction, &report.task, key) {
-                audit_changes(transaction, key, copy, &SwarmCopy::default());
+                audit_changes(transaction, key, copy, &empty_copy);
                 remove(transaction, key);
             }
         }
@@ -149,7 +153,8 @@ fn update_record(
         service.reverted_at_ms = service.reverted_at_ms.max(old_reverted_at_ms);
     }
 
-    if old_key.as_ref() != Some(key) || old_copy != copy {
+    let is_new_or_moved = old_key.as_ref() != Some(key);
+    if is_new_or_moved || old_copy != copy {
         store_swarm_copy(transaction, key, copy.clone(), old_key.as_ref());
         audit_changes(transaction, key, &old_copy, &copy);
     }
