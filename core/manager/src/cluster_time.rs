@@ -67,6 +67,9 @@ impl ClusterTime {
 
     /// Returns the leader's time if this manager has it, and otherwise the median of the managers' clocks. Returns
     /// `None` if neither is available.
+    ///
+    /// This also corrects the stored leader's time if it was only an estimate, or if it disagrees with `state`. Only
+    /// the end of an estimate notifies the receivers of [`Self::corrections`].
     fn confirmed_ms(&self, state: &State) -> Option<i64> {
         if is_planted("time.own-clock") {
             return Some(self.clock.now_ms());
@@ -109,6 +112,7 @@ impl ClusterTime {
     pub(crate) fn begin_term(&self, state: &State) {
         let now = Instant::now();
         let agreed_ms = self.agreed_ms(state, now);
+        // `sync_with_state` raises `i64::MIN` to the timestamp of the last change.
         let mut steady = SteadyTime::new(agreed_ms.unwrap_or(i64::MIN), now);
         steady.waits_for_clocks = agreed_ms.is_none();
         steady.sync_with_state(state.at_ms(), now);
@@ -132,8 +136,9 @@ impl ClusterTime {
         self.steady.subscribe()
     }
 
-    /// Returns the time on which the managers' clocks agree. Returns `None` if there are other managers, but none of
-    /// them has reported its clock since this manager started.
+    /// Returns the time on which the managers' clocks agree, and remembers it. While no other manager's clock is
+    /// available, the remembered time keeps running. Returns `None` if there are other managers, but none of them has
+    /// reported its clock since this manager started.
     ///
     /// The result is the median of the clocks, so a single wrong clock cannot move it. With an even number of clocks,
     /// the previous result is kept as long as it lies between the two middle ones.
@@ -195,8 +200,8 @@ impl SteadyTime {
     /// Returns the time at the instant `now`, after checking it against `state_ms`, the timestamp of the cluster
     /// state's last change.
     ///
-    /// If `state_ms` is later than this time, or is lower than at the previous call, then this time is reset to
-    /// `state_ms`.
+    /// This time is reset to `state_ms` if it is behind the state, or if the state's time has been set back since the
+    /// previous call.
     fn sync_with_state(&mut self, state_ms: i64, now: Instant) -> i64 {
         let now_ms = self.ms_at(now);
         let was_set_back = state_ms < self.last_state_ms;

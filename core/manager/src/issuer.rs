@@ -94,7 +94,8 @@ pub fn reissue_if_refused(
 /// Returns whether the managers accept the certificate.
 ///
 /// They refuse it if it has expired, if it is not valid yet because a clock was ahead when it was issued, or if they no
-/// longer trust its root. The last happens to a node that was stopped before it could save a certificate of a new root.
+/// longer trust its root. A node has an untrusted root if it was stopped before it could save a certificate from the
+/// new one.
 fn is_accepted(certificate: &CertificateInfo, cluster: &Cluster, now_ms: i64) -> bool {
     let now_ms = if is_planted("issuer.only-expired") { now_ms.max(certificate.not_before_ms) } else { now_ms };
     let mut trusted_key_ids = cluster.retiring.iter().map(|root| &root.key_id).chain([&cluster.root_key_id]);

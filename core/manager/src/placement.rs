@@ -168,8 +168,8 @@ fn accepts_new_tasks(node: &Node) -> bool {
 /// Returns whether the node may run the service and meets its constraints. The node's state and availability are not
 /// checked.
 pub(crate) fn is_node_eligible(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
-    let node_facts = state.node_info(&node.id);
-    is_allowed_on(state, node, spec) && spec.constraints.iter().all(|constraint| constraint.matches(node, node_facts))
+    let node_info = state.node_info(&node.id);
+    is_allowed_on(state, node, spec) && spec.constraints.iter().all(|constraint| constraint.matches(node, node_info))
 }
 
 /// Returns whether the service may run on the node at all, regardless of its placement constraints.
@@ -261,7 +261,8 @@ pub(crate) fn may_await_stack(state: &State, id: &ServiceId, now_ms: i64) -> boo
     let Some(service) = state.services().get(id) else { return false };
     let Mode::Replicated(replicas) = service.spec.mode else { return false };
     let is_new = now_ms < service.created_at_ms.saturating_add(STACK_DEPLOY_MS);
-    is_new && (2..=replicas).any(|slot| state.tasks_of(id).all(|task| task.slot != slot))
+    let mut slots_after_first = 2..=replicas;
+    is_new && slots_after_first.any(|slot| state.tasks_of(id).all(|task| task.slot != slot))
 }
 
 /// Returns the ports that a task publishes on its node, each in the form `80/tcp`.
@@ -427,8 +428,8 @@ impl<'a> Placement<'a> {
             if !accepts_new_tasks(node) {
                 rejected.unavailable.add_node([format!("{} is {}", node.hostname, why_unavailable(node))]);
             } else if !is_node_eligible(self.state, node, &service.spec) {
-                let node_facts = self.state.node_info(&node.id);
-                let unmet = service.spec.constraints.iter().filter(|constraint| !constraint.matches(node, node_facts));
+                let node_info = self.state.node_info(&node.id);
+                let unmet = service.spec.constraints.iter().filter(|constraint| !constraint.matches(node, node_info));
                 rejected.constraints_unmet.add_node(unmet.map(ToString::to_string));
             } else if self.is_at_replica_limit(service, &node.id) {
                 rejected.at_replica_limit.add_node([]);

@@ -263,7 +263,7 @@ impl Replica {
             .expect("the replica owns the sender and is borrowed here");
     }
 
-    /// Applies one committed proposal. A refused proposal advances the index too.
+    /// Applies one committed proposal, and notifies the subscribers. A refused proposal only advances the index.
     pub(crate) fn apply(&self, index: u64, proposal: &Proposal) -> Result<Arc<Applied>, Refusal> {
         let mut state = self.0.state.write();
         let outcome = state.apply(index, proposal).map(|events| {
@@ -301,8 +301,8 @@ const OBJECTS_WITHOUT_PAUSE: usize = 100;
 /// long as examining the object takes.
 const PAUSE_PER_OBJECT: Duration = Duration::from_micros(40);
 
-/// Makes a loop pause after it has scanned many objects. The next scan handles all changes that arrived during the
-/// pause, so a burst of changes causes only a few scans.
+/// Makes a loop pause after it has scanned many objects. The next scan covers all changes that arrived during the
+/// pause, so many changes in quick succession cause only a few scans.
 #[derive(Default)]
 pub(crate) struct ScanThrottle {
     next_scan_at: Option<Instant>,

@@ -101,7 +101,8 @@ pub(crate) fn placeholder_refusal(secret: &Secret, current: &SecretBytes, new: &
 }
 
 /// Returns warnings about a secret's new value, such as an expired certificate, for the operator to review before a
-/// rotation. `has_expiry_date` says whether the operator has specified an expiry date for the new value.
+/// rotation. `has_expiry_date` says whether an expiry date will be recorded for the new value, apart from that of a
+/// certificate.
 pub(crate) fn new_value_warnings(
     state: &State,
     secret: &Secret,

@@ -40,8 +40,7 @@ fn version_in_use(state: &State, task: &Task, file: &SecretFile) -> VersionInUse
 
 /// Returns which version the task's program will be using right after a new version has replaced the file at `target`.
 pub(crate) fn version_in_use_after_swap(state: &State, task: &Task, target: &str) -> VersionInUse {
-    // Pass `|_| false`, because once the file is replaced, none of the versions that the task has had so far is the
-    // current one.
+    // Once the file is replaced, none of the versions that the task has had so far is the current one.
     find_version_in_use(state, task, target, |_| false)
 }
 
@@ -67,6 +66,7 @@ fn find_version_in_use(
             // The worker watched this version's file and saw no read. A read would stay on record for as long as the
             // task runs, so the program has certainly not read this version.
             Some(Reading::Watched) => {}
+            // The worker could not watch this file. That matters only for an earlier version.
             None => may_have_missed_read |= !is_current(key),
         }
     }
@@ -89,8 +89,8 @@ pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, f
     if !is_replaceable {
         return false;
     }
-    let copies = state.with_insertions(task, file);
-    copies.iter().any(|copy| copy.on_change == OnChange::Auto && may_be_stale(state, task, copy))
+    let files_with_value = state.with_insertions(task, file);
+    files_with_value.iter().any(|file| file.on_change == OnChange::Auto && may_be_stale(state, task, file))
 }
 
 fn may_be_stale(state: &State, task: &Task, file: &SecretFile) -> bool {

@@ -128,8 +128,8 @@ impl ManagerStatuses {
         for (node_id, status) in table.statuses() {
             let free_bytes = match table.free_disk_bytes.get(node_id) {
                 Some(free_bytes) => *free_bytes,
-                // The status only says that the disk is full, not how much is left. Assume that only the space reserved
-                // for small log entries is.
+                // The status says that the disk is full, but not how many bytes are free. Assume that only the reserve
+                // for small log entries is left.
                 None if status.is_disk_full => RESERVED_FOR_SMALL_ENTRIES as u64,
                 None => continue,
             };

@@ -26,7 +26,11 @@ pub(crate) fn check(path: &str, caller: &Caller) -> Result<(), Denial> {
 
 /// Checks that the caller is an admin. Handlers use this for admin-only options of a method that operators may call.
 pub(crate) fn check_admin(caller: &Caller, action: &str) -> Result<(), Denial> {
-    if is_allowed(Callers::Admins, &caller.identity) { Ok(()) } else { Err(not_an_admin(caller, action)) }
+    if is_admin(caller) { Ok(()) } else { Err(not_an_admin(caller, action)) }
+}
+
+pub(crate) fn is_admin(caller: &Caller) -> bool {
+    is_allowed(Callers::Admins, &caller.identity)
 }
 
 /// Builds the denial that says that `action` requires the admin role. It does not check the caller's role.

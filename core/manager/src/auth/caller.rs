@@ -29,10 +29,10 @@ use wardroom_state::model::team::GROUP_ADMIN_PREFIX;
 /// The header of a forwarded call that names the original caller. It is accepted only from managers.
 pub(crate) const ACTOR_HEADER: &str = "wardroom-actor";
 /// The header of a forwarded call that has the original caller's address. It is accepted only from managers.
-pub(crate) const FROM: &str = "wardroom-from";
+pub(crate) const FROM_HEADER: &str = "wardroom-from";
 /// The header of a forwarded call that has the original caller's id (`Caller::subject`). It is accepted only from
 /// managers.
-pub(crate) const SUBJECT: &str = "wardroom-subject";
+pub(crate) const SUBJECT_HEADER: &str = "wardroom-subject";
 /// The header that says how many identical denied calls a forwarded call stands for. A follower sets it when it repeats
 /// a denied call on the leader, so that the leader can write the number to the audit log. It is accepted only from
 /// managers.
@@ -95,6 +95,19 @@ impl Identity {
         }
     }
 
+    /// The caller's name or id, up to its first space or colon: `root` for the local admin `root (ada)`. It is empty
+    /// for `Nobody`.
+    pub(crate) fn short_name(&self) -> &str {
+        match self {
+            Self::Local(name)
+            | Self::Operator(_, name)
+            | Self::Unlisted(name)
+            | Self::Manager(name)
+            | Self::Worker(name) => name.split([':', ' ']).next().unwrap_or_default(),
+            Self::Nobody => "",
+        }
+    }
+
     pub(crate) fn node_id(&self) -> Option<&str> {
         match self {
             Self::Manager(id) | Self::Worker(id) => Some(id),
@@ -153,8 +166,9 @@ impl Caller {
 
     /// Looks up the role of a Unix user who has access through the group that owns the local socket.
     ///
-    /// A user who has no role in the cluster state becomes [`Identity::Unlisted`], unless membership of the group is
-    /// enough to make that user an admin. Such admins, and all other kinds of caller, are returned unchanged.
+    /// If membership of the group is enough to make the user an admin, the caller is returned unchanged, as is every
+    /// other kind of caller. Otherwise the user gets the role from the cluster state, or becomes [`Identity::Unlisted`]
+    /// if there is none.
     pub(crate) fn with_unix_user_role(self, state: &State) -> Self {
         let Some(user) = self.group_user() else { return self };
         if state.teams().is_group_admin(user) {
@@ -186,8 +200,8 @@ impl Caller {
         };
         Self {
             identity: Identity::from_actor_name(actor),
-            subject: header_text(headers, SUBJECT).map(str::to_owned),
-            from: header_text(headers, FROM).unwrap_or(&self.from).to_owned(),
+            subject: header_text(headers, SUBJECT_HEADER).map(str::to_owned),
+            from: header_text(headers, FROM_HEADER).unwrap_or(&self.from).to_owned(),
             forwarded: true,
         }
     }
@@ -195,9 +209,9 @@ impl Caller {
     /// Adds the headers that name this caller to a request that a manager forwards on its behalf.
     pub(crate) fn add_forwarding_headers<M>(&self, mut request: Request<M>) -> Request<M> {
         request.metadata_mut().insert(ACTOR_HEADER, header_value(&self.identity.actor_name()));
-        request.metadata_mut().insert(FROM, header_value(&self.from));
+        request.metadata_mut().insert(FROM_HEADER, header_value(&self.from));
         if let Some(subject) = &self.subject {
-            request.metadata_mut().insert(SUBJECT, header_value(subject));
+            request.metadata_mut().insert(SUBJECT_HEADER, header_value(subject));
         }
         request
     }
@@ -246,7 +260,7 @@ mod tests {
     fn headers(actor: &str) -> HeaderMap {
         let mut headers = HeaderMap::new();
         headers.insert(ACTOR_HEADER, actor.parse().unwrap());
-        headers.insert(FROM, "local".parse().unwrap());
+        headers.insert(FROM_HEADER, "local".parse().unwrap());
         headers
     }
 
@@ -259,7 +273,7 @@ mod tests {
         assert_eq!(resolved.subject, None);
         assert!(resolved.forwarded);
         let mut named = headers("viewer:ada");
-        named.insert(SUBJECT, "o1".parse().unwrap());
+        named.insert(SUBJECT_HEADER, "o1".parse().unwrap());
         assert_eq!(manager.original_caller(&named).subject.as_deref(), Some("o1"));
     }
 

@@ -84,6 +84,9 @@ impl<'a> Member<'a> {
 
     /// Checks that `labels` do not add the object `name` to another team's stack. That team could then no longer remove
     /// or prune its stack.
+    ///
+    /// The objects of a stack are named `STACK_*`. So the label is allowed if `name` begins that way, or if the
+    /// member's team owns such names.
     pub(crate) fn check_stack(&self, name: &str, labels: &BTreeMap<String, String>) -> Result<(), Denial> {
         let Some(stack) = labels.get(STACK_LABEL) else { return Ok(()) };
         let stack_prefix = format!("{stack}_");

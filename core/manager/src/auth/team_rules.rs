@@ -61,7 +61,7 @@ fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<()
         RequestRef::RemoveSecret(request) => {
             find_owned_secret(member, "remove", &request.reference)?;
         }
-        // If the request has no references, its handler prunes only the team's secrets.
+        // A request without references needs no check, because its handler then prunes only the team's secrets.
         RequestRef::PruneVersions(request) => {
             for reference in &request.references {
                 find_owned_secret(member, "prune", reference)?;
@@ -147,7 +147,8 @@ fn check_rotation(member: Member<'_>, reference: &str) -> Result<(), TeamRuleErr
 /// Checks that the member may confirm that a file was erased from a worker, which requires that the team owns the
 /// file's secret. `file_record_id` has the form `node/task/secret/version/target`.
 fn check_erasure_confirmation(member: Member<'_>, file_record_id: &str) -> Result<(), Denial> {
-    let secret_id = file_record_id.split('/').nth(2).unwrap_or_default();
+    const SECRET_POSITION: usize = 2;
+    let secret_id = file_record_id.split('/').nth(SECRET_POSITION).unwrap_or_default();
     // The secret may have been removed from the cluster. The records of copies whose erasure is unconfirmed still have
     // its name, so take the name from one of those records.
     let secret_name = match member.state.unconfirmed_copies().find(|(key, _)| key.secret.as_str() == secret_id) {
@@ -184,8 +185,8 @@ fn check_new_network(member: Member<'_>, network: &v1::ClusterNetwork) -> Result
     member.check_stack(&network.name, &settings.labels)
 }
 
-/// Checks that the team owns the name of a new service. If it does not, and the service is a one-off run of a program,
-/// the denial suggests running the program with a runner's token instead.
+/// Checks that the team owns the name of a new service. For a one-off run of a program, the denial suggests using a
+/// runner's token instead.
 fn check_new_service(member: Member<'_>, spec: &v1::ServiceSpec) -> Result<(), Denial> {
     if spec.one_off && !member.owns(&spec.name) {
         return Err(member.denial("run programs on a manager", "use the token of a runner of the team"));

@@ -33,6 +33,8 @@ pub use encryption::{BackupEncryption, BackupKey};
 
 const MAGIC: &[u8; 8] = b"WARDBKUP";
 const MASTER_KEY_BYTES: usize = 32;
+/// The oldest state format whose backups are written in file format 2.
+const FIRST_STATE_FORMAT_IN_FILE_FORMAT_2: u8 = 5;
 /// Maximum number of problems that the error for an inconsistent backup lists.
 const LISTED_PROBLEMS_MAX: usize = 5;
 
@@ -137,14 +139,14 @@ pub fn write(
 /// Returns the file format version for a backup of `state`. A state that is itself in an old format gets version 1, so
 /// that earlier releases can restore the backup.
 fn format_for(state: &State) -> u8 {
-    if state.format() < 5 { 1 } else { 2 }
+    if state.format() < FIRST_STATE_FORMAT_IN_FILE_FORMAT_2 { 1 } else { 2 }
 }
 
 /// Encodes the plaintext of a backup, in the layout that the module's documentation describes.
 fn encode(content: &BackupContent<'_>) -> SecretBytes {
     let state_bytes = content.state.encode();
     // Allocate the full size at once. If the vector grew, its old allocation would be freed with the master key still
-    // in it.
+    // in it. The terms of the sum follow the order of the fields.
     let size_without_state = MAGIC.len() + 1 + MASTER_KEY_BYTES + 8 + 8 + 2 + content.cluster_id.len() + 8 + 32;
     let mut bytes = Vec::with_capacity(size_without_state + state_bytes.len());
 
@@ -189,8 +191,8 @@ fn decode(bytes: &[u8]) -> Result<DecryptedBackup, BackupError> {
     let state = State::decode(reader.take(state_length)?)?;
 
     let digest_matches = reader.take_array::<32>()? == state.digest();
-    // A file of format 1 can contain a state of format 5 or later. The release that wrote such a file computed the
-    // digest differently, so skip the comparison. The encryption is authenticated, so damage is still detected.
+    // An earlier release wrote file format 1 even for newer states, and computed their digest differently. Such a
+    // digest cannot be compared. The encryption is authenticated, so damage is still detected.
     let is_digest_comparable = format >= format_for(&state);
     if (is_digest_comparable && !digest_matches) || !reader.remaining.is_empty() || state.index() != index {
         return Err(BackupError::Damaged);

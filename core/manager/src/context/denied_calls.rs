@@ -92,15 +92,15 @@ impl Counter {
 
     /// Chooses the counter for a denied call, so that the number of counters stays limited.
     ///
-    /// Returns `self` if `counters` already has its kind, or has room for it. Otherwise returns a catch-all counter.
-    /// That is the caller's own catch-all if the caller has too many counters, and one for all callers if there are too
-    /// many in total.
+    /// Returns `self` if `counters` already has its kind, or has room for it. If the caller has too many counters, the
+    /// call goes to one catch-all counter for that caller. If there is no room for the chosen counter either, the call
+    /// goes to one catch-all counter for all callers.
     fn apply_limits(mut self, counters: &BTreeMap<Kind, Self>) -> Self {
         if !counters.contains_key(&self.kind()) && is_caller_limit_reached(&self.caller, counters) {
             let reason = "Permission denied: too many different refusals to record each";
             self = Self::new(self.caller, MANY_METHODS, reason);
         }
-        if is_total_limit_reached(&self.caller, counters) && !counters.contains_key(&self.kind()) {
+        if !counters.contains_key(&self.kind()) && is_total_limit_reached(&self.caller, counters) {
             // This counter mixes the calls of many callers, so do not attribute it to any one of them.
             let reason = "Permission denied: too many different callers and methods to record each";
             return Self::new(Caller::new(Identity::Nobody, "many callers"), MANY_METHODS, reason);
@@ -116,7 +116,7 @@ fn is_caller_limit_reached(caller: &Caller, counters: &BTreeMap<Kind, Counter>) 
     counters.keys().filter(|kind| kind.caller == key).count() >= limit
 }
 
-/// Returns whether there is no space for another counter of this caller, given the counters of all callers.
+/// Returns whether all counters are taken or, for an anonymous caller, all those that anonymous callers may use.
 fn is_total_limit_reached(caller: &Caller, counters: &BTreeMap<Kind, Counter>) -> bool {
     if counters.len() >= KINDS_MAX {
         return true;
@@ -174,7 +174,8 @@ impl DeniedCalls {
 pub(crate) async fn run(denied_calls: DeniedCalls, proposer: Proposer) {
     loop {
         for counter in denied_calls.take_due(Instant::now()) {
-            if !write_record(&proposer, &counter).await {
+            let is_done = write_record(&proposer, &counter).await;
+            if !is_done {
                 denied_calls.put_back(&counter);
             }
         }

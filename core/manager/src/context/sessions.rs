@@ -228,13 +228,9 @@ impl Sessions {
         }
         term.period = Some(period);
 
-        let heartbeats = term.sessions.iter().map(|(node, session)| (node.clone(), session.last_heartbeat)).collect();
-        Some(Liveness {
-            leading_since: term.since,
-            period,
-            previous_period: term.previous_period,
-            last_heartbeats: heartbeats,
-        })
+        let last_heartbeats =
+            term.sessions.iter().map(|(node, session)| (node.clone(), session.last_heartbeat)).collect();
+        Some(Liveness { leading_since: term.since, period, previous_period: term.previous_period, last_heartbeats })
     }
 }
 

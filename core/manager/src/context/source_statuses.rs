@@ -33,7 +33,8 @@ impl SourceStatuses {
         self.0.borrow().values().cloned().collect()
     }
 
-    /// Records the result of a request to a source. A success also clears any error about the source's credentials.
+    /// Records the result of a request to a source, unless the previous check had the same result a moment ago. A
+    /// success also clears any error about the source's credentials.
     pub(crate) fn record_check(&self, source: &str, check: SourceCheck) {
         self.edit(source, |status| {
             let has_succeeded = check.error.is_empty();
@@ -43,7 +44,9 @@ impl SourceStatuses {
 
             if let Some(previous) = status.checks.last_mut() {
                 let previous_has_succeeded = previous.error.is_empty();
-                if has_succeeded == previous_has_succeeded && check.at_ms - previous.at_ms < SAME_CHECK_MS {
+                let is_repetition =
+                    has_succeeded == previous_has_succeeded && check.at_ms - previous.at_ms < SAME_CHECK_MS;
+                if is_repetition {
                     return;
                 }
                 if !previous_has_succeeded {

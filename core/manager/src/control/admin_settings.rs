@@ -24,7 +24,8 @@ pub(super) fn check_secret_update(
     new_schedule: Option<&Schedule>,
 ) -> Result<(), Denial> {
     let name = state.secret_name(id);
-    if request.retire_hook.as_deref() == Some("") && state.retire_hooks().contains_key(id) {
+    let clears_retire_hook = request.retire_hook.as_deref() == Some("");
+    if clears_retire_hook && state.retire_hooks().contains_key(id) {
         check_admin(caller, &format!("remove the retire hook of {name}"))?;
     }
 
@@ -43,7 +44,7 @@ pub(super) fn check_secret_update(
             let reason = "the team does not own that path, so only an admin could set it again";
             Err(member.denial(format!("stop syncing {name} from {from}"), reason))
         }
-        _ => Ok(()),
+        Some(Schedule::Generate(_)) | None => Ok(()),
     }
 }
 

@@ -106,7 +106,7 @@ impl Call {
             commands = vec![Command::All(commands)];
         }
         let mut index = self.replica.index();
-        // Older managers do not understand a combined change, so they get the commands one by one.
+        // Several commands remain only if some manager is too old to understand `Command::All`.
         for command in commands {
             index = self.propose(command).await?.index;
         }

@@ -58,8 +58,7 @@ where
     if caller.forwarded || !can_handle_write(context).await {
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
     }
-    // If there is no leader, fail now with the same error that `write_on_leader` would return. We do not need the
-    // result.
+    // If there is no leader, fail now with the same error that `write_on_leader` would return.
     find_leader(context, caller.forwarded).await?;
     if context.proposer.catch_up(CATCH_UP_TIMEOUT).await.is_err() {
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
@@ -74,11 +73,11 @@ where
     }
 }
 
-/// Like [`write()`], but first tries the change without catching up with the leader. Use it only if the state machine
-/// repeats every check that the handler makes on the state.
+/// Runs the handler of a write on this manager's state as it is, without catching up with the leader. If that is not
+/// possible, or if the change is refused, falls back to [`write()`].
 ///
-/// A leader can skip asking a quorum whether it still leads, because only the current leader can commit the change. A
-/// follower can skip catching up, because the leader checks whether the caller was removed.
+/// The state may be outdated, so use this only if the state machine repeats every check that the handler makes on it.
+/// The leader checks whether the caller was removed, and a deposed leader cannot commit the change.
 pub(crate) async fn write_without_catch_up<M, H>(
     context: &Context,
     mut request: Request<M>,
@@ -105,7 +104,7 @@ where
         // plaintext stays in memory while the first attempt waits for a quorum.
         encrypt_plaintext(context, request.get_mut());
         match handler(Call::new(fast_context, caller, &message)?, message).await {
-            // An outdated state may have caused this error, so try again the usual way.
+            // An outdated state may have caused this error, so restore the request for the call of `write` below.
             Err(Failure::NotLeader { .. } | Failure::Refused { .. }) => decrypt_plaintext(context, request.get_mut())?,
             result => return Ok(Response::new(result?)),
         }
@@ -149,7 +148,8 @@ where
     let message = request.into_inner();
     let deadline = Instant::now() + CALL_DEADLINE;
     loop {
-        let answer = match find_leader(context, caller.forwarded).await? {
+        let other_leader = find_leader(context, caller.forwarded).await?;
+        let answer = match other_leader {
             None => run_locally(context, &caller, message.clone(), &handler).await.map_err(Status::from),
             Some(leader) => {
                 let remaining = deadline.saturating_duration_since(Instant::now());
@@ -171,6 +171,7 @@ where
             Err(status) => status,
         };
 
+        // Retrying a forwarded call is left to the manager that forwarded it.
         if caller.forwarded || !is_safe_to_retry(&status) {
             // If the connection broke during the call, the leader may have made the change.
             let is_transport_error = std::error::Error::source(&status).is_some();
@@ -189,6 +190,8 @@ fn decrypt_answer<A: Plaintext>(context: &Context, mut answer: A) -> Result<A, S
 }
 
 /// Forwards a streaming call to the leader, and returns the leader's stream. Returns `None` if this manager leads.
+///
+/// `open` calls the gRPC method on a client that is connected to the leader. It runs again for each retry.
 pub(super) async fn open_leader_stream<M, T, F>(
     context: &Context,
     caller: &Caller,
@@ -319,7 +322,8 @@ async fn find_leader(context: &Context, is_forwarded: bool) -> Result<Option<Pee
 async fn wait_until_replaced(context: &Context, old_leader: &Peer, grace_period: Duration) {
     let mut updates = context.leadership.clone();
     let new_leader = updates.wait_for(|leadership| leadership.leader.as_ref().is_some_and(|peer| peer != old_leader));
-    if new_leader.await.is_err() {
+    let has_this_manager_stopped = new_leader.await.is_err();
+    if has_this_manager_stopped {
         return std::future::pending().await;
     }
     tokio::time::sleep(grace_period).await;

@@ -32,7 +32,7 @@ impl Issuer {
         Ok(Self { cluster, root, now_ms: context.clock.now_ms(), state_index: context.replica.index() })
     }
 
-    /// Issues a certificate for the key in a signing request. Returns the PEM text for its holder, and the summary that
+    /// Issues a certificate for the key in a signing request. Returns the PEM text for its holder, and the record that
     /// the state stores. Without a `lifetime`, the cluster's default applies.
     pub(super) fn issue(
         &self,
@@ -124,8 +124,9 @@ pub(super) fn manager_addresses(context: &Context, recipient_id: &str) -> Vec<St
 /// Validates a `host:port` address and returns it. If only `:port` is given, the host that the request came from is
 /// filled in.
 pub(super) fn complete_address(requested: &str, caller_host: &str) -> Result<String, Failure> {
+    let is_ipv6 = caller_host.contains(':');
     let address = match requested.strip_prefix(':') {
-        Some(port) if caller_host.contains(':') => format!("[{caller_host}]:{port}"),
+        Some(port) if is_ipv6 => format!("[{caller_host}]:{port}"),
         Some(port) => format!("{caller_host}:{port}"),
         None => requested.to_owned(),
     };

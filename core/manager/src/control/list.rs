@@ -41,8 +41,10 @@ pub(crate) fn list(
     }
 
     let filter = ListFilter::resolve(state, request)?;
-    let is_paged = request.limit > 0 || !request.name_prefix.is_empty() || !request.name_parts.is_empty();
-    if is_paged && request.references.is_empty() && kind != v1::Kind::Audit {
+    // Only `add_page` filters by name, so it also serves name filters without a limit. Audit records have no page
+    // cursor: the client sets `after_sequence` instead.
+    let filters_by_name = !request.name_prefix.is_empty() || !request.name_parts.is_empty();
+    if (request.limit > 0 || filters_by_name) && request.references.is_empty() && kind != v1::Kind::Audit {
         add_page(state, member, kind, request, &filter, &mut list)?;
         return Ok(list);
     }
@@ -199,7 +201,8 @@ fn page_cursor(object: &v1::Object) -> String {
 /// Parses the id of a file record, `node/task/secret/version/target`. An empty id gives a key that sorts before all
 /// file records.
 pub(super) fn parse_file_record_id(id: &str) -> Option<FileRecordKey> {
-    let id = if id.is_empty() { "///0/" } else { id };
+    const LOWEST_ID: &str = "///0/";
+    let id = if id.is_empty() { LOWEST_ID } else { id };
     let mut parts = id.splitn(5, '/');
     let node = NodeId::new(parts.next()?);
     let task = TaskId::new(parts.next()?);

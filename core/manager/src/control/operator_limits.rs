@@ -38,8 +38,9 @@ pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &Serv
     let result = call.replica.read(|state| {
         check_swarm_executor(&call.caller, previous, Some(current))?;
         let Some(member) = Member::for_caller(state, &call.caller) else { return Ok(()) };
-        let needs_restriction = service_limits::restrict_spec(member, previous.clone(), Some(current))? != *previous;
-        if needs_restriction {
+        // A rollback restores the previous spec exactly, so it cannot add a constraint that the team's limits require.
+        let restricted = service_limits::restrict_spec(member, previous.clone(), Some(current))?;
+        if restricted != *previous {
             let reason = "its previous spec could reach the workers of other teams; update it instead";
             return Err(member.denial(format!("roll back service {}", current.name), reason));
         }
@@ -77,9 +78,8 @@ fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Resul
 /// Lets only admins create or change a service of the swarm executor, because such a service can replace or remove any
 /// secret of a Docker Swarm, whoever owns it.
 fn check_swarm_executor(caller: &Caller, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
-    let is_admin = matches!(caller.identity, Identity::Local(_) | Identity::Operator(OperatorRole::Admin, _));
     let uses_swarm = spec.run.executor.is_swarm() || before.is_some_and(|before| before.run.executor.is_swarm());
-    if is_admin || !uses_swarm {
+    if authorize::is_admin(caller) || !uses_swarm {
         return Ok(());
     }
     Err(authorize::not_an_admin(caller, "create or change a service of the swarm executor"))
@@ -99,8 +99,8 @@ fn config_grants<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<I
 
 /// Keeps a service off machines that the caller must not take over, by adding a placement constraint if needed.
 ///
-/// For example, an operator's service that runs a host process is restricted to workers. Fails if the constraint leaves
-/// no node for the service. `before` is the service's current spec, if it exists.
+/// For example, an operator's service that runs a host process is restricted to workers. Fails if the constraint
+/// excludes all nodes that would have suited the service. `before` is the service's current spec, if it exists.
 pub(super) fn restrict_spec(
     state: &State,
     caller: &Caller,

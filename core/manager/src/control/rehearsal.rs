@@ -78,6 +78,7 @@ impl Rehearsal<'_> {
             Rpc::UpdateTeam => self.run(call, teams::update).await,
             Rpc::StepDown => self.run(call, without_handler::<v1::StepDownRequest>).await,
             Rpc::UpdateCluster => self.run(call, without_handler::<v1::UpdateClusterRequest>).await,
+            // Only recipients can be checked here. A backup without them is encrypted with a passphrase.
             Rpc::Backup => {
                 let request: v1::BackupRequest = call.decode_request()?;
                 if request.recipients.is_empty() {

@@ -60,7 +60,8 @@ impl Watcher {
     ) -> Self {
         // If the client wants to resume from an index that this manager has not reached, send it a new snapshot
         // instead. That index may come from another cluster, or from a log that was lost.
-        let can_resume = request.resume_index != 0 && request.resume_index <= replica.index();
+        let wants_to_resume = request.resume_index != 0;
+        let can_resume = wants_to_resume && request.resume_index <= replica.index();
         Self {
             applied_index: replica.subscribe_index(),
             replica,
@@ -81,7 +82,8 @@ impl Watcher {
             if let Some(message) = self.pending.pop_front() {
                 return self.replica.read(|state| adapt_for_caller(state, &self.caller, message));
             }
-            if std::mem::take(&mut self.has_only_summary) {
+            if self.has_only_summary {
+                self.has_only_summary = false;
                 tokio::time::sleep(SNAPSHOT_DELAY).await;
             }
             self.applied_index.mark_unchanged();
@@ -109,6 +111,7 @@ impl Watcher {
         }
 
         let kinds = &self.kinds;
+        // `events` is `None` if the client has no cursor or is too far behind, and so needs a snapshot.
         let converted = self.replica.read_since(self.cursor, |state, events| match events {
             Some(events) => Ok(kinds.changes_message(state, &events)),
             None if kinds.includes_many_secrets(state) => Err(TooLargeToConvert(Box::new(state.clone()))),

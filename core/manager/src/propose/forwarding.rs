@@ -133,6 +133,8 @@ impl Proposer {
     /// Proposes `command` in the name of `actor` and returns once it is applied here.
     pub fn propose(&self, actor: Actor, command: Command) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         Box::pin(async move {
+            // Some manager may not understand a command of a newer format. The exception is the command that raises the
+            // format, because it is how the state gets there.
             let needs_newer_format = command.format() > self.local.replica.read(State::format);
             if needs_newer_format && !matches!(command, Command::RaiseFormat { .. }) {
                 return Err(ProposeError::NotUnderstood);
@@ -204,7 +206,8 @@ impl Proposer {
                 }
                 self.forward(leader, term, bytes.to_vec(), deadline).await
             });
-            let (result, reply) = tokio::select! {
+            // Take whichever comes first, and wait for the other only if it is needed. `None` means it did not arrive.
+            let (log_result, reply) = tokio::select! {
                 biased;
                 result = &mut result_from_log => match result {
                     Ok(CommitResult::Unknown) => {
@@ -236,7 +239,7 @@ impl Proposer {
                 },
             };
 
-            match (result, reply) {
+            match (log_result, reply) {
                 (Some(CommitResult::Applied(index, outcome)), _) => return Committed::from_outcome(index, outcome),
                 (Some(CommitResult::Lost), _) => {
                     tracing::info!(term, "a change was lost with its leader; sending it to the next leader");
@@ -247,8 +250,8 @@ impl Proposer {
                         return Ok(committed);
                     }
                 }
-                // The leader has applied the change, but this manager did not catch up in time to see it. On this route
-                // the caller does not read the state afterwards, so it can be told of the success anyway.
+                // The leader has applied the change, but this manager did not catch up in time to see it. A handler
+                // that uses `Route::WithoutCatchUp` does not read the state afterwards, so it can succeed anyway.
                 (None, Some(LeaderReply::Applied(index))) if self.route != Route::AnyLeader => {
                     return Ok(Committed::without_events(index));
                 }
@@ -291,10 +294,11 @@ impl Proposer {
             Route::WithoutCatchUp { caller_id, .. } => Some(caller_id.clone()),
             Route::Local | Route::AnyLeader => None,
         };
-        // Only the creation of secrets, which is what skips catching up, goes through the shared queue. Every other
-        // change gets its own gRPC call, so that a revocation never waits behind many new secrets.
+        // Only new secrets use `Route::WithoutCatchUp`, and only they go through the shared queue. Every other change
+        // gets a queue and a gRPC call of its own, so that a revocation never waits behind many new secrets.
+        let may_share_queue = unchecked_caller.is_some();
         let batches = match &*self.last_catch_up.lock() {
-            Some(catch_up) if catch_up.term == term && unchecked_caller.is_some() => catch_up.batches.clone(),
+            Some(catch_up) if catch_up.term == term && may_share_queue => catch_up.batches.clone(),
             _ => ProposalBatches::new(self.channels.clone(), leader),
         };
 
@@ -328,6 +332,7 @@ impl Proposer {
                 response = self.read_index_of(&leader, deadline) => response,
                 Ok(()) = leadership.changed() => continue,
             };
+            // `taken` says that a quorum has confirmed the leader.
             if let Some(response) = response
                 && response.taken
             {
@@ -341,7 +346,8 @@ impl Proposer {
         }
     }
 
-    /// Adopts the time in the leader's `response`, and waits until this manager has applied the index in it.
+    /// Adopts the time in the leader's `response`, and waits until this manager has applied the index in it. Also
+    /// updates `last_catch_up`, which decides whether later proposals may skip catching up.
     async fn catch_up_to(
         &self,
         response: &v1::ProposeResponse,
@@ -350,12 +356,14 @@ impl Proposer {
         deadline: Instant,
     ) -> Result<(), ProposeError> {
         let is_follower = !self.is_this_manager(&leader);
-        if is_follower && response.at_ms > 0 {
+        let has_leader_time = response.at_ms > 0;
+        if is_follower && has_leader_time {
             self.local.time.adopt_leader_time(response.at_ms);
         }
 
         let has_caught_up = timeout_at(deadline, self.local.replica.wait_index(response.index)).await.is_ok();
-        if has_caught_up && is_follower && response.takes_more {
+        let leader_accepts_batches = response.takes_more;
+        if has_caught_up && is_follower && leader_accepts_batches {
             self.note_catch_up(term, leader);
         } else {
             *self.last_catch_up.lock() = None;

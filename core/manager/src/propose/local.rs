@@ -236,7 +236,9 @@ impl LocalProposer {
     }
 
     /// Refuses a change for which this leader or a quorum has no disk space. An entry that the other managers cannot
-    /// write would block every entry behind it.
+    /// write would block every entry behind it. Removals and essential records may still use the last free space.
+    ///
+    /// Also remembers since when changes are being refused, to give a leader with a full disk time to hand over.
     fn check_disk_space(&self, own_space: DiskSpace, command: &Command, bytes: usize) -> Result<(), ProposeError> {
         // Other proposals have passed this check but are not written yet. Subtract the space that they are about to
         // use.
@@ -290,8 +292,8 @@ impl LocalProposer {
     /// Whether a proposal of `bytes` bytes still fits on enough voters, at a time when a quorum cannot be formed
     /// without managers whose disks are nearly full.
     ///
-    /// A small proposal only has to fit on a quorum. A large one has to fit on as many voters as are still accepting
-    /// entries. A voter that cannot write it would get no later entry either, not even a removal that would free space.
+    /// A small proposal only has to fit on a quorum. A large one must also fit on as many voters as are not stuck
+    /// already. A voter that cannot write it would get no later entry either, not even a removal that would free space.
     fn fits_on_enough_voters(
         &self,
         members: &Members,

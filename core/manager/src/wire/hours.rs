@@ -57,7 +57,8 @@ impl Hours {
         let at = self.zone.to_datetime(at);
         let today = usize::from(at.weekday().to_monday_zero_offset().unsigned_abs());
         let has_begun = self.days[today] && at.time() >= self.from;
-        if self.from < self.until {
+        let ends_on_same_day = self.from < self.until;
+        if ends_on_same_day {
             return has_begun && at.time() < self.until;
         }
         let yesterday = (today + 6) % 7;
@@ -91,7 +92,10 @@ pub(crate) fn rotation_time_ms(state: &State, secret: &Secret, now_ms: i64) -> O
     let Some(Ok(hours)) = state.rotate_hours(&secret.id).map(Hours::parse) else { return Some(due_ms) };
     let in_hours_ms = hours.next(due_ms.max(now_ms)).unwrap_or(due_ms);
     match state.renewal_urgent_ms(secret) {
-        Some(urgent_ms) => Some(in_hours_ms.min(urgent_ms.max(due_ms))),
+        Some(urgent_ms) => {
+            let latest_ms = urgent_ms.max(due_ms);
+            Some(in_hours_ms.min(latest_ms))
+        }
         None => Some(in_hours_ms),
     }
 }

@@ -17,6 +17,9 @@ use wardroom_state::model::unconfirmed_copy::SuspectMachine;
 use super::enums::SameNames;
 use super::networks::network_to_proto;
 
+pub(crate) const FIRST_FORMAT_WITH_TEAMS: u8 = 6;
+const FIRST_FORMAT_WITH_ACCESS_HISTORY: u8 = 7;
+
 pub(super) fn cluster_to_proto(state: &State) -> Option<v1::Object> {
     let cluster: &Cluster = state.cluster()?;
     let proto = copied!(cluster => v1::Cluster [
@@ -102,7 +105,7 @@ pub(crate) fn node_to_proto(state: &State, node: &Node) -> v1::Object {
         message state_since_ms address raft_id labels created_at_ms version_index runs_tasks version
     ] {
         id: node.id.to_string(),
-        hostname: hostname,
+        hostname,
         runner: state.is_runner(&node.id),
         role: node.role.to_proto().into(),
         availability: node.availability.to_proto().into(),
@@ -119,6 +122,7 @@ pub(crate) fn node_to_proto(state: &State, node: &Node) -> v1::Object {
 
 pub(crate) fn operator_to_proto(state: &State, operator: &Operator) -> v1::Object {
     let runner = state.runner(&operator.id);
+    // A token that never expires has `i64::MAX` in the state, and 0 in the API.
     let token_expires_at_ms = match runner {
         Some(runner) if runner.expires_at_ms != i64::MAX => runner.expires_at_ms,
         _ => 0,
@@ -146,7 +150,7 @@ pub(crate) fn job_identity_to_proto(identity: JobIdentity) -> v1::JobIdentity {
 /// Converts the teams and the access history to an API object. Returns `None` if the cluster's state format is too old
 /// to have teams.
 pub(super) fn teams_to_proto(state: &State) -> Option<v1::Object> {
-    if state.format() < 6 {
+    if state.format() < FIRST_FORMAT_WITH_TEAMS {
         return None;
     }
     let teams = state
@@ -160,7 +164,7 @@ pub(super) fn teams_to_proto(state: &State) -> Option<v1::Object> {
 /// Converts the past and current periods in which operators had access and secrets were shared. Returns `None` while
 /// the state's format has no such history.
 pub(crate) fn access_history_to_proto(state: &State) -> Option<v1::AccessHistory> {
-    if state.format() < 7 {
+    if state.format() < FIRST_FORMAT_WITH_ACCESS_HISTORY {
         return None;
     }
     let AccessHistory { open, ended, complete_since_ms } = state.access_history();

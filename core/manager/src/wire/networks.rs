@@ -8,6 +8,8 @@ use wardroom_state::validate::PREDEFINED_NETWORKS;
 
 use super::run_spec;
 
+const FIRST_FORMAT_WITH_NETWORKS: u8 = 5;
+
 pub(crate) fn network_to_proto(network: &Network) -> v1::ClusterNetwork {
     // This cannot fail, because `encode_network_settings` has encoded the settings.
     let settings = v1::ClusterNetwork::decode(network.settings.as_slice()).unwrap_or_default();
@@ -20,12 +22,12 @@ pub(crate) fn encode_network_settings(network: v1::ClusterNetwork) -> Vec<u8> {
 }
 
 /// Copies the settings of shared Docker networks into a run spec that only names them, so that workers can create those
-/// networks.
+/// networks. The settings go into the entry's `own` field, and `external` marks them as copied.
 ///
 /// A name that the cluster does not know is left as it is, because the network may exist in a worker's own Docker
 /// Engine.
 pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec) {
-    if state.format() < 5 || run.executor() != v1::Executor::Container {
+    if state.format() < FIRST_FORMAT_WITH_NETWORKS || run.executor() != v1::Executor::Container {
         return;
     }
     for name in run.networks.clone() {

@@ -22,6 +22,8 @@ use crate::wire::swarm_copies::{swarm_report_from_proto, syncing_secrets};
 use crate::wire::version_named;
 
 const DEFAULT_MODE: u32 = 0o444;
+/// The first state format that stores a placement constraint as the user wrote it. Older ones need it normalized.
+const FIRST_FORMAT_WITH_VERBATIM_CONSTRAINTS: u8 = 5;
 
 /// Converts a whole service spec, and resolves its grants against the state. Everything is checked here, so that no
 /// spec that the state would refuse gets into the Raft log. `before` contains the service's current grants.
@@ -39,7 +41,7 @@ pub(crate) fn requested_service_spec(
         spec.grants.iter().map(|grant| requested_grant(state, grant, before)).collect::<Result<Vec<_>, _>>()?;
     limits::check_constraint_count(spec.constraints.len())?;
     let mut constraints = spec.constraints.iter().map(|text| Constraint::parse(text)).collect::<Result<Vec<_>, _>>()?;
-    if state.format() < 5 {
+    if state.format() < FIRST_FORMAT_WITH_VERBATIM_CONSTRAINTS {
         constraints = constraints.iter().map(Constraint::normalized).collect();
     }
 
@@ -279,10 +281,10 @@ fn receipt_from_proto(receipt: v1::Receipt) -> Result<Receipt, Failure> {
 
 /// Cuts a message from a worker down to 1 KiB, because it will be stored in the replicated state on every manager.
 fn truncate_text(text: String) -> String {
-    const LONGEST: usize = 1024;
-    if text.len() <= LONGEST {
+    const BYTES_MAX: usize = 1024;
+    if text.len() <= BYTES_MAX {
         return text;
     }
-    let cut = (0..=LONGEST).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0);
+    let cut = (0..=BYTES_MAX).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0);
     text[..cut].to_owned()
 }

@@ -231,8 +231,8 @@ fn is_other_driver(driver: &str, safe_drivers: &[&str]) -> bool {
 /// Whether the service picks its own subnets for a network. That affects the host, because each subnet becomes a route
 /// there.
 ///
-/// It does not count if the subnets are those of the cluster-wide network with the same name, which a team member
-/// cannot create.
+/// Subnets that equal those of the cluster-wide network with the same name do not count, because a team member cannot
+/// choose the subnets of such a network.
 fn has_own_subnet(state: &State, name: &str, network: &v1::Network) -> bool {
     let cluster_network = state.networks().get(name).and_then(|stored| network_to_proto(stored).network);
     !network.subnets.is_empty() && cluster_network.is_none_or(|stored| stored.subnets != network.subnets)
@@ -309,7 +309,8 @@ pub(crate) fn run_spec_for_clients(run: &RunSpec) -> v1::RunSpec {
     if let Some(options) = &mut proto.options {
         options.credentials.clear();
         options.networks.retain_mut(|network| {
-            if !network.external {
+            let has_copied_settings = network.external;
+            if !has_copied_settings {
                 return true;
             }
             network.external = false;

@@ -29,7 +29,8 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
     // matches an earlier one in this way, record the number of the first such version.
     for (version, stored) in proto.versions.iter_mut().zip(secret.versions.values()) {
         let identity = state.value_identity(&secret.id, stored);
-        if identity != stored.fingerprint {
+        let matches_earlier_version = identity != stored.fingerprint;
+        if matches_earlier_version {
             let first = secret.versions.values().find(|other| state.value_identity(&secret.id, other) == identity);
             version.same_trimmed_as = first.map(|first| first.number).unwrap_or_default();
         }

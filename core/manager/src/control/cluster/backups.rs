@@ -47,7 +47,7 @@ pub(crate) async fn backup(context: &Context, request: Request<v1::BackupRequest
     let mut request = request.into_inner();
     let open = |mut leader: ControlClient<Channel>, request| async move { leader.backup(request).await };
     let is_leader = match forward::open_leader_stream(context, &caller, &request, START_TIMEOUT, open).await {
-        Ok(Some(chunks)) => return Ok(chunks),
+        Ok(Some(chunks_from_leader)) => return Ok(chunks_from_leader),
         Ok(None) => true,
         Err(status) if CallError::from(status.clone()).cause() == Some(Cause::NoLeader) => false,
         Err(status) => return Err(status),
@@ -81,7 +81,7 @@ async fn create_backup(
     let master_key = context.keyring.master_key().danger_expose();
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let runtime = Handle::current();
-    let (result_sender, is_complete) = oneshot::channel();
+    let (completion_sender, completion) = oneshot::channel();
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
         let backup_content =
@@ -89,11 +89,12 @@ async fn create_backup(
         let writer = ChunkSender { index, runtime, sender, buffer: Vec::with_capacity(CHUNK_BYTES) };
         let result = backup::write(&backup_content, encryption, writer);
         // Ignore the error: the reader may have disconnected.
-        let _ = result_sender.send(result.is_ok());
+        let _ = completion_sender.send(result.is_ok());
     });
 
     let file = ReceiverStream::new(chunks).take_until(context.stop.clone().cancelled_owned());
-    Ok(file.map(Ok).chain(stream::once(is_complete).filter_map(error_if_incomplete)).boxed())
+    let final_error = stream::once(completion).filter_map(error_if_incomplete);
+    Ok(file.map(Ok).chain(final_error).boxed())
 }
 
 /// Says who can decrypt the backup, for the audit log.

@@ -37,8 +37,8 @@ impl AutolockSettings {
 
     /// Returns the command that turns autolock on or off. Turning it on generates a new unlock key.
     ///
-    /// `is_confirmed` says whether the user has confirmed a preview of this change. In that case, and if there is a new
-    /// key, the command fails if the cluster's settings have changed since we read them.
+    /// If the user has confirmed a plan for this change (`is_confirmed`), or if there is a new key, the command is
+    /// valid only for the settings that we read. It fails if they have changed since.
     pub(crate) fn switch_command(&self, context: &Context, autolock: bool, is_confirmed: bool) -> Command {
         let unlock_key = if autolock && !self.is_on { Some(self.generate_next_key(context)) } else { None };
         let expected = if is_confirmed || unlock_key.is_some() { Some(self.version_index) } else { None };

@@ -108,14 +108,19 @@ async fn replace_refused_accounts(call: &Call) -> Result<Vec<Command>, Failure> 
     let mut commands = Vec::new();
     for (secret, reply) in secrets.iter().zip(replies) {
         let name = &secret.name;
-        let reply = reply.map_err(|failure| {
+        let replacement = reply.map_err(|failure| {
             Failure::precondition(format!(
                 "cannot make sure that the restored {name} works: {failure}; fix that and confirm again, or run \
                  `wardroom secret update --rotate-off {name}` first"
             ))
         })?;
-        if let Some(reply) = reply {
-            commands.extend(scheduled_rotations::rotation_commands(call, secret, &reply, RotationCause::Operator));
+        if let Some(replacement) = replacement {
+            commands.extend(scheduled_rotations::rotation_commands(
+                call,
+                secret,
+                &replacement,
+                RotationCause::Operator,
+            ));
         }
     }
     Ok(commands)

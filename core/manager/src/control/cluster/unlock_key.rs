@@ -18,6 +18,7 @@ enum Form {
     Shares { shares: u8, threshold: u8 },
 }
 
+/// Returns the requested unlock key. The access is written to the audit log before the key is decrypted.
 pub(crate) async fn show(call: Call, request: v1::GetUnlockKeyRequest) -> CallResult<v1::GetUnlockKeyResponse> {
     let form = requested_form(&request)?;
     // As in Docker, a cluster without autolock has no key to show.
@@ -90,10 +91,11 @@ fn describe_form(form: Form) -> String {
 fn find_unlock_key(state: &State, epoch: u32) -> Result<Option<(u32, EncryptedUnlockKey)>, Failure> {
     let keys = state.keys();
     let has_autolock = state.cluster().is_some_and(|cluster| cluster.autolock);
-    if epoch == 0 && !has_autolock {
+    let wants_newest = epoch == 0;
+    if wants_newest && !has_autolock {
         return Ok(None);
     }
-    let epoch = if epoch == 0 { keys.unlock_epoch() } else { epoch };
+    let epoch = if wants_newest { keys.unlock_epoch() } else { epoch };
     match keys.encrypted_unlock_key(epoch) {
         Some(encrypted) => Ok(Some((epoch, encrypted.clone()))),
         None => Err(Failure::not_found(format!(

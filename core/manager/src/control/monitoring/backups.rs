@@ -24,6 +24,7 @@ pub(crate) async fn schedule(
     if let Some(new) = &schedule {
         // Changing the schedule writes a backup at once, and only the newest backups are kept. So ignore a request that
         // changes nothing. Otherwise a script that keeps repeating it would push out all older backups.
+        // The state machine sets `since_ms` and `index`, so the comparison leaves them out.
         let current = call.replica.read(|state| state.monitoring().backup_schedule.clone());
         if let Some(current) = current
             && (BackupSchedule { since_ms: 0, index: 0, ..current.clone() }) == *new

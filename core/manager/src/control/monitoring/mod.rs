@@ -57,7 +57,8 @@ pub(super) fn check_text(what: &str, text: &str) -> Result<(), Failure> {
 pub(super) async fn mute(call: Call, request: v1::MuteFindingRequest) -> CallResult<v1::MuteFindingResponse> {
     let v1::MuteFindingRequest { name, reason, until_ms } = request;
     check_text("the finding name", &name)?;
-    if until_ms == 0 {
+    let is_unmute = until_ms == 0;
+    if is_unmute {
         return Ok(v1::MuteFindingResponse { index: propose_change(&call, MonitoringChange::Unmute { name }).await? });
     }
     if Check::from_finding_name(&name).is_none() {
@@ -136,31 +137,27 @@ pub(super) async fn report_forwarding(
     request: v1::ReportForwardingRequest,
 ) -> CallResult<v1::ReportForwardingResponse> {
     check_text("the forwarder name", &request.name)?;
-    // An actor's name has the form `role:name`.
-    let actor = call.caller.identity.actor_name();
-    let caller_name = actor.split([':', ' ']).nth(1).unwrap_or_default();
-    let prefix = format!("{caller_name}@");
+    let prefix = format!("{}@", call.caller.identity.short_name());
     let name = format!("{prefix}{}", request.name);
 
     let (sequence, recorded_sequence) = call.replica.read(|state| {
         let forwarder = state.monitoring().forwarders.get(&name);
         (request.sequence.min(state.audit_length()), forwarder.map(|forwarder| forwarder.sequence))
     });
-    match recorded_sequence {
-        Some(recorded) if recorded >= sequence => {
-            return Ok(v1::ReportForwardingResponse { index: call.replica.index() });
-        }
-        Some(_) => {}
-        None => check_may_add_forwarder(&call, &prefix)?,
+    if recorded_sequence.is_some_and(|recorded| recorded >= sequence) {
+        return Ok(v1::ReportForwardingResponse { index: call.replica.index() });
+    }
+    if recorded_sequence.is_none() {
+        check_may_add_forwarder(&call, &prefix)?;
     }
     let index = propose_change(&call, MonitoringChange::NoteForwarding { name, sequence }).await?;
     Ok(v1::ReportForwardingResponse { index })
 }
 
-/// Fails if a caller who is not an admin may not register another audit log forwarder, because the caller or the
-/// cluster has too many. The names of the caller's existing forwarders start with `prefix`.
+/// Fails if the caller or the cluster has too many audit log forwarders for another one. Admins are exempt. The names
+/// of the caller's existing forwarders start with `prefix`.
 fn check_may_add_forwarder(call: &Call, prefix: &str) -> Result<(), Failure> {
-    if authorize::check_admin(&call.caller, "").is_ok() {
+    if authorize::is_admin(&call.caller) {
         return Ok(());
     }
     let is_at_limit = call.replica.read(|state| {

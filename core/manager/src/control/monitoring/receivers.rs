@@ -27,7 +27,8 @@ const ADDRESS_MAX: usize = 2_048;
 const CA_MAX: usize = 16 * 1024;
 const ALERTS_PATH: &str = "/api/v2/alerts";
 
-/// Adds or replaces a receiver, but only if a test message reaches it.
+/// Adds or replaces a receiver, but only if a test message reaches it. If the request gives an existing receiver a new
+/// address, the old address is told so.
 pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> CallResult<v1::AddReceiverResponse> {
     check_format(&call)?;
     validate::secret_name(&request.name)?;
@@ -94,10 +95,8 @@ fn requested_destination(
     let address = request.address.take().map(|mut address| SecretBytes::new(address.take()));
     let key = request.key.take().map(|mut key| SecretBytes::new(key.take()));
     check_destination_input(address.as_ref(), key.as_ref(), &request.ca_pem)?;
-    let existing = match existing {
-        Some(existing) if existing.kind == kind => Some(existing),
-        _ => None,
-    };
+    let existing = existing.filter(|existing| existing.kind == kind);
+    // The target is what users see: the name of the hook, or the host of the URL. A hook has no URL to keep secret.
 
     let (target, encrypted_address) = match (address, &existing) {
         (Some(program), _) if kind == ReceiverKind::Hook => {
@@ -174,12 +173,14 @@ fn invalid_address(cause: impl Display) -> Failure {
 /// Returns the URL of the alerts API of the Alertmanager at `address`. The address may already have that path, or a
 /// fragment if it was copied from a browser.
 fn alertmanager_api_url(address: &str) -> String {
-    let address = address.split('#').next().unwrap_or_default();
-    let (base, query) = address.split_at(address.find('?').unwrap_or(address.len()));
+    let without_fragment = address.split('#').next().unwrap_or_default();
+    let query_start = without_fragment.find('?').unwrap_or(without_fragment.len());
+    let (base, query) = without_fragment.split_at(query_start);
     [base.trim_end_matches('/').trim_end_matches(ALERTS_PATH), ALERTS_PATH, query].concat()
 }
 
-/// Checks the requested heartbeat interval, or returns the default for that kind of receiver.
+/// Checks the requested heartbeat interval, where 0 means no heartbeats. Without a request, returns the default for
+/// that kind of receiver.
 fn heartbeat_ms(kind: ReceiverKind, requested_ms: Option<u64>) -> Result<u64, Failure> {
     let Some(interval_ms) = requested_ms else {
         return Ok(match kind {

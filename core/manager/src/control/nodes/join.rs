@@ -59,9 +59,10 @@ async fn admit(call: Call, mut request: v1::AdmitRequest) -> CallResult<v1::Admi
     let token_text = take_secret(request.token.take());
     let key_fingerprint = request_key_fingerprint(&request.csr_pem)
         .map_err(|error| Failure::invalid(format!("the certificate request is invalid: {error}")))?;
-    let now_ms = call.clock.now_ms();
+    let local_ms = call.clock.now_ms();
     let cluster_ms = call.now_ms();
-    let token_check = call.replica.read(|state| check_token(state, &token_text, &key_fingerprint, now_ms, cluster_ms));
+    let token_check =
+        call.replica.read(|state| check_token(state, &token_text, &key_fingerprint, local_ms, cluster_ms));
     drop(token_text);
     let admission = match token_check {
         Ok(admission) => admission,
@@ -131,12 +132,12 @@ struct Admission {
 /// Validates a join token or a runner's token. The state machine checks the token again, but checking it here keeps
 /// attempts with wrong tokens out of the Raft log.
 ///
-/// Join tokens expire by this machine's clock (`now_ms`), and runners' tokens by the cluster's clock (`cluster_ms`).
+/// Join tokens expire by this machine's clock (`local_ms`), and runners' tokens by the cluster's clock (`cluster_ms`).
 fn check_token(
     state: &State,
     text: &SecretBytes,
     key_fingerprint: &str,
-    now_ms: i64,
+    local_ms: i64,
     cluster_ms: i64,
 ) -> Result<Admission, Failure> {
     let token = JoinToken::parse(text.expose()).map_err(|error| Failure::invalid(error.to_string()))?;
@@ -159,10 +160,11 @@ fn check_token(
     if !names_current_root {
         return Err(Refusal::TokenUnknown.into());
     }
-    if stored_token.is_expired(now_ms) {
+    if stored_token.is_expired(local_ms) {
         return Err(Refusal::TokenExpired { role }.into());
     }
 
+    // A node that joins again needs no unused token, but cannot change its role this way.
     let existing_node = state.node_by_key(key_fingerprint).cloned();
     match &existing_node {
         None if stored_token.is_used_up() => Err(Refusal::TokenUsedUp { role, max_uses: stored_token.max_uses }.into()),

@@ -89,9 +89,9 @@ pub(super) async fn update(call: Call, request: v1::UpdateNodeRequest) -> CallRe
         Ok::<_, Failure>((node.clone(), change))
     })?;
     let is_demoted = change.role == Some(Role::Worker);
-    let risk = if is_demoted { membership::check_quorum_without(&call, &id).await.err() } else { None };
+    let quorum_risk = if is_demoted { membership::check_quorum_without(&call, &id).await.err() } else { None };
     let plan = call.make_plan(&request.plan_basis, |state, health| {
-        Ok(plan::node_update(state, state.find_node(id.as_str())?, &change, risk.as_ref(), health))
+        Ok(plan::node_update(state, state.find_node(id.as_str())?, &change, quorum_risk.as_ref(), health))
     })?;
     let index = call.carry_out(&plan, request.plan_only, change.into_commands(&call, &id)).await?;
     Ok(v1::UpdateNodeResponse { id: id.to_string(), hostname, index, plan: Some(plan.proto) })

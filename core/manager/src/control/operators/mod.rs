@@ -28,6 +28,9 @@ use crate::control::teams;
 use crate::wire;
 use crate::wire::error::Failure;
 
+/// The first state format that can record what an operator could read before losing access.
+const FIRST_FORMAT_WITH_FORMER_OPERATORS: u8 = 6;
+
 /// Adds an operator, or renews one. Depending on the request, the operator gets a certificate, a runner's token, or is
 /// tied to a Unix user.
 pub(super) async fn add(call: Call, mut request: v1::AddOperatorRequest) -> CallResult<v1::AddOperatorResponse> {
@@ -43,7 +46,7 @@ pub(super) async fn add(call: Call, mut request: v1::AddOperatorRequest) -> Call
     } else if is_name_taken {
         return Err(Refusal::NameTaken { noun: Noun::Operator, name: request.name }.into());
     }
-    check_membership(&call, &request, role)?;
+    check_team_and_unix_user(&call, &request, role)?;
 
     let Some(certified_role) = certified_role(role) else {
         return runners::add(call, request, commands).await;
@@ -99,11 +102,10 @@ fn new_operator(id: &str, request: &v1::AddOperatorRequest, role: OperatorRole) 
     }
 }
 
-/// Checks the team and the Unix user of a new operator, if the request has them.
-fn check_membership(call: &Call, request: &v1::AddOperatorRequest, role: OperatorRole) -> Result<(), Failure> {
+fn check_team_and_unix_user(call: &Call, request: &v1::AddOperatorRequest, role: OperatorRole) -> Result<(), Failure> {
     if !request.team.is_empty() {
         teams::check_format(call)?;
-        validate::new_team(&request.team, 0)?;
+        teams::check_name(&request.team)?;
     }
     if !request.unix_user.is_empty() {
         teams::check_format(call)?;
@@ -132,7 +134,8 @@ fn add_operator_commands(add: Command, id: &str, request: &v1::AddOperatorReques
     commands
 }
 
-/// Changes an operator's role or team. An empty team in the request removes the operator from its team.
+/// Changes an operator's role or team. An empty team in the request removes the operator from its team. If the operator
+/// loses access to secrets, this also records which ones the operator could read until now.
 pub(super) async fn update(call: Call, request: v1::UpdateOperatorRequest) -> CallResult<v1::UpdateOperatorResponse> {
     teams::check_format(&call)?;
     let (id, former_access) = call.replica.read(|state| {
@@ -157,7 +160,7 @@ pub(super) async fn update(call: Call, request: v1::UpdateOperatorRequest) -> Ca
     if let Some(team) = request.team
         && !team.is_empty()
     {
-        validate::new_team(&team, 0)?;
+        teams::check_name(&team)?;
         commands.push(Command::Team(TeamChange::SetTeam { operator: id.clone(), team: Some(team) }));
     }
     if let Some(command) = former_access {
@@ -194,7 +197,7 @@ pub(super) async fn remove(call: Call, request: v1::RemoveOperatorRequest) -> Ca
 /// Returns the command that records which secrets an operator could read before losing access, so that findings can say
 /// which values the operator may still know. Returns `None` for a viewer, or if the state's format has no such records.
 fn former_access_command(state: &State, operator: &Operator) -> Option<Command> {
-    if state.format() < 6 {
+    if state.format() < FIRST_FORMAT_WITH_FORMER_OPERATORS {
         return None;
     }
     let all_secrets = vec!["*".to_owned()];
@@ -205,6 +208,8 @@ fn former_access_command(state: &State, operator: &Operator) -> Option<Command> 
     };
     let mut shared = Vec::new();
     if let Some(member) = Member::for_operator(state, &operator.id) {
+        // The team limits what the role allows. An operator can also read what an admin has shared with the team's
+        // services, but a runner cannot.
         if patterns == all_secrets {
             patterns = member.patterns.to_vec();
         }

@@ -61,6 +61,7 @@ pub(super) fn prepare(
     }
 
     let mut commands = vec![Command::RemoveOperator { id: operator.id.clone() }];
+    // A renewal as a viewer takes away any access to secrets that the old role had.
     if role == OperatorRole::Viewer
         && let Some(command) = former_access_command(state, operator)
     {
@@ -74,7 +75,8 @@ pub(super) fn prepare(
 /// The expiry was computed a moment before the creation time was recorded, so their difference is slightly too short.
 /// We round it up to whole minutes.
 fn original_lifetime_ms(created_at_ms: i64, expires_at_ms: i64) -> u64 {
-    if expires_at_ms == i64::MAX {
+    let never_expires = expires_at_ms == i64::MAX;
+    if never_expires {
         return 0;
     }
     u64::try_from(expires_at_ms.saturating_sub(created_at_ms)).unwrap_or(0).next_multiple_of(MINUTE_MS)

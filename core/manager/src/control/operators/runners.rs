@@ -35,6 +35,10 @@ use crate::wire::error::Failure;
 const DEFAULT_LIFETIME_MS: u64 = 86_400_000;
 const CA_BYTES_MAX: usize = 64 * 1024;
 const PROGRAM_CHARACTERS_MAX: usize = 64;
+/// A denial quotes at most this many characters of a name that the runner has sent.
+const QUOTED_CHARACTERS_MAX: usize = 128;
+const FIRST_FORMAT_WITH_RUNNERS: u8 = 5;
+const FIRST_FORMAT_WITH_ISSUER_CA: u8 = 6;
 
 /// Adds a runner (a machine identity, such as a CI job) and returns its token. `commands` are proposed first, in the
 /// same change. A renewal uses them to remove the old runner.
@@ -44,10 +48,10 @@ pub(super) async fn add(
     mut commands: Vec<Command>,
 ) -> CallResult<v1::AddOperatorResponse> {
     validate::secret_patterns(&request.secrets)?;
-    if call.replica.read(State::format) < 5 {
+    if call.replica.read(State::format) < FIRST_FORMAT_WITH_RUNNERS {
         return Err(Failure::precondition("not all managers support runners yet; upgrade the older ones first"));
     }
-    let is_public = request.identity.as_ref().is_some_and(v1::JobIdentity::has_public_issuer);
+    let has_public_issuer = request.identity.as_ref().is_some_and(v1::JobIdentity::has_public_issuer);
     let identity = request.identity.clone().map(requested_identity).transpose()?;
     let ca_pem = request.issuer_ca_pem.clone();
     check_issuer_ca(&ca_pem, call.replica.read(State::format))?;
@@ -58,7 +62,7 @@ pub(super) async fn add(
 
     // Check that we can fetch the signing keys of the issuer of the jobs' identity tokens. Well-known public CI systems
     // need no such test.
-    if !is_public && let Some(identity) = &identity {
+    if !has_public_issuer && let Some(identity) = &identity {
         call.stop_if_rehearsal().await;
         let result = call.hooks.check_issuer(JobIssuer { url: &identity.issuer, ca_pem: &ca_pem }).await;
         result.map_err(|error| unreadable_keys_failure(&identity.issuer, &error))?;
@@ -70,9 +74,8 @@ pub(super) async fn add(
     // If a CI job must also prove its identity, a stolen runner token is useless on its own. So by default such a token
     // does not expire.
     let never_expires = identity.is_some() && request.lifetime_ms == 0;
-    let ends_at_ms = if never_expires { i64::MAX } else { call.now_ms().saturating_add_unsigned(lifetime_ms) };
-    let runner =
-        Runner { secrets: request.secrets.clone(), expires_at_ms: ends_at_ms, token_digest: token.digest(), identity };
+    let expires_at_ms = if never_expires { i64::MAX } else { call.now_ms().saturating_add_unsigned(lifetime_ms) };
+    let runner = Runner { secrets: request.secrets.clone(), expires_at_ms, token_digest: token.digest(), identity };
     let operator_id = operator.id.clone();
     commands.extend(add_operator_commands(Command::AddRunner { operator, runner }, &id, &request));
     if !ca_pem.is_empty() {
@@ -98,7 +101,7 @@ fn check_issuer_ca(pem: &str, format: u8) -> Result<(), Failure> {
             "the CA file must contain PEM certificates, and must not contain a private key or exceed 64 KiB",
         ));
     }
-    if format < 6 {
+    if format < FIRST_FORMAT_WITH_ISSUER_CA {
         return Err(Failure::precondition("not all managers support a CA for an issuer; upgrade the older ones first"));
     }
     Ok(())
@@ -285,7 +288,7 @@ fn runner_service_spec(node: &NodeId, request: v1::LendSecretsRequest) -> v1::Se
 }
 
 /// Checks that the runner may get the secret. The error does not reveal whether a forbidden secret exists.
-fn check_may_get(state: &State, operator: &str, runner: &Runner, reference: &str) -> Result<(), Failure> {
+fn check_may_get(state: &State, runner_name: &str, runner: &Runner, reference: &str) -> Result<(), Failure> {
     let is_allowed = match state.find_secret(reference) {
         Ok(secret) => runner.allows(&secret.name),
         Err(_) => runner.allows(reference),
@@ -294,8 +297,8 @@ fn check_may_get(state: &State, operator: &str, runner: &Runner, reference: &str
         return Ok(());
     }
     Err(Failure::Denied(format!(
-        "Permission denied: runner {operator} may not get secret {}, only {}",
-        reference.escape_default().take(PROGRAM_CHARACTERS_MAX * 2).collect::<String>(),
+        "Permission denied: runner {runner_name} may not get secret {}, only {}",
+        reference.escape_default().take(QUOTED_CHARACTERS_MAX).collect::<String>(),
         runner.secrets.join(", ")
     )))
 }

@@ -32,7 +32,8 @@ pub(crate) fn cluster_update(
         }
     }
     add_policy_steps(&mut plan, state, cluster, request);
-    if request.old_cluster_gone && state.outside_held_since_ms().is_some() {
+    let awaits_restore_confirmation = state.outside_held_since_ms().is_some();
+    if request.old_cluster_gone && awaits_restore_confirmation {
         add_restore_confirmation(&mut plan, state);
     }
     for name in &request.network_rm {
@@ -314,7 +315,8 @@ impl<'a> Managers<'a> {
                 Some(keys) if keys.needs_unlock_key => keys.kek_epoch,
                 // A manager that has never reported its keys is assumed to use the newest confirmed unlock key.
                 None if confirmed_epoch > FIRST_UNLOCK_KEY => confirmed_epoch,
-                _ => continue,
+                // This manager starts without an unlock key.
+                Some(_) | None => continue,
             };
             let detail = format!("is down and stays locked: unlock it with key number {epoch} when it starts");
             plan.add_step(PlanAction::Keep, format!("manager {}", node.hostname), detail);

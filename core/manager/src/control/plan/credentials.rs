@@ -13,8 +13,8 @@ use super::Plan;
 use crate::sources::{database_path, identities, issuing_path, uses};
 use crate::wire;
 
-/// Adds warnings to a rotation's plan if the current account or key will keep working after the rotation, with the
-/// reasons.
+/// Adds the warnings about database accounts and keys to a rotation's plan: what delays the withdrawal of the current
+/// account or key, and each use that will keep it working after the rotation.
 pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, erase_old: bool) {
     warn_about_old_sessions(plan, state, secret);
     let Some(current) = secret.current else { return };
@@ -51,6 +51,8 @@ pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, e
 /// again, we cannot tell those old sessions from new ones, so we cannot end them.
 fn warn_about_old_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
     let mut old_credentials = state.old_credentials(&secret.id).map(|(_, credential)| credential);
+    // The next value may take the newest account that is disabled and unused. Its sessions are not known to have ended,
+    // or it would be `Closed`.
     let reusable =
         old_credentials.rfind(|credential| credential.stage == Stage::Disabled && credential.uses.is_empty());
     if let Some(account) = reusable {
@@ -77,8 +79,9 @@ fn is_watched(state: &State, secret: &Secret, location: &str) -> bool {
 fn warn_about_open_connections(plan: &mut Plan, state: &State, secret: &Secret) {
     for spec in state.services_with(&secret.id).map(|service| &service.spec) {
         let mut grants = spec.grants.iter().filter(|grant| grant.secret == secret.id && grant.pinned.is_none());
-        let is_replaceable = !spec.one_off && !spec.run.executor.is_swarm() && spec.run.executor != Executor::Files;
-        if is_replaceable && grants.any(|grant| grant.on_change != OnChange::Restart) {
+        let can_restart_program =
+            !spec.one_off && !spec.run.executor.is_swarm() && spec.run.executor != Executor::Files;
+        if can_restart_program && grants.any(|grant| grant.on_change != OnChange::Restart) {
             let name = &spec.name;
             let text = format!(
                 "if {name} reads the new value without a restart, the old account stays enabled until you run \
@@ -92,7 +95,7 @@ fn warn_about_open_connections(plan: &mut Plan, state: &State, secret: &Secret) 
 /// Adds to a revocation's plan the steps that disable database accounts and revoke keys at their provider. `version` is
 /// `None` if the whole secret is revoked.
 pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret, version: Option<u32>) {
-    let affected: Vec<_> = state
+    let open_credentials: Vec<_> = state
         .credentials_of(&secret.id)
         .filter(|(key, credential)| credential.is_open() && version.is_none_or(|number| number == key.version))
         .collect();
@@ -109,8 +112,9 @@ pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret,
         }
         // The source issues certificates, which cannot be withdrawn.
         (None, Some(from)) => plan.add_step(PlanAction::Keep, from, "a certificate stays valid until it expires"),
-        _ => {
-            for (_, credential) in affected.iter().filter(|(key, _)| key.kind == Kind::Account) {
+        // Only one version is revoked, or no source creates its values. List the accounts that are on record.
+        (Some(_), _) | (None, None) => {
+            for (_, credential) in open_credentials.iter().filter(|(key, _)| key.kind == Kind::Account) {
                 let subject = format!("account {}", credential.identity.accounts().join(" and "));
                 plan.add_step(
                     PlanAction::Cut,
@@ -130,7 +134,7 @@ pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret,
         plan.add_check(CheckLevel::Warn, text);
         return;
     }
-    for (key, _) in affected.iter().filter(|(key, _)| key.kind == Kind::Key) {
+    for (key, _) in open_credentials.iter().filter(|(key, _)| key.kind == Kind::Key) {
         let detail =
             format!("revokes v{} at its provider, even if programs still use it{restore_condition}", key.version);
         plan.add_step(PlanAction::Cut, format!("hook {}", hook.name), detail);
@@ -140,8 +144,8 @@ pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret,
 /// Adds a plan step for each of the `credentials` that an admin writes off, which means that wardroom stops trying to
 /// disable it.
 ///
-/// Also warns if forgetting `copies` will cause an old account or key to be disabled, because only those copies made it
-/// count as in use.
+/// Also warns if one of the `copies` contains an old account or key that still works. Once that copy is written off, it
+/// no longer delays the withdrawal.
 pub(super) fn add_to_write_off(
     plan: &mut Plan,
     state: &State,

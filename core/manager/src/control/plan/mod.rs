@@ -63,13 +63,15 @@ impl Plan {
     /// The hash is FNV-1a, which is the same on every manager and in every build. It detects changes, but does not
     /// protect against forgery.
     fn finish(mut self, subject: &str, inputs: impl IntoIterator<Item = String>) -> Self {
+        const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+        const FNV_PRIME: u64 = 0x0100_0000_01b3;
         self.proto.runnable = self.check_runnable().is_ok();
-        let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+        let mut hash = FNV_OFFSET_BASIS;
         for text in std::iter::once(subject.to_owned()).chain(inputs) {
             // End each text with 0xff, which never occurs in UTF-8, so that "ab", "c" and "a", "bc" hash different
             // bytes.
             for byte in text.bytes().chain([0xff]) {
-                hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+                hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
             }
         }
         self.proto.basis = format!("{hash:016x}");
@@ -115,6 +117,7 @@ impl Health {
     pub(crate) fn current(context: &Context) -> Result<Self, Failure> {
         let (leader, confirmed) = {
             let leadership = context.leadership.borrow();
+            // A follower gets a forwarding proposer only after it has caught up with a leader that has a quorum.
             (leadership.leader.clone(), leadership.leads_here || context.proposer.is_forwarding())
         };
         let leader_id = NodeId::new(leader.ok_or(Failure::NoLeader)?.node_id);
@@ -142,7 +145,8 @@ impl Health {
         vec![self.describe_quorum(state), new_check(v1::CheckLevel::Ok, format!("{} is the leader", self.leader))]
     }
 
-    /// Says how many managers are reachable. The check blocks the plan if they are too few for a quorum.
+    /// Says how many managers are reachable. The check blocks the plan if they are too few for a quorum, unless a
+    /// quorum has just confirmed the leader anyway.
     fn describe_quorum(&self, state: &State) -> v1::PlanCheck {
         let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
         let (unreachable, reachable): (Vec<_>, Vec<_>) =

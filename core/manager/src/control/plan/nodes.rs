@@ -32,8 +32,8 @@ pub(crate) fn node_update(
     }
     let updated_node = Node { labels: change.labels.clone().unwrap_or_else(|| node.labels.clone()), ..node.clone() };
     let is_drained = change.availability == Some(Availability::Drain);
-    let evictions =
-        find_evictions(state, node, |service| is_drained || !is_node_eligible(state, &updated_node, &service.spec));
+    let must_leave = |service: &Service| is_drained || !is_node_eligible(state, &updated_node, &service.spec);
+    let evictions = find_evictions(state, node, must_leave);
     match change.availability {
         Some(Availability::Active) => plan.add_step(PlanAction::Keep, node_subject(node), "accepts new tasks again"),
         Some(Availability::Pause) => {
@@ -69,7 +69,7 @@ pub(crate) fn node_update(
 /// Plans the removal of a node. A manager cannot be removed, and a node that is not down only with `force`.
 pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Health) -> Plan {
     let is_up = node.state != NodeState::Down;
-    let evictions = find_evictions(state, node, |_| true);
+    let evictions = find_evictions(state, node, |_any_service| true);
     let mut plan = Plan::new(state, health);
     let detail = "its certificate is no longer accepted, its connections are closed, and its id is never reused";
     plan.add_step(PlanAction::Destroy, node_subject(node), detail);
@@ -190,7 +190,8 @@ fn add_promotion(plan: &mut Plan, state: &State, node: &Node) {
             "an even number of managers tolerates no more failures than the odd number below it",
         );
     }
-    if node.role == Role::Manager {
+    let is_still_being_demoted = node.role == Role::Manager;
+    if is_still_being_demoted {
         let refusal = Refusal::StillDemoting { node: node.hostname.clone() };
         plan.add_check(CheckLevel::Blocked, refusal.to_string());
     }
@@ -213,7 +214,8 @@ fn add_promotion(plan: &mut Plan, state: &State, node: &Node) {
 
 fn add_demotion(plan: &mut Plan, state: &State, node: &Node, risk: Option<&QuorumRisk>) {
     let subject = format!("manager {}", node.hostname);
-    if node.role == Role::Worker {
+    let is_still_being_promoted = node.role == Role::Worker;
+    if is_still_being_promoted {
         plan.add_step(PlanAction::Cut, subject, "its promotion is cancelled");
         return;
     }

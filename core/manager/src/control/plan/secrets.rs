@@ -160,8 +160,10 @@ fn add_old_version_steps(plan: &mut Plan, state: &State, secret: &Secret, erase_
     }
 }
 
-/// Says which existing versions are kept for a rollback, and which are destroyed because of `erase_old` or because they
-/// exceed the number of versions that the secret keeps.
+/// Adds steps that say which existing versions a rotation keeps for a rollback, and which it destroys.
+///
+/// The secret keeps its newest `keep_versions` versions. With `erase_old`, the current version is destroyed even so,
+/// and with it every other version that has the same value.
 fn add_retention_steps(plan: &mut Plan, secret: &Secret, erase_old: bool) {
     let newest_first: Vec<&Version> = secret.versions.values().rev().filter(|version| is_retainable(version)).collect();
     let keep_count = usize::try_from(secret.keep_versions).unwrap_or(usize::MAX);
@@ -264,6 +266,7 @@ pub(crate) fn revocation(
             );
         }
     }
+    // Revoking a value a second time is refused, unless the request shreds it or retries the withdrawal of credentials.
     if shred {
         add_shredding(&mut plan, state, health);
     } else if let Some(refusal) = already_revoked_refusal(state, secret, version, &versions)
@@ -335,12 +338,13 @@ fn add_shredding(plan: &mut Plan, state: &State, health: &Health) {
     plan.add_check(CheckLevel::Warn, "earlier backups still contain the value");
 }
 
-/// Whether this request revokes a value again whose database account or key may still work. Such a request is not an
-/// error: it retries disabling the account or key.
+/// Whether the value is already revoked, but its database account or key may still work. Revoking it again is then not
+/// an error: it retries disabling the account or key. `version` is `None` for the whole secret.
 pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option<u32>) -> bool {
     let Ok(versions) = versions_to_revoke(secret, version) else { return false };
     let has_pending_withdrawal =
         state.old_credentials(&secret.id).any(|(key, _)| version.is_none_or(|number| number == key.version));
+    // A source may have created accounts that are not on record. Only revoking the whole secret disables those.
     let may_have_accounts = version.is_none() && issuing_path(secret).is_some();
     (has_pending_withdrawal || may_have_accounts)
         && already_revoked_refusal(state, secret, version, &versions).is_some()

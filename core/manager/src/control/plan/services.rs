@@ -31,7 +31,8 @@ fn service_subject(spec: &ServiceSpec) -> String {
 /// Plans the update of a service to `spec`.
 #[allow(clippy::unnecessary_wraps)] // all plan functions have the same signature
 pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, health: &Health) -> Result<Plan, Failure> {
-    Ok(SpecUpdate::new(state, service, spec).plan(health, ""))
+    let no_grant_suffix = "";
+    Ok(SpecUpdate::new(state, service, spec).plan(health, no_grant_suffix))
 }
 
 /// Plans a change to the grants of several services, by joining their plans into one.
@@ -93,6 +94,7 @@ impl<'a> SpecUpdate<'a> {
         let mut plan = Plan::new(state, health);
         self.add_grant_steps(&mut plan, grant_suffix);
         self.add_replacement_steps(&mut plan);
+        // A new run spec replaces all tasks anyway, so none of them has to be listed as moved.
         if service.spec.run == new_spec.run && service.spec.constraints != new_spec.constraints {
             self.add_move_step(&mut plan);
         }
@@ -200,6 +202,7 @@ impl<'a> SpecUpdate<'a> {
             return 0;
         }
 
+        // Ask the rollout which tasks it would restart once the update has begun.
         let status =
             UpdateStatus { state: UpdateState::Updating, started_at_ms: 0, completed_at_ms: 0, message: String::new() };
         let updated_service = Service { spec: new_spec.clone(), update_status: Some(status), ..service.clone() };
@@ -226,14 +229,16 @@ impl<'a> SpecUpdate<'a> {
     /// happens if it read the file under an earlier grant, or with `on-change=swap`.
     fn has_read_ungranted_version(&self, task: &Task, target: &str) -> bool {
         let state = self.state;
+        // These are the records of the file itself and, if it is a template, of each value that it inserts.
         let mut keys =
             state.file_records_of_task(&task.id).map(|(key, _)| key).filter(|key| key.file_target() == target);
         keys.any(|key| {
-            let VersionInUse::Earlier(read, _) = version_in_use_after_swap(state, task, &key.target) else {
+            let VersionInUse::Earlier(last_read, _) = version_in_use_after_swap(state, task, &key.target) else {
                 return false;
             };
-            let mut grants = self.new_spec.grants.iter().filter(|grant| grant.secret == read.secret);
-            !grants.any(|grant| state.granted_version(grant).is_some_and(|version| version.number == read.version))
+            let grants = self.new_spec.grants.iter().filter(|grant| grant.secret == last_read.secret);
+            let mut granted_versions = grants.filter_map(|grant| state.granted_version(grant));
+            !granted_versions.any(|version| version.number == last_read.version)
         })
     }
 
@@ -392,7 +397,8 @@ pub(super) fn add_auto_restart_steps(
     spec: &ServiceSpec,
     targets: &[String],
 ) {
-    if targets.is_empty() || spec.one_off || spec.run.executor == Executor::Files || spec.run.executor.is_swarm() {
+    let can_restart_program = !spec.one_off && spec.run.executor != Executor::Files && !spec.run.executor.is_swarm();
+    if targets.is_empty() || !can_restart_program {
         return;
     }
     let mut replaced_tasks = Vec::new();

@@ -76,6 +76,7 @@ pub(crate) struct WriteOff {
     pub(crate) credentials: Vec<CredentialKey>,
 }
 
+/// Plans a write-off, with one step for each selected copy, machine and credential.
 pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> Plan {
     let WriteOff { copies, machines, values, credentials } = selected;
     let mut plan = Plan::new(state, health);

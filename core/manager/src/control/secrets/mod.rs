@@ -47,19 +47,21 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     }
     rotations::check_retire_hook(&call, &request.retire_hook)?;
     rotations::check_hours(&call, &request.rotate_hours, schedule.as_ref())?;
-    source_checks::check_may_define(&call, &request.name)?;
+    if request.name.starts_with(validate::SOURCE_PREFIX) {
+        source_checks::check_may_define(&call)?;
+    }
     // Check the name before asking a source for the value. The source may create credentials, which would keep working
     // if the secret then could not be created.
     call.replica.read(|state| check_name_is_free(state, &request.name))?;
     source_checks::stop_rehearsal_at_source(&call, &request).await?;
 
     let origin = ValueOrigin::of_request(request.value.as_ref());
-    let SourceReply { value, value_expires_at_ms: value_ends_at_ms, .. } =
+    let SourceReply { value, value_expires_at_ms, .. } =
         obtain_value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
     check_template(template, &value)?;
     let id = SecretId::new(call.new_id());
     let version = encrypt(&call, &id, &value, origin);
-    let expires_at_ms = value_ends_at_ms.or(requested_expiry(request.ends_at_ms));
+    let expires_at_ms = value_expires_at_ms.or(requested_expiry(request.ends_at_ms));
     let expiry_command = set_expiry_command(&call, &id, &version, &value, expires_at_ms)?;
     // A polling interval of 0 marks a source that creates each value on request, such as a database that sets a new
     // password.
@@ -121,8 +123,8 @@ fn check_name_is_free(state: &State, name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks the extra rights that are needed if the secret is really a config or holds the credentials of a source.
-/// Handlers call this before they change a secret.
+/// Checks the extra rights that a caller needs to change a config or the credentials of a source, both of which are
+/// stored as secrets. Handlers call this before they change any secret.
 ///
 /// If the secret does not exist, this succeeds and leaves the error to the handler.
 pub(super) fn check_may_change(call: &Call, reference: &str) -> Result<(), Failure> {

@@ -55,6 +55,7 @@ pub(super) fn plan_checks(
         let problem = "has no private key, but the current value has one; check that no file was missing";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     }
+    // Two values have the same `key_fingerprint` if they are equal after trimming.
     if erase_old && current.len() != new_value.len() && key_fingerprint(context, id, &current) == trimmed_fingerprint {
         let problem = "differs from the current one only in what --trim removes, so the old value would not be gone; \
                        provide another value, or omit --erase-old";
@@ -74,7 +75,9 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
     let mut may_be_revoked = false;
     for version in secret.versions.values().filter(|version| fingerprints.contains(&version.fingerprint)) {
         match state.credential_of(&secret.id, version.number, Kind::Key) {
+            // A hook that has failed may have revoked the key first, and an admin who wrote it off may have done so.
             Some(key) => may_be_revoked |= key.failure.is_some() || key.stage == Stage::WrittenOff,
+            // Retiring a version destroys its value. So without a record, only a version without a value is in doubt.
             None if version.encrypted.is_some() => {}
             None if was_retired_without_record(state, secret, version) => {
                 return Err(Refusal::Retired { secret: secret.name.to_string(), version: version.number });

@@ -47,7 +47,8 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     check_may_change(&call, &request.reference)?;
     // Disabling the previous database account modifies the secret. So wait for that first, or the version that we read
     // below would be outdated at once.
-    accounts::wait_for_previous_account(&call, &request.reference, !request.plan_only).await;
+    let retry_failed = !request.plan_only;
+    accounts::wait_for_previous_account(&call, &request.reference, retry_failed).await;
     let secret = call.replica.read(|state| {
         let secret = find_whole_secret(state, &request.reference)?;
         source_checks::check_is_not_followed(secret, requested_value.as_ref())?;
@@ -60,6 +61,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         })
     })?;
 
+    // The caller wants to see the plan before it provides a value.
     if requested_value.is_none() && request.plan_only {
         let source_warnings = accounts::check_next_value(&call, &secret.id).await?;
         let plan = plan_rotation(&call, &request, &secret.id, None, source_warnings)?;
@@ -73,6 +75,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     {
         return Ok(v1::RotateSecretResponse { index, ..Default::default() });
     }
+    // A rollback without an expiry date of its own takes the date of the version that it restores.
     if value.expires_at_ms.is_none()
         && let Some(number) = value.earlier_version
     {

@@ -51,8 +51,8 @@ impl RevokedSecret {
 
 /// Revokes or shreds one version of a secret, or all versions.
 ///
-/// Then waits until the secret's database accounts and keys are disabled, unless the request says that the client will
-/// track that itself.
+/// Then waits until the secret's database accounts and keys are disabled, unless the client will track that itself
+/// (`follows_credentials`).
 pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
     check_may_change(&call, &request.reference)?;
     let RevokedSecret { id: secret, version, version_index, success_note, database, is_retry } =
@@ -62,6 +62,7 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     })?;
 
     let expected = if request.plan_basis.is_empty() { None } else { Some(version_index) };
+    // First record the accounts and keys that have no record yet, because they cannot be identified without the values.
     let mut commands = match version {
         None => identities::track_before_revoke(&call, &secret),
         Some(_) => identities::track_stored_versions(&call, &secret),
@@ -80,13 +81,13 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     }
 
     let index = call.propose_all(commands).await?;
-    let order = if request.shred { dek_order_at(&call, index) } else { 0 };
+    let dek_order = if request.shred { dek_order_at(&call, index) } else { 0 };
     if let Some(from) = database {
         accounts::close_without_record(&call, &from, &success_note).await?;
     } else if !request.follows_credentials {
         withdrawals::await_closed(&call, &secret, version, &success_note).await?;
     }
-    Ok(v1::RevokeSecretResponse { plan: Some(plan.proto), index, order })
+    Ok(v1::RevokeSecretResponse { plan: Some(plan.proto), index, order: dek_order })
 }
 
 /// The fields of a secret that a removal needs, copied out of the state.

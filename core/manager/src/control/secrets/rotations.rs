@@ -21,6 +21,8 @@ use crate::sources::identities;
 use crate::wire::error::Failure;
 use crate::wire::hours::Hours;
 
+const FIRST_FORMAT_WITH_RETIRE_HOOKS: u8 = 7;
+
 /// Destroys old versions, with one change for each secret. If one of a secret's versions has come into use again since
 /// the plan was made, all versions of that secret stay, and the response does not list them.
 pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> CallResult<v1::PruneVersionsResponse> {
@@ -31,6 +33,7 @@ pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> Call
     let age_ms = i64::try_from(request.older_than_ms).unwrap_or(i64::MAX);
     let rule = RetentionRule {
         newest: request.keep.unwrap_or(0),
+        // Without a minimum age, no version is kept for being recent.
         since_ms: if age_ms == 0 { i64::MAX } else { call.now_ms().saturating_sub(age_ms) },
     };
     let mut pruned = Vec::new();
@@ -45,10 +48,13 @@ pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> Call
         return Ok(answer);
     }
 
-    for pruned in pruned {
-        let (versions, names): (Vec<u32>, Vec<String>) = pruned.versions.into_iter().unzip();
-        let command =
-            Command::DestroyVersions { secret: pruned.secret, versions, why: "pruned by an operator".to_owned() };
+    for of_one_secret in pruned {
+        let (versions, names): (Vec<u32>, Vec<String>) = of_one_secret.versions.into_iter().unzip();
+        let command = Command::DestroyVersions {
+            secret: of_one_secret.secret,
+            versions,
+            why: "pruned by an operator".to_owned(),
+        };
         match call.propose(command).await {
             Ok(committed) => {
                 answer.index = committed.index;
@@ -65,7 +71,7 @@ pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> Call
 /// prune.
 fn secrets_to_prune(state: &State, caller: &Caller, references: &[String]) -> Result<Vec<SecretId>, Failure> {
     if references.is_empty() {
-        let is_admin = authorize::check_admin(caller, "prune a source").is_ok();
+        let is_admin = authorize::is_admin(caller);
         let member = Member::for_caller(state, caller);
         let secrets = state
             .secrets()
@@ -91,7 +97,7 @@ pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> 
         return Ok(());
     }
     call.check_admin("set a hook")?;
-    if call.replica.read(State::format) < 7 {
+    if call.replica.read(State::format) < FIRST_FORMAT_WITH_RETIRE_HOOKS {
         return Err(Failure::precondition("a retire hook can be set only once every manager runs this release"));
     }
     Ok(validate::hook(name)?)

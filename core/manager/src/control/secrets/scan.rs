@@ -25,6 +25,8 @@ use crate::wire::error::Failure;
 /// Sets the rate of false positives in a scan. Random text matches the hash of some secret value at about one position
 /// in 2 to the power of this number.
 const RARITY: u32 = 12;
+/// The maximum length of the short hashes that clients search for.
+const MARK_BITS_MAX: u32 = 28;
 /// The minimum delay before each answer to a scan request, which slows down attempts to guess a value.
 const DELAY_MIN: Duration = Duration::from_millis(50);
 /// The delay for each passage of text that a client submits for checking. A real scan hardly notices it, but it limits
@@ -132,7 +134,9 @@ fn add_marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanR
     let master_key = context.keyring.master_key();
     let key = master_key.fingerprint(&context.config.cluster_id, "scan", &SecretBytes::default());
     answer.key = u64::from_le_bytes(key[..8].try_into().unwrap_or_default());
-    answer.bits = (RARITY + windows.len().next_power_of_two().ilog2()).min(28);
+    // Each doubling of the number of marks needs one more bit, to keep the rate of false positives the same.
+    let doublings = windows.len().next_power_of_two().ilog2();
+    answer.bits = (RARITY + doublings).min(MARK_BITS_MAX);
     let marks = windows.iter().map(|window| mark(*window, answer.key, answer.bits));
     answer.marks = marks.collect::<BTreeSet<u32>>().into_iter().collect();
     answer.only_ascii = windows.iter().all(|window| window.is_ascii());

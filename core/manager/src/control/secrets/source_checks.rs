@@ -23,10 +23,11 @@ use crate::wire::error::Failure;
 pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Result<v1::TestSourceResponse, Failure> {
     // We record the result as the source's status only if the request tests the stored source without a path. A new
     // definition or a mistyped path could fail although the stored credentials work.
-    let tests_credentials = request.definition.is_none() && !request.from.contains(':');
+    let has_path = request.from.contains(':');
+    let tests_credentials = request.definition.is_none() && !has_path;
     let source_path = match request.definition.as_mut().and_then(|value| value.source.take()) {
         Some(v1::value::Source::Bytes(definition)) => {
-            check_may_define(&call, SOURCE_PREFIX)?;
+            check_may_define(&call)?;
             let (source, path) = request.from.split_once(':').unwrap_or((&request.from, ""));
             SourcePath { source, path, definition: SecretBytes::new(definition) }
         }
@@ -71,10 +72,10 @@ pub(super) async fn stop_rehearsal_at_source(call: &Call, request: &v1::CreateSe
     Ok(())
 }
 
-/// Fails if `secret` is the name of a source's definition and the caller is not an admin. The managers connect to
-/// whatever address a source names, so defining one gives access to their network.
-pub(crate) fn check_may_define(call: &Call, secret: &str) -> Result<(), Failure> {
-    if secret.starts_with(SOURCE_PREFIX) { call.check_admin("define a source") } else { Ok(()) }
+/// Lets only admins define a source. The managers connect to whatever address a source names, so defining one gives
+/// access to their network.
+pub(crate) fn check_may_define(call: &Call) -> Result<(), Failure> {
+    call.check_admin("define a source")
 }
 
 /// Refuses to set a value by hand if the secret is synced from an external source, which would soon overwrite that

@@ -17,6 +17,7 @@ use crate::wire::error::Failure;
 /// The maximum number of copies that one request can write off or confirm as erased. This keeps its Raft log entry
 /// small.
 const COPIES_MAX: usize = 1_000;
+const FIRST_FORMAT_WITH_UNCONFIRMED_COPIES: u8 = 6;
 
 /// Stops tracking the unconfirmed copies, lost machines or failed credentials that the request selects. Erases nothing.
 pub(crate) async fn write_off(
@@ -48,8 +49,12 @@ pub(crate) async fn write_off(
 /// such a copy, because a later revocation has to find it.
 fn is_kept_up_to_date(state: &State, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
     let Some(task) = state.tasks().get(&key.task).filter(|task| task.is_live()) else { return false };
+    if copy.swarm().is_none() {
+        return true;
+    }
+    // A copy in a Docker Swarm is maintained only while the task still syncs the secret, and the value still exists.
     let is_synced = task.files.iter().any(|file| file.secret == key.secret);
-    copy.swarm().is_none() || (is_synced && state.version_with_value(&key.secret, key.version).is_some())
+    is_synced && state.version_with_value(&key.secret, key.version).is_some()
 }
 
 /// Finds the copies, machines and credentials that the request asks to stop tracking. Fails if nothing matches.
@@ -145,6 +150,7 @@ impl Selector<'_> {
     /// The error if nothing matches: either the secret is unknown, or it has nothing that can be written off.
     fn nothing_found_failure(&self, state: &State) -> Failure {
         let Self { reference, hostname, .. } = *self;
+        // A removed secret cannot be resolved, but it is not unknown as long as a copy has its name.
         if !reference.is_empty()
             && !state.unconfirmed_copies().any(|(_, copy)| copy.secret_name.eq_ignore_ascii_case(reference))
             && let Err(refusal) = state.find_secret(reference)
@@ -176,7 +182,7 @@ pub(crate) async fn confirm_erasure(
 }
 
 fn check_format(call: &Call) -> Result<(), Failure> {
-    if call.replica.read(State::format) < 6 {
+    if call.replica.read(State::format) < FIRST_FORMAT_WITH_UNCONFIRMED_COPIES {
         return Err(Failure::precondition(
             "not all managers support tracking copies yet; upgrade the older ones first",
         ));

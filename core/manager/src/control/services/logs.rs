@@ -39,6 +39,8 @@ const QUEUED_LINES_MAX: usize = 256;
 const REFERENCES_MAX: usize = 1_000;
 /// How long a worker may take to start sending logs before we report it as not responding.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Replaces [`WORKER_TIMEOUT`] once the worker has started to send logs.
+const NO_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 
 /// Streams the output of the requested services and tasks, until it ends or the caller loses access.
 pub(crate) async fn logs(context: &Context, request: Request<v1::LogsRequest>) -> Result<Stream, Status> {
@@ -78,7 +80,8 @@ async fn wait_until_denied(call: Call, request: v1::LogsRequest) -> Failure {
         if let Some(reason) = call.replica.read(|state| denial_reason(state, &call.caller, &request)) {
             return Failure::Denied(reason);
         }
-        if !next_change(&mut applied, |applied| applied.touches(affects_access)).await {
+        let is_manager_running = next_change(&mut applied, |applied| applied.touches(affects_access)).await;
+        if !is_manager_running {
             return Failure::Unavailable("this manager has stopped; read the logs again".into());
         }
     }
@@ -180,8 +183,8 @@ impl LogSelection {
     }
 }
 
-/// Whether the task's program has started. With a health check, the task still counts as starting while its program
-/// runs.
+/// Whether the task's program has started. A task with a health check is not `Running` until the check has passed, but
+/// it has a health status as soon as its program runs.
 fn has_started(task: &Task) -> bool {
     task.status.state >= TaskState::Running || !task.status.health.is_empty()
 }
@@ -247,10 +250,10 @@ impl LogReader {
                 () = tokio::time::sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                     self.expire_requests().await;
                 }
-                is_running = wait_for_task_change(&mut applied), if self.request.follow => {
+                is_manager_running = wait_for_task_change(&mut applied), if self.request.follow => {
                     let still_exists = self.context.replica.read(|state| self.selection.any_exists(state));
                     let is_finished = !still_exists && self.open_requests.is_empty();
-                    if !is_running || is_finished {
+                    if !is_manager_running || is_finished {
                         return;
                     }
                     self.request_new_tasks().await;
@@ -315,10 +318,8 @@ impl LogReader {
         self.disconnected_nodes.insert(open.node);
     }
 
-    /// Handles the log requests whose deadline has passed.
-    ///
-    /// If the worker has started to answer, we lift the deadline. Otherwise we cancel the request and tell the client,
-    /// because the worker hangs or does not support logs.
+    /// Cancels each request that its worker has not started to answer by the deadline, and tells the client. Such a
+    /// worker hangs or does not support logs. If the worker has started to answer, the deadline is lifted instead.
     async fn expire_requests(&mut self) {
         let now = Instant::now();
         let overdue_ids: Vec<String> =
@@ -326,7 +327,7 @@ impl LogReader {
         for id in overdue_ids {
             if self.context.tables.logs.is_being_answered(&id) {
                 if let Some(open) = self.open_requests.get_mut(&id) {
-                    open.deadline = now + Duration::from_secs(365 * 86_400);
+                    open.deadline = now + NO_TIMEOUT;
                 }
                 continue;
             }

@@ -25,10 +25,8 @@ use crate::wire::error::Failure;
 pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> CallResult<v1::CreateServiceResponse> {
     let mut requested_spec =
         request.spec.ok_or_else(|| Failure::invalid("invalid argument: the service has no spec"))?;
-    set_registry_credentials(
-        &mut requested_spec,
-        encrypt_registry_credentials(&call, request.registry_credentials).unwrap_or_default(),
-    );
+    let credentials = encrypt_registry_credentials(&call, request.registry_credentials).unwrap_or_default();
+    set_registry_credentials(&mut requested_spec, credentials);
     if request.exposes_env {
         check_env_allowed(&call)?;
     }
@@ -119,7 +117,8 @@ fn encrypt_registry_credentials(context: &Context, credentials: Option<v1::Confi
     Some(master_key.encrypt_forwarded(&*context.random, cluster, &credentials))
 }
 
-/// Puts the encrypted registry credentials into the spec, and overwrites whatever the client sent in that field.
+/// Puts the encrypted registry credentials into the spec, and overwrites whatever the client sent in that field. A spec
+/// without container options gets them only if `credentials` is not empty.
 fn set_registry_credentials(spec: &mut v1::ServiceSpec, credentials: Vec<u8>) {
     let options = spec.run.as_mut().and_then(|run| run.options.as_mut());
     match options {

@@ -12,15 +12,22 @@ use wardroom_state::command::{Command, TeamChange};
 use wardroom_state::validate;
 
 use crate::control::call::{Call, CallResult};
+use crate::wire::FIRST_FORMAT_WITH_TEAMS;
 use crate::wire::error::Failure;
 
 /// Fails unless all managers support teams and the roles of Unix users. An older manager would ignore both.
 pub(super) fn check_format(call: &Call) -> Result<(), Failure> {
-    if call.replica.read(State::format) < 6 {
+    if call.replica.read(State::format) < FIRST_FORMAT_WITH_TEAMS {
         let text = "not all managers support teams and Unix users yet; upgrade the older ones first";
         return Err(Failure::precondition(text));
     }
     Ok(())
+}
+
+/// Checks only the syntax of a team's name. The limit on the number of teams is left to the state machine.
+pub(super) fn check_name(name: &str) -> Result<(), Failure> {
+    let team_count = 0;
+    Ok(validate::new_team(name, team_count)?)
 }
 
 async fn propose_change(call: &Call, change: TeamChange) -> CallResult<u64> {
@@ -30,14 +37,14 @@ async fn propose_change(call: &Call, change: TeamChange) -> CallResult<u64> {
 
 pub(super) async fn create(call: Call, request: v1::CreateTeamRequest) -> CallResult<v1::CreateTeamResponse> {
     let v1::CreateTeamRequest { name, patterns } = request;
-    validate::new_team(&name, 0)?;
+    check_name(&name)?;
     validate::team_patterns(&patterns)?;
     Ok(v1::CreateTeamResponse { index: propose_change(&call, TeamChange::Create { name, patterns }).await? })
 }
 
 pub(super) async fn update(call: Call, request: v1::UpdateTeamRequest) -> CallResult<v1::UpdateTeamResponse> {
     let v1::UpdateTeamRequest { name, add, remove } = request;
-    validate::new_team(&name, 0)?;
+    check_name(&name)?;
     for patterns in [&add, &remove] {
         if !patterns.is_empty() {
             validate::team_patterns(patterns)?;
@@ -47,7 +54,7 @@ pub(super) async fn update(call: Call, request: v1::UpdateTeamRequest) -> CallRe
 }
 
 pub(super) async fn remove(call: Call, request: v1::RemoveTeamRequest) -> CallResult<v1::RemoveTeamResponse> {
-    validate::new_team(&request.name, 0)?;
+    check_name(&request.name)?;
     call.replica.read(|state| nodes::check_team_has_no_nodes(state, &request.name))?;
     Ok(v1::RemoveTeamResponse { index: propose_change(&call, TeamChange::Remove { name: request.name }).await? })
 }

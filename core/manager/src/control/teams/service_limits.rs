@@ -125,9 +125,10 @@ fn noun_and_name(secret: &str) -> (&'static str, &str) {
 fn check_references(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
     for grant in &spec.grants {
         if !before.is_some_and(|before| has_grant(before, grant)) {
-            member.check_secret(&format!("let {} read", spec.name), member.state.secret_name(&grant.secret)).map_err(
-                |denial| denial.with_remark("only an admin can share it, even if the service had it before"),
-            )?;
+            let verb = format!("let {} read", spec.name);
+            let remark = "only an admin can share it, even if the service had it before";
+            let secret_name = member.state.secret_name(&grant.secret);
+            member.check_secret(&verb, secret_name).map_err(|denial| denial.with_remark(remark))?;
         }
     }
     if before.is_none_or(|before| before.labels.get(STACK_LABEL) != spec.labels.get(STACK_LABEL)) {
@@ -142,7 +143,8 @@ fn has_grant(spec: &ServiceSpec, grant: &Grant) -> bool {
     spec.grants.iter().any(|other| other.secret == grant.secret && other.pinned == grant.pinned)
 }
 
-/// Checks that the team owns the networks that the service defines, and those that it starts to use.
+/// Checks that the team owns the networks that the service starts to use, and that no network which the service
+/// defines itself is labelled as part of another team's stack.
 fn check_networks(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
     let options = wire::run_spec_to_proto(&spec.run).options.unwrap_or_default();
     for network in &options.networks {
