@@ -109,13 +109,13 @@ async fn a_survivor_without_a_quorum_can_be_backed_up() {
     let survivor = fleet.follower();
     let mut control = fleet.control(survivor);
     create(&mut control, "canary", CANARY).await;
-    for place in (0..3).filter(|place| *place != survivor) {
-        fleet.managers[place].shutdown().await;
+    for manager_index in (0..3).filter(|manager_index| *manager_index != survivor) {
+        fleet.managers[manager_index].shutdown().await;
     }
     // Skips the time for which a call waits for an election.
     tokio::time::pause();
     let mut leadership = fleet.managers[survivor].leadership();
-    in_time("the loss of the leader", leadership.wait_for(|known| known.leader.is_none())).await.unwrap();
+    in_time("the loss of the leader", leadership.wait_for(|current| current.leader.is_none())).await.unwrap();
     let (index, file) = take(&mut control, by_passphrase(PASSPHRASE)).await.unwrap();
     let opened = backup::read(&file, &BackupKey::Passphrase(SecretBytes::new(PASSPHRASE.to_vec()))).unwrap();
     assert_eq!((opened.index, opened.state.secrets().len()), (index, 1));

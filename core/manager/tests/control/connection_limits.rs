@@ -42,9 +42,9 @@ async fn a_flood_of_wrong_tokens_is_limited() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callers_without_a_certificate_do_not_block_others() {
     let fleet = Fleet::start(1).await;
-    let place = fleet.leader();
+    let manager_index = fleet.leader();
     let (pin, text) = token(&fleet, worker()).await;
-    let address = &fleet.addresses()[place];
+    let address = &fleet.addresses()[manager_index];
     let mut silent = Vec::new();
     for bytes in [&b""[..], b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00\x01", &[0xff; 300]] {
         let mut stream = TcpNet.connect(address).await.unwrap();
@@ -58,7 +58,7 @@ async fn callers_without_a_certificate_do_not_block_others() {
         strangers.push(in_time("a connection without a certificate", tls.connect(stream)).await.unwrap());
     }
     let key = KeyRequest::generate(&OsRandom);
-    let mut client = channel::join(nobody(&fleet, place, &pin));
+    let mut client = channel::join(nobody(&fleet, manager_index, &pin));
     // The oldest connection of the host with the most is closed.
     in_time("the join of a new machine", client.admit(request(&text, &key))).await.unwrap();
     let mut node = channel::dispatcher(line(address, &fleet.worker_tls("w1")));

@@ -45,9 +45,9 @@ async fn a_removed_node_is_disconnected_with_the_reason() {
     assert_eq!((up.code(), up.message()), (Code::FailedPrecondition, "node host-w1 is not down and can't be removed"));
     control.remove_node(remove("host-w1", true)).await.unwrap();
     in_time("the end of the session", async { while let Ok(Some(_)) = session.message().await {} }).await;
-    for place in [leader, fleet.follower()] {
-        until(&fleet.managers[place], "the removal", |state| state.is_subject_removed("w1")).await;
-        let new_client = || channel::dispatcher(line(&fleet.addresses()[place], &fleet.worker_tls("w1")));
+    for manager_index in [leader, fleet.follower()] {
+        until(&fleet.managers[manager_index], "the removal", |state| state.is_subject_removed("w1")).await;
+        let new_client = || channel::dispatcher(line(&fleet.addresses()[manager_index], &fleet.worker_tls("w1")));
         let refused = refusal(async || new_client().session(v1::SessionRequest::default()).await).await;
         assert_eq!(refused, "Permission denied: node w1 was removed from swarm");
     }
@@ -57,17 +57,18 @@ async fn a_removed_node_is_disconnected_with_the_reason() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_operator_is_disconnected() {
     let fleet = Fleet::start(0).await;
-    let place = fleet.follower();
+    let manager_index = fleet.follower();
     let ada = operator(&fleet, "ada", v1::OperatorRole::Operator).await;
-    let mut control = channel::control(with(&fleet, place, &ada.tls));
+    let mut control = channel::control(with(&fleet, manager_index, &ada.tls));
     let create = v1::CreateSecretRequest {
         name: "db".into(),
         value: Some(v1::Value::from_bytes(b"value".to_vec())),
         ..Default::default()
     };
     control.create_secret(create).await.unwrap();
-    let created_by =
-        fleet.managers[place].replica().read(|state| state.find_secret("db").unwrap().versions[&1].created_by.clone());
+    let created_by = fleet.managers[manager_index]
+        .replica()
+        .read(|state| state.find_secret("db").unwrap().versions[&1].created_by.clone());
     assert_eq!(created_by, "operator:ada", "the leader records the caller of the follower");
     let listed =
         v1::ListRequest { kind: v1::Kind::Operator.into(), references: vec!["ADA".into()], ..Default::default() };
@@ -78,15 +79,15 @@ async fn a_removed_operator_is_disconnected() {
 
     let taken =
         v1::AddOperatorRequest { name: "Ada".into(), role: v1::OperatorRole::Viewer.into(), ..Default::default() };
-    let taken = fleet.control(place).add_operator(taken).await.unwrap_err();
+    let taken = fleet.control(manager_index).add_operator(taken).await.unwrap_err();
     assert_eq!((taken.code(), taken.message()), (Code::AlreadyExists, "operator Ada already exists"));
 
     let mut watch = control.watch(v1::WatchRequest::default()).await.unwrap().into_inner();
     watch.message().await.unwrap().unwrap();
     let remove = v1::RemoveOperatorRequest { reference: "ada".into() };
-    fleet.control(place).remove_operator(remove).await.unwrap();
+    fleet.control(manager_index).remove_operator(remove).await.unwrap();
     in_time("the end of the watch", async { while let Ok(Some(_)) = watch.message().await {} }).await;
-    let new_client = || channel::control(with(&fleet, place, &ada.tls));
+    let new_client = || channel::control(with(&fleet, manager_index, &ada.tls));
     let refused = refusal(async || new_client().status(v1::StatusRequest {}).await).await;
     assert_eq!(refused, "Permission denied: operator ada was removed or renewed");
     fleet.stop().await;
@@ -203,6 +204,6 @@ async fn a_leader_can_be_asked_to_step_down_through_a_follower() {
     let nobody = control.step_down(v1::StepDownRequest { to: "host-w9".into() }).await.unwrap_err();
     assert_eq!((nobody.code(), nobody.message()), (Code::NotFound, "node host-w9 not found"));
     let mut leadership = fleet.managers[leader].leadership();
-    in_time("the old leader follows", leadership.wait_for(|known| !known.leads_here)).await.unwrap();
+    in_time("the old leader follows", leadership.wait_for(|current| !current.leads_here)).await.unwrap();
     fleet.stop().await;
 }

@@ -15,8 +15,8 @@ fn is_refusal_of(record: &AuditRecord, actor: &str, method: &str) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_s_control_calls_are_denied_and_recorded_by_every_manager() {
     let fleet = Fleet::start(2).await;
-    for (place, node) in [(fleet.leader(), "w1"), (fleet.follower(), "w2")] {
-        let mut control = channel::control(line(&fleet.addresses()[place], &fleet.worker_tls(node)));
+    for (manager_index, node) in [(fleet.leader(), "w1"), (fleet.follower(), "w2")] {
+        let mut control = channel::control(line(&fleet.addresses()[manager_index], &fleet.worker_tls(node)));
         for _ in 0..20 {
             let request = v1::ListRequest { kind: v1::Kind::Secret.into(), ..Default::default() };
             let refused = control.list(request).await.unwrap_err();
@@ -24,7 +24,7 @@ async fn a_worker_s_control_calls_are_denied_and_recorded_by_every_manager() {
             assert!(refused.message().contains(node), "{}", refused.message());
         }
         let actor = format!("worker:{node}");
-        until(&fleet.managers[place], "the denied call is in the audit chain", |state| {
+        until(&fleet.managers[manager_index], "the denied call is in the audit chain", |state| {
             state.audit().any(|record| is_refusal_of(&record, &actor, "Control/List"))
         })
         .await;
@@ -43,14 +43,14 @@ fn counted(record: &AuditRecord) -> u32 {
 #[tokio::test]
 async fn a_follower_s_refusals_are_all_counted() {
     let fleet = Fleet::start(1).await;
-    let place = fleet.follower();
-    let mut control = channel::control(line(&fleet.addresses()[place], &fleet.worker_tls("w1")));
+    let manager_index = fleet.follower();
+    let mut control = channel::control(line(&fleet.addresses()[manager_index], &fleet.worker_tls("w1")));
     for _ in 0..20 {
         control.list(v1::ListRequest::default()).await.unwrap_err();
     }
     // Skips the time for which a follower gathers denied calls.
     tokio::time::pause();
-    until(&fleet.managers[place], "twenty denied calls are in the audit chain", |state| {
+    until(&fleet.managers[manager_index], "twenty denied calls are in the audit chain", |state| {
         let records = state.audit().filter(|record| is_refusal_of(record, "worker:w1", "Control/List"));
         records.map(|record| counted(&record)).sum::<u32>() == 20
     })
@@ -65,8 +65,8 @@ async fn a_leader_without_a_quorum_serves_no_workers() {
     let mut client = channel::dispatcher(line(&fleet.addresses()[leader], &fleet.worker_tls("w1")));
     let mut session = client.session(v1::SessionRequest::default()).await.unwrap().into_inner();
     session.message().await.unwrap().unwrap();
-    for place in (0..3).filter(|place| *place != leader) {
-        fleet.managers[place].shutdown().await;
+    for manager_index in (0..3).filter(|manager_index| *manager_index != leader) {
+        fleet.managers[manager_index].shutdown().await;
     }
     let refused = client.session(v1::SessionRequest::default()).await.unwrap_err();
     assert_eq!((refused.code(), refused.message()), (Code::FailedPrecondition, "not the leader"));
@@ -122,9 +122,9 @@ async fn registrations_are_limited() {
 async fn without_a_quorum_the_error_has_docker_s_text() {
     let fleet = Fleet::start(0).await;
     let follower = fleet.follower();
-    let others: Vec<usize> = (0..3).filter(|place| *place != follower).collect();
-    for place in others {
-        fleet.managers[place].shutdown().await;
+    let others: Vec<usize> = (0..3).filter(|manager_index| *manager_index != follower).collect();
+    for manager_index in others {
+        fleet.managers[manager_index].shutdown().await;
     }
     // Skips the time for which a call waits for an election.
     tokio::time::pause();

@@ -37,8 +37,8 @@ async fn cluster(fleet: &Fleet) -> v1::Cluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_renews_its_certificate_and_leaves() {
     let fleet = Fleet::start(1).await;
-    let place = fleet.follower();
-    let old = with(&fleet, place, &fleet.worker_tls("w1"));
+    let manager_index = fleet.follower();
+    let old = with(&fleet, manager_index, &fleet.worker_tls("w1"));
     let key = KeyRequest::generate(&OsRandom);
     let request = v1::RenewRequest { csr_pem: key.csr_pem.clone(), address: ":2377".into() };
     let renewed = channel::ca(old).renew(request).await.unwrap().into_inner();
@@ -46,22 +46,22 @@ async fn a_node_renews_its_certificate_and_leaves() {
     assert_eq!((new.identity().node_id.as_str(), new.identity().role), ("w1", Role::Worker));
     assert_eq!((renewed.role(), renewed.raft_id), (v1::Role::Worker, 0));
     assert_eq!((renewed.address.as_str(), renewed.managers.len()), ("127.0.0.1:2377", 3));
-    let known = fleet.managers[place].replica().read(|state| state.find_node("w1").unwrap().clone());
-    assert_eq!(known.certificate.fingerprint, new.certificate_info().fingerprint);
-    assert_eq!(known.address, "127.0.0.1:2377");
+    let node = fleet.managers[manager_index].replica().read(|state| state.find_node("w1").unwrap().clone());
+    assert_eq!(node.certificate.fingerprint, new.certificate_info().fingerprint);
+    assert_eq!(node.address, "127.0.0.1:2377");
 
     // A promoted node gets a manager's certificate.
     let promote =
         v1::UpdateNodeRequest { reference: "w1".into(), role: v1::Role::Manager.into(), ..Default::default() };
-    fleet.control(place).update_node(promote).await.unwrap();
-    let promoted = renew(with(&fleet, place, &new), &KeyRequest::generate(&OsRandom)).await;
+    fleet.control(manager_index).update_node(promote).await.unwrap();
+    let promoted = renew(with(&fleet, manager_index, &new), &KeyRequest::generate(&OsRandom)).await;
     assert_eq!(promoted.role(), v1::Role::Manager);
     assert_ne!(promoted.raft_id, 0);
 
-    let gone = channel::ca(with(&fleet, place, &new)).depart(v1::DepartRequest {}).await;
+    let gone = channel::ca(with(&fleet, manager_index, &new)).depart(v1::DepartRequest {}).await;
     gone.unwrap();
-    let known = fleet.managers[place].replica().read(|state| state.find_node("w1").unwrap().clone());
-    assert_eq!((known.state, known.message.as_str()), (wardroom_state::model::node::NodeState::Down, "left the swarm"));
+    let node = fleet.managers[manager_index].replica().read(|state| state.find_node("w1").unwrap().clone());
+    assert_eq!((node.state, node.message.as_str()), (wardroom_state::model::node::NodeState::Down, "left the swarm"));
     fleet.stop().await;
 }
 

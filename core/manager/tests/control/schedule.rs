@@ -92,6 +92,6 @@ async fn a_leader_renews_the_login_of_a_source_that_no_secret_follows() {
 async fn until_led_by_another(fleet: &Fleet, leader: usize) {
     let mut leadership = fleet.managers[(leader + 1) % 3].leadership();
     let before = format!("m{}", leader + 1);
-    let moved = leadership.wait_for(|known| known.leader.as_ref().is_some_and(|peer| peer.node_id != before));
+    let moved = leadership.wait_for(|current| current.leader.as_ref().is_some_and(|peer| peer.node_id != before));
     in_time("another leader", moved).await.unwrap();
 }

@@ -22,9 +22,9 @@ async fn a_join_token_is_shown_unchanged() {
         |state: &State| state.audit().any(|record| record.action == "join-token.read" && record.object == "worker");
     assert!(fleet.read(read), "the access is recorded before the token is shown");
     assert_eq!(shown.address, fleet.addresses()[fleet.follower()]);
-    let facts = shown.info.unwrap();
-    assert_eq!((facts.role(), facts.max_uses, facts.uses), (v1::Role::Worker, 3, 0));
-    assert_eq!(facts.expires_at_ms - facts.created_at_ms, 3_600_000);
+    let info = shown.info.unwrap();
+    assert_eq!((info.role(), info.max_uses, info.uses), (v1::Role::Worker, 3, 0));
+    assert_eq!(info.expires_at_ms - info.created_at_ms, 3_600_000);
     let unknown = control.get_join_token(v1::GetJoinTokenRequest { role: 7 }).await.unwrap_err();
     assert_eq!(unknown.code(), Code::InvalidArgument);
     assert!(unknown.message().starts_with("unknown role 7"));

@@ -36,9 +36,9 @@ async fn person(fleet: &Fleet, name: &str, role: OperatorRole, team: &str) -> Co
         unix_user: name.into(),
         ..Default::default()
     };
-    let place = fleet.follower();
-    fleet.control(place).add_operator(add).await.unwrap();
-    fleet.unix_user(place, name)
+    let manager_index = fleet.follower();
+    fleet.control(manager_index).add_operator(add).await.unwrap();
+    fleet.unix_user(manager_index, name)
 }
 
 fn secret(name: &str) -> v1::CreateSecretRequest {
