@@ -11,12 +11,12 @@ use crate::Report;
 const BYTES_MAX: u64 = 1024 * 1024;
 
 /// The permission bits that give the group or other users any access.
-const GROUP_AND_OTHERS_ACCESS: u32 = 0o077;
+pub const GROUP_AND_OTHERS_ACCESS: u32 = 0o077;
 /// The permission bits that let the group or other users write.
 const GROUP_AND_OTHERS_WRITE: u32 = 0o022;
 
-/// Reads a file, or returns `None` if it does not exist. Fails if anyone except the current user and root could have
-/// written it.
+/// Reads the first MiB of a file, or returns `None` if it does not exist. Fails if anyone except the current user and
+/// root could have written it.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Report> {
     let file = match File::open(path) {
         Ok(file) => file,

@@ -41,6 +41,7 @@ fn needs_json_escape(c: char) -> bool {
 
 /// Whether the character can be written to a terminal without hiding or rearranging other text.
 fn is_harmless(c: char) -> bool {
+    // These are zero-width characters, line and paragraph separators, and marks that change the reading direction.
     let is_invisible_or_directional = matches!(
         c,
         '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
