@@ -59,6 +59,8 @@ impl Faults {
                 if state == Link::Cut {
                     return;
                 }
+                // Wait until the link's state changes or the connection ends. While the link is frozen, `relay` is not
+                // polled, so it copies nothing.
                 tokio::select! {
                     biased;
                     changed = link.changed() => if changed.is_err() {

@@ -106,13 +106,17 @@ impl DirectoryHooks {
             .map_err(|error| spawn_error(&error))?;
 
         let mut process = HookProcess::new(child);
+        // Remember the value, so that it is masked if the hook prints it in an error.
         process.value = Zeroizing::new(value.bytes.expose().to_vec());
         let result = self.with_hook_timeout(process.write_input_and_wait(value.bytes.expose())).await;
         process.add_stderr_to_error(result).await
     }
 
-    /// Performs one operation, such as a read, at an external secret store or database. If `full_path` ends with
-    /// [`TRIM_SUFFIX`], the suffix is not part of the path, and asks for the value that is read to be trimmed.
+    /// Performs one operation, such as a read, at an external secret store or database. Each operation sets only its
+    /// own fields of the reply.
+    ///
+    /// `full_path` is the path at the source, optionally followed by [`TRIM_SUFFIX`]. With that suffix, a read trims
+    /// the value.
     async fn run_source_operation(
         &self,
         source: &Definition,
@@ -135,9 +139,9 @@ impl DirectoryHooks {
                 reply.credentials_expire_at_ms = self.sources.credentials_expire_at_ms(source).unwrap_or(0);
             }
             SourceOperation::List => reply.paths = self.sources.list(source, path).await?,
-            SourceOperation::Generate { current, entropy: fresh, max_age_ms } => {
+            SourceOperation::Generate { current, entropy, max_age_ms } => {
                 let max_age = Duration::from_millis(max_age_ms);
-                let request = NewValueRequest { current: current.as_ref(), random_bytes: fresh, max_age };
+                let request = NewValueRequest { current: current.as_ref(), random_bytes: entropy, max_age };
                 let new_value = self.with_source_timeout(self.sources.create_value(source, path, &request)).await?;
                 reply.value = new_value.value;
                 reply.value_expires_at_ms = new_value.expires_at_ms;
@@ -398,15 +402,19 @@ impl HookProcess {
         // A hook may print its new secret to stderr and then fail before it gives us the value. We do not know that
         // value, so mask every word that looks like a secret.
         let suspect_words = stderr.expose().split(|byte| !is_word_byte(*byte)).filter(|word| looks_like_secret(word));
-        // `self.value` is a fixed-size buffer padded with zeros, so split at the zeros to get the actual content.
+        // If the hook generates a value, `self.value` is a buffer padded with zeros. Splitting at the zeros drops them.
         let value_parts = self.value.split(|byte| *byte == 0).filter(|part| !part.is_empty());
         let values_to_mask = suspect_words.chain(value_parts).map(|value| SecretBytes::new(value.to_vec()));
         excerpt(stderr.expose(), values_to_mask)
     }
 
-    /// Reads the value that the hook writes to file descriptor 3, and waits until the hook exits. The buffer is
-    /// allocated once and wiped later, so that no copy of the value stays in memory.
+    /// Reads the value that the hook writes to file descriptor 3, and waits until the hook exits. Fails if the value is
+    /// empty or too long, or if the hook fails.
+    ///
+    /// The value is read into `self.value`, so that it can be masked in an error. That buffer is allocated once and
+    /// wiped on drop, so that no copy of the value stays in memory.
     async fn read_value(&mut self) -> io::Result<SecretBytes> {
+        // `EXEC_WITH_VALUE_FD` has connected the hook's descriptor 3 to the child's standard output.
         let Some(mut pipe) = self.child.stdout.take() else {
             return Err(io::Error::other("its value could not be read"));
         };

@@ -1,5 +1,5 @@
-//! Sends log lines to a file while the console runs, otherwise to standard error. Other crates log only warnings and
-//! errors, because their lower levels print protocol data, which can contain values.
+//! Sends log lines to a file while the console runs, otherwise to standard error. Third-party crates log only warnings
+//! and errors, because their lower levels print protocol data, which can contain secret values.
 
 use std::fs::OpenOptions;
 use std::io;

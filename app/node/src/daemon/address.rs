@@ -104,8 +104,9 @@ pub fn resolve_listen(arg: &str, default_port: u16, interfaces: &[Interface]) ->
 
 /// Chooses the listen address for a new node, making sure that no other program uses the port.
 ///
-/// The first choice is what `listen_arg` says, with the default port if it has none. If that is taken and either
-/// argument names a port, only that port will do. If neither does, a free one of the `SPARE_PORTS` is used.
+/// Uses the address in `listen_arg`, with the default port if it has none. If another program listens there, falls back
+/// to the port that the user wrote in `listen_arg` or else in `advertise_arg`, and fails if that port is taken. If the
+/// user wrote no port, falls back to the first free one of the `SPARE_PORTS`.
 pub fn resolve_free_listen(
     listen_arg: &str,
     advertise_arg: &str,
@@ -119,11 +120,11 @@ pub fn resolve_free_listen(
 
     let (_, listen_port) = split_host_port(listen_arg)?;
     let (_, advertise_port) = split_host_port(advertise_arg)?;
-    let Some(port) = listen_port.or(advertise_port) else {
+    let Some(explicit_port) = listen_port.or(advertise_port) else {
         return find_spare_port(preferred.ip(), is_taken).ok_or(AddressError::AllTaken);
     };
-    let address = SocketAddr::new(preferred.ip(), port);
-    if is_taken(address) { Err(AddressError::Taken(port)) } else { Ok(address) }
+    let address = SocketAddr::new(preferred.ip(), explicit_port);
+    if is_taken(address) { Err(AddressError::Taken(explicit_port)) } else { Ok(address) }
 }
 
 /// Returns `ip` with the first of the [`SPARE_PORTS`] that is free.
@@ -162,6 +163,7 @@ fn split_host_port(text: &str) -> Result<(&str, Option<u16>), AddressError> {
         return Ok((text, None));
     }
     match text.rsplit_once(':') {
+        // In `[v6]`, the last colon is part of the address and does not start a port.
         Some((host, port)) if !text.ends_with(']') => Ok((strip_brackets(host), Some(parse_port(port)?))),
         _ => Ok((strip_brackets(text), None)),
     }

@@ -85,10 +85,9 @@ impl Daemon for DaemonService {
         let (sender, responses) = mpsc::channel(1);
         // The test runs in a separate task, so that it removes its container even if the caller disconnects.
         tokio::spawn(async move {
-            let (response, _test) = self_test::run_on_request(connections, service_paths).await;
+            let (response, _test_file_guard) = self_test::run_on_request(connections, service_paths).await;
             if sender.send(Ok(response)).await.is_ok() {
-                // Keep `_test` alive until the caller closes the stream. Dropping it deletes the test file, which the
-                // caller wants to read.
+                // The caller reads the test file, which is deleted with the guard. So wait until it closes the stream.
                 sender.closed().await;
             }
         });

@@ -201,10 +201,10 @@ impl Member {
         });
     }
 
-    /// Stores the manager's keys, and watches for the node's TLS key being exposed.
+    /// Stores the manager's keys, and starts a task that asks for a renewal each time the node's TLS key becomes
+    /// exposed. The renewal replaces that key.
     ///
-    /// The key counts as exposed if it was on disk in plaintext before autolock encrypted it. In that case the
-    /// certificate is renewed, which also replaces the key.
+    /// The TLS key counts as exposed if it was on disk in plaintext before autolock encrypted it.
     pub fn attach_keys(&mut self, keys: OpenManagerKeys) {
         let mut exposure = keys.watch_key_exposure();
         let events = self.events.clone();
@@ -212,6 +212,7 @@ impl Member {
         self.watchers.spawn(async move {
             while exposure.wait_for(|is_exposed| *is_exposed).await.is_ok() {
                 events.send(NodeEvent::RenewalDue);
+                // Wait until the key has been replaced, so that each exposure causes only one event.
                 if exposure.wait_for(|is_exposed| !*is_exposed).await.is_err() {
                     return;
                 }
@@ -254,8 +255,8 @@ impl Member {
             old_timer.abort();
         }
         let due_ms = renewal_time_ms(&self.tls.certificate_info(), random_renewal_percent(&*environment.random));
-        // The timer also fires if the clock is set back to before `earliest_ms`. For a manager, that is when its
-        // certificate becomes valid, because it can issue itself a new one. A worker could do nothing about it.
+        // If the clock is set back so far that the certificate is not valid yet, a manager's timer fires too, so that
+        // the manager issues itself a new certificate. A worker cannot do that, so its timer has no lower limit.
         let earliest_ms =
             if self.role() == Role::Manager { self.tls.certificate_info().not_before_ms } else { i64::MIN };
 

@@ -16,7 +16,7 @@ use super::member::{Member, is_voter};
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::{Node, Supervisor, stop_agent};
-use crate::files::manifest::{Manifest, NodeRole, Phase};
+use crate::files::manifest::{Manifest, NO_RAFT_ID, NodeRole, Phase};
 use crate::refusal::Refusal;
 use crate::reports::explain;
 use crate::requests::NodeEvent;
@@ -99,13 +99,15 @@ impl Supervisor {
         }
     }
 
-    /// Brings the node closer to its desired state: handles its removal, starts its manager and its agent, or requests
-    /// a new certificate. The response to a request arrives as an event, after which this function is called again.
+    /// Stops and erases the node if the cluster has removed it. Otherwise starts its manager and its agent if they
+    /// should run, and requests a new certificate if it needs one.
+    ///
+    /// The response to a request arrives as an event, after which this function is called again.
     pub async fn reconcile(&mut self) {
         let Node::Member(member) = &self.node else { return };
         let action = needed_action(certificate_state(member), &member.instructions());
         match &action {
-            NeededAction::AcceptRemoval(message) => return self.handle_removal(message).await,
+            NeededAction::AcceptRemoval(message) => return self.accept_removal(message).await,
             NeededAction::IgnoreRemoval => return self.ignore_foreign_removal().await,
             NeededAction::Nothing | NeededAction::Renew => {}
         }
@@ -128,7 +130,8 @@ impl Supervisor {
         }
     }
 
-    /// Starts the manager if it has its keys. Otherwise requests the cluster's keys from the other managers.
+    /// Starts the manager if it has its keys. Otherwise requests the cluster's keys from the other managers. Does
+    /// nothing during the pause after a failed attempt, or while a request to the managers is unanswered.
     async fn start_manager(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
         if !member.manager_retry.is_due() || member.is_waiting_for_manager {
@@ -136,8 +139,9 @@ impl Supervisor {
         }
         let Some(keys) = member.keys.clone() else {
             let tls = member.tls.clone();
+            let promotion_files = None;
             match self.environment.dependencies(&self.state_dir) {
-                Ok(dependencies) => request_keys(member, tls, None, dependencies),
+                Ok(dependencies) => request_keys(member, tls, promotion_files, dependencies),
                 Err(report) => retry_manager_later(member, report),
             }
             return;
@@ -175,12 +179,14 @@ impl Supervisor {
         let node_id = &member.manifest.node_id;
         let random = &*self.environment.random;
 
-        let result =
-            match issuer::reissue_if_refused(manager, node_id, member.role(), Some(&certificate), now_ms, random) {
-                Ok(None) => return,
-                Ok(Some((files, _))) => install_own_certificate(member, &self.environment, &self.state_dir, &files),
-                Err(error) => Err(explain(&error)),
-            };
+        let replacement =
+            issuer::reissue_if_refused(manager, node_id, member.role(), Some(&certificate), now_ms, random);
+        let result = match replacement {
+            // The other managers accept the current certificate.
+            Ok(None) => return,
+            Ok(Some((files, _record))) => install_own_certificate(member, &self.environment, &self.state_dir, &files),
+            Err(error) => Err(explain(&error)),
+        };
         match result {
             Ok(()) => {
                 tracing::warn!("this manager's certificate was not valid; the manager has issued a new one for itself");
@@ -192,9 +198,9 @@ impl Supervisor {
         }
     }
 
-    /// Handles the response to a request for the cluster's keys: saves them, or schedules another attempt. If a worker
-    /// is being promoted, `promotion_files` is its new identity.
-    pub fn handle_fetched_keys(
+    /// Saves the cluster's keys that another manager has sent, or schedules another attempt if the request has failed.
+    /// If a worker is being promoted, `promotion_files` is its new certificate and key, and the promotion is finished.
+    pub fn save_fetched_keys(
         &mut self,
         promotion_files: Option<Box<NodeFiles>>,
         response: Result<wardroom_keys::Keyring, FetchError>,
@@ -236,7 +242,7 @@ impl Supervisor {
 
     /// Stops a node that the cluster has removed. Its keys and secrets are erased at once, and the manager's `message`
     /// is kept as the reason.
-    pub async fn handle_removal(&mut self, message: &str) {
+    pub async fn accept_removal(&mut self, message: &str) {
         let Node::Member(member) = &self.node else { return };
         let reason = format!("{message}. Run `wardroom swarm leave` here, then `wardroom swarm join` with a token.");
         tracing::error!(why = reason, "this node was removed from its cluster");
@@ -254,10 +260,10 @@ impl Supervisor {
     }
 }
 
-/// Whether `reconcile` should start this node's manager. It leaves that alone in any phase but [`Phase::Member`],
-/// because the operation that is in progress then, such as an init, starts the manager itself.
+/// Whether this node is a manager that is not running and that `reconcile` should start. In any phase but
+/// [`Phase::Member`], an operation such as an init is in progress, and that operation starts the manager itself.
 fn should_start_manager(member: &Member) -> bool {
-    let is_manager = member.role() == Role::Manager && member.manifest.raft_id != 0;
+    let is_manager = member.role() == Role::Manager && member.manifest.raft_id != NO_RAFT_ID;
     is_manager && member.manifest.phase == Phase::Member && member.manager.is_none()
 }
 
@@ -329,6 +335,7 @@ fn retry_manager_later(member: &mut Member, report: Report) {
 /// manifest is saved when the certificate arrives.
 fn avoid_taken_port(manifest: &mut Manifest) {
     let Ok(listen) = manifest.listen.parse::<SocketAddr>() else { return };
+    // Leave the port alone if the node advertises another one than the default.
     let Some(host) = manifest.advertise.strip_suffix(&format!(":{PORT}")) else { return };
     if listen.port() == PORT
         && address::is_taken(listen)

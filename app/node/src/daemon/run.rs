@@ -57,7 +57,8 @@ pub fn run(options: DaemonOptions) -> Result<u8, Report> {
     runtime.block_on(serve(options))
 }
 
-/// Implements `wardroom daemon --end-tasks`. Fails while a daemon uses the state directory.
+/// Implements `wardroom daemon --end-tasks`: stops the tasks that a daemon has left running, and erases their files.
+/// Fails while a daemon uses the state directory.
 pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
     logging::to_journal();
     if !state_dir.exists() {
@@ -175,10 +176,11 @@ async fn stop_on_signal(node: RunningNode, signal: SignalKind) -> Result<u8, Rep
 
 /// Whether `signal` asks the daemon to restart, which leaves its tasks running, as opposed to stopping for good.
 ///
-/// Under systemd, a restart is SIGHUP. The unit uses it as `RestartKillSignal=` because older daemons also exit cleanly
-/// on it. Without systemd, SIGHUP means that the terminal has closed, and nobody will restart us.
+/// The systemd unit signals a restart with SIGHUP (`RestartKillSignal=`), a signal on which older daemons also exit
+/// cleanly. Without systemd, SIGHUP means that the terminal has closed, and nobody will restart the daemon.
 fn is_restart(signal: SignalKind) -> bool {
-    signal == SignalKind::hangup() && std::env::var_os("NOTIFY_SOCKET").is_some()
+    let runs_under_systemd = std::env::var_os("NOTIFY_SOCKET").is_some();
+    signal == SignalKind::hangup() && runs_under_systemd
 }
 
 /// Reports the daemon's state to systemd. Does nothing if the daemon does not run under systemd.

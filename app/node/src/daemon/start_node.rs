@@ -29,7 +29,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Path of the running program. It stays valid when the program's file is replaced.
 pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
 /// How many Raft log entries a manager keeps after a snapshot. See [`ManagerConfig::retained_log_entries`].
-const KEPT_ENTRIES: u64 = 1000;
+const RETAINED_LOG_ENTRIES: u64 = 1000;
 
 /// The settings of a node, and the clock, randomness and network that its manager and agent use.
 #[derive(Clone)]
@@ -103,7 +103,7 @@ impl DaemonEnvironment {
             listen: manifest.listen.clone(),
             advertise: manifest.advertise.clone(),
             timing: self.timing,
-            retained_log_entries: KEPT_ENTRIES,
+            retained_log_entries: RETAINED_LOG_ENTRIES,
             is_embedded: self.is_embedded,
         }
     }
@@ -174,6 +174,7 @@ impl DaemonEnvironment {
     }
 
     /// Starts the agent, which adopts or ends the tasks that an earlier process has left, and connects to a manager.
+    /// Also saves the address of the container engine in the state directory, for `--end-tasks`.
     pub fn start_agent(&self, manifest: &Manifest, tls: &NodeTls) -> Result<Agent, Report> {
         let config = AgentConfig {
             cluster_id: manifest.cluster_id.clone(),

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use wardroom_ca::{CertificateInfo, Identity, KeyRequest, KeyStorage, NodeFiles};
 use wardroom_keys::Random;
-use wardroom_report::private_file::{self, LOST_AND_FOUND};
+use wardroom_report::private_file::{self, GROUP_AND_OTHERS_ACCESS, LOST_AND_FOUND};
 use wardroom_report::{Exit, Report};
 
 use crate::files::delete::{delete_file, shred};
@@ -221,7 +221,7 @@ fn check_private(dir: &Path) -> Result<(), Report> {
         return Err(permission_report(dir, "it belongs to another user")
             .hint("run the daemon as that user, or choose another directory with --state-dir"));
     }
-    if metadata.permissions().mode() & 0o077 != 0 {
+    if metadata.permissions().mode() & GROUP_AND_OTHERS_ACCESS != 0 {
         return Err(permission_report(dir, "other users can access it")
             .hint(format!("run `chmod 700 {}`, then start the daemon again", dir.display())));
     }

@@ -83,8 +83,8 @@ pub struct Supervisor {
 
 impl Supervisor {
     pub fn new(environment: DaemonEnvironment, state_dir: StateDir) -> Self {
-        let machine = NodeStatus::inactive(&environment.hostname, state_dir.dir());
-        let status = watch::Sender::new(NodeStatus { membership: STARTING, ..machine });
+        let inactive_status = NodeStatus::inactive(&environment.hostname, state_dir.dir());
+        let status = watch::Sender::new(NodeStatus { membership: STARTING, ..inactive_status });
         let (request_sender, request_receiver) = mpsc::channel(REQUEST_QUEUE_LENGTH);
         let (event_sender, event_receiver) = mpsc::unbounded_channel();
         Self {
@@ -176,6 +176,8 @@ impl Supervisor {
             Node::Member(member) => self.environment.host(&member.manifest),
             Node::Locked { manifest, .. } | Node::Broken { manifest, .. } => self.environment.host(manifest),
         };
+        // First stop the systemd units that use the secret files, then the tasks: through the agent if one runs, and
+        // otherwise directly.
         host.stop_units().await;
         match &mut self.node {
             Node::Member(member) if member.agent.is_some() => stop_agent(member).await,
@@ -260,7 +262,8 @@ impl Supervisor {
         let _ = reply.send(outcome);
     }
 
-    /// Handles an event, unless it comes from a node that was stopped since. Fails only if the daemon has to restart.
+    /// Updates the node for an event from one of its background tasks, then calls [`Self::reconcile`]. Ignores an event
+    /// whose `generation` is that of an earlier [`Member`]. Fails only if the daemon has to restart.
     async fn handle_event(&mut self, generation: u64, event: NodeEvent) -> Result<(), Report> {
         let Node::Member(member) = &mut self.node else {
             return Ok(());
@@ -295,8 +298,10 @@ impl Supervisor {
                     let _ = join.reply.send(Err(Refusal::new(Code::DeadlineExceeded, messages::JOIN_TIMED_OUT)));
                 }
             }
-            NodeEvent::RenewalFinished(key_request, response) => self.handle_renewal(key_request, response).await,
-            NodeEvent::KeysFetched(promotion_files, response) => self.handle_fetched_keys(promotion_files, response),
+            NodeEvent::RenewalFinished(key_request, response) => {
+                self.finish_or_retry_renewal(key_request, response).await;
+            }
+            NodeEvent::KeysFetched(promotion_files, response) => self.save_fetched_keys(promotion_files, response),
         }
         self.reconcile().await;
         Ok(())
@@ -317,18 +322,21 @@ impl Supervisor {
 
     fn current_status(&self) -> NodeStatus {
         let now_ms = self.environment.clock.now_ms();
-        let machine = NodeStatus::inactive(&self.environment.hostname, self.state_dir.dir());
+        let base_status = NodeStatus::inactive(&self.environment.hostname, self.state_dir.dir());
         match &self.node {
-            Node::None => machine,
+            Node::None => base_status,
             Node::Member(member) => {
                 let certificate_not_after_ms = member.tls.certificate_info().not_after_ms;
-                machine.with_node(&member.manifest, member.membership(now_ms), certificate_not_after_ms)
+                base_status.with_node(&member.manifest, member.membership(now_ms), certificate_not_after_ms)
             }
             Node::Locked { manifest, certificate_not_after_ms, kept_tasks, .. } => NodeStatus {
                 kept_tasks: *kept_tasks,
-                ..machine.with_node(manifest, MembershipState::Locked, *certificate_not_after_ms)
+                ..base_status.with_node(manifest, MembershipState::Locked, *certificate_not_after_ms)
             },
-            Node::Broken { manifest, reason } => machine.with_node(manifest, MembershipState::Error(reason.clone()), 0),
+            Node::Broken { manifest, reason } => {
+                let unknown_expiry_ms = 0;
+                base_status.with_node(manifest, MembershipState::Error(reason.clone()), unknown_expiry_ms)
+            }
         }
     }
 

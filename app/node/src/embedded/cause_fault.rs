@@ -52,7 +52,8 @@ impl Demo for DemoService {
 
 impl Cluster {
     /// Causes or ends a fault, and describes the effect. If the fault takes the leader out, and the other managers can
-    /// replace it, also waits for the new leader.
+    /// replace it, also waits for the new leader. Only then does `gap_ms` say how long there was no leader; otherwise
+    /// it is 0.
     pub(super) async fn cause_fault(&mut self, request: &FaultRequest) -> Result<FaultResponse, Refusal> {
         let fault = request.fault();
         if matches!(fault, Fault::SlowDown | Fault::SpeedUp) {
@@ -122,12 +123,14 @@ impl Cluster {
         FaultResponse { text: text.to_owned(), gap_ms: 0 }
     }
 
-    /// Causes or ends a fault in the node at `index`.
+    /// Causes or ends a fault in the node at `index`. If the fault changes the state of the node's network link, also
+    /// tells the router whether clients can still reach the node's manager.
     async fn apply_fault(&mut self, index: usize, fault: Fault) -> Result<(), Refusal> {
         let node = &mut self.nodes[index];
         let link = match fault {
             Fault::Stop => {
                 node.stop().await;
+                // A frozen or disconnected node has a working link again when it is next started.
                 Link::Up
             }
             Fault::Start => return Ok(node.start().await?),
@@ -146,7 +149,7 @@ impl Cluster {
         };
         node.environment.faults.set_link(link);
         if link == Link::Cut && leading_term(node).is_some() {
-            report_uncommitted_entry(node).await;
+            wait_for_uncommitted_entry(node).await;
         }
         node.router.set_reachable(link == Link::Up);
         Ok(())
@@ -169,16 +172,18 @@ fn describe_effect(fault: Fault) -> Option<&'static str> {
     }
 }
 
-/// Waits briefly until a leader that was just cut off has shown its clients an entry that it cannot commit.
+/// Waits briefly until a leader that was just disconnected has appended a Raft entry that it cannot commit, and has
+/// sent its clients a status that shows the entry.
 ///
-/// The demo wants users to see that entry. Right after this, the clients are moved to another manager, which does not
-/// have it.
-async fn report_uncommitted_entry(node: &ClusterNode) {
+/// This is the only chance for the demo's users to see such an entry, because the caller then moves the clients to
+/// another manager, which does not have it.
+async fn wait_for_uncommitted_entry(node: &ClusterNode) {
     let Some(manager) = node.router.manager() else { return };
     let mut status = manager.status();
     let old_last_index = status.borrow().last_index;
-    let has_new_uncommitted_entry = status.wait_for(|status| status.last_index > status.committed.max(old_last_index));
-    if timeout(STATUS_TIMEOUT, has_new_uncommitted_entry).await.is_ok() {
+    let new_uncommitted_entry =
+        status.wait_for(|status| status.last_index > old_last_index && status.last_index > status.committed);
+    if timeout(STATUS_TIMEOUT, new_uncommitted_entry).await.is_ok() {
         sleep(STATUS_DELIVERY_TIME).await;
     }
 }
@@ -258,6 +263,7 @@ async fn wait_for_new_leader(router: &ControlRouter) -> (String, u64) {
         let leader = router.leader().await;
         let term = leader.leadership().borrow().term;
         let status = leader.status().borrow().clone();
+        // The leader's status may not list its own election yet. Try again in that case.
         if let Some(election) = status.elections.last()
             && election.term == term
         {

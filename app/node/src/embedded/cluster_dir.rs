@@ -184,6 +184,8 @@ fn move_files_to_subdirs(node_dir: &Path) -> io::Result<()> {
         if [IDENTITY_DIR, MANAGER_DIR, NODE_MANIFEST].contains(&&*name) {
             continue;
         }
+        // The manager owns all directories, the keyring with its temporary files, and the marker file `refounded`,
+        // which `--force-new-cluster` writes. The remaining files are the node's certificates and its key.
         let belongs_to_manager = entry.file_type()?.is_dir() || name.starts_with(KEYRING) || name == "refounded";
         let target_dir = if belongs_to_manager { &manager_dir } else { &identity_dir };
         fs::rename(entry.path(), target_dir.join(&*name))?;
@@ -199,6 +201,7 @@ fn move_files_to_subdirs(node_dir: &Path) -> io::Result<()> {
 /// what an interrupted attempt may have left.
 fn check_unused(dir: &Path) -> Result<(), Report> {
     if dir.join(LEGACY_CREATION_MARKER).exists() {
+        // An earlier release was interrupted while it created a cluster here.
         return Ok(());
     }
     let temporary_manifest = format!("{CLUSTER_MANIFEST}.new");

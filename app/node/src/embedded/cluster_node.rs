@@ -42,6 +42,7 @@ impl ClusterNode {
     ) -> Self {
         let faults = Faults::default();
         let is_new_cluster = cluster.first_change.is_some();
+        // An existing cluster ignores the seed, because the same random numbers would repeat encryption nonces.
         let random: Arc<dyn Random> = match options.seed {
             Some(seed) if is_new_cluster => Arc::new(SeededRandom::new(seed).derive(hostname)),
             _ => Arc::new(OsRandom),

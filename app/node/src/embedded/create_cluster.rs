@@ -22,7 +22,7 @@ use super::manifest::{Manifest, NodeEntry};
 use crate::daemon::state_dir::{IDENTITY_DIR, MANAGER_DIR};
 use crate::files::dir_lock::cannot_use;
 use crate::files::key_store::KEYRING;
-use crate::files::manifest::CLUSTER_MANIFEST;
+use crate::files::manifest::{CLUSTER_MANIFEST, NO_RAFT_ID};
 use crate::initial_state::{new_cluster, new_node, random_id};
 use crate::reports::explain;
 
@@ -84,7 +84,7 @@ fn create_nodes(
         let entry = NodeEntry {
             node_id: random_id(random),
             hostname: format!("{}-{number}", if is_manager { "manager" } else { "worker" }),
-            raft_id: if is_manager { number.into() } else { 0 },
+            raft_id: if is_manager { number.into() } else { NO_RAFT_ID },
             address: free_address(random, &manifest)?,
         };
 

@@ -101,7 +101,8 @@ pub fn start(
     start_with_clock(cluster_dir, options, connections, clock).boxed()
 }
 
-/// Does the same as [`start`], with the given clock.
+/// Starts the cluster's nodes with the given clock, and spawns a task that runs the cluster until it is stopped or
+/// fails. If the start fails, the nodes that have started are stopped again.
 async fn start_with_clock(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
@@ -117,7 +118,7 @@ async fn start_with_clock(
         return Err(report);
     }
 
-    let clock = cluster.dir.clock.clone();
+    let demo_clock = cluster.dir.clock.clone();
     let stop = CancellationToken::new();
     let (failure_sender, failure) = oneshot::channel();
     let task_stop = stop.clone();
@@ -130,7 +131,7 @@ async fn start_with_clock(
             let _ = failure_sender.send(report);
         }
     });
-    Ok(EmbeddedCluster { clock, is_ready, locks, router, stop, task, failure: Some(failure) })
+    Ok(EmbeddedCluster { clock: demo_clock, is_ready, locks, router, stop, task, failure: Some(failure) })
 }
 
 impl Cluster {
@@ -180,20 +181,24 @@ impl Cluster {
         self.finish_start_if_unlocked().await
     }
 
-    /// Handles requests, unlocks and failures of nodes, until `stop` is cancelled or most managers have failed.
+    /// Answers requests and records failed nodes, until `stop` is cancelled or most managers have failed. Starts the
+    /// rest of a locked cluster once enough managers are unlocked.
     async fn run(&mut self, stop: &CancellationToken) -> Result<(), Report> {
         let mut lock_changes = self.locks.subscribe();
         loop {
+            // This normally returns at once. It has a `select!` of its own, so that only `stop` can interrupt a start.
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
                 result = self.finish_start_if_unlocked() => result?,
             }
+            // Wait for the next event.
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
-                (index, report) = wait_for_node_failure(&mut self.nodes) => self.handle_node_failure(index, &report)?,
+                (index, report) = wait_for_node_failure(&mut self.nodes) => self.record_node_failure(index, &report)?,
                 Some(request) = self.requests.recv() => self.handle_request(request).await,
+                // A manager may have been unlocked, which the next iteration checks.
                 Ok(()) = lock_changes.changed() => {}
                 // These two never finish. They do their work while the loop waits for one of the events above.
                 never = node_care::unlock_with_stored_keys(&self.router, &self.locks) => match never {},
@@ -214,7 +219,8 @@ impl Cluster {
         }
     }
 
-    /// Starts all stopped nodes that have this role, in parallel.
+    /// Starts all stopped nodes that have this role, in parallel. Returns the first error, with a hint that points to
+    /// the log file unless the error has a hint of its own.
     async fn start_nodes(&mut self, role: NodeRole) -> Result<(), Report> {
         let stopped_nodes = self.nodes.iter_mut().filter(|node| node.running.is_none() && node.role() == Some(role));
         let results = join_all(stopped_nodes.map(ClusterNode::start)).await;
@@ -243,7 +249,7 @@ impl Cluster {
             return Ok(());
         }
         if let Some(first_change) = self.dir.first_change.clone() {
-            self.create(first_change).await?;
+            self.bootstrap(first_change).await?;
         }
 
         let leader = self.wait_for_leader().await?;
@@ -289,7 +295,7 @@ impl Cluster {
 
     /// Bootstraps Raft for a new cluster: the first manager commits `first_change`, the command that creates the
     /// initial state. Then marks the cluster as completely created on disk.
-    async fn create(&mut self, first_change: Command) -> Result<(), Report> {
+    async fn bootstrap(&mut self, first_change: Command) -> Result<(), Report> {
         let Some((first_node, manager)) = self.first_node_with_its_manager() else {
             return Err(Report::failure("a cluster without a manager cannot run"));
         };
@@ -316,6 +322,7 @@ impl Cluster {
     /// Finishes [`Manager::initialize`] through the current leader, after the first manager has lost its leadership.
     async fn initialize_on_new_leader(&self, first_change: Command) -> Result<(), Report> {
         let leader = self.wait_for_leader().await?;
+        // The first manager may have committed the change before it was replaced.
         if leader.replica().read(|state| state.cluster().is_none()) {
             node_care::propose(&self.router, first_change).await?;
         }
@@ -344,12 +351,14 @@ impl Cluster {
     }
 
     fn bind_socket(&self, path: &Path) -> Result<Socket, Report> {
-        socket::bind(path, None).map_err(|error| cannot_write(&self.dir.dir, &error))
+        let group = None;
+        socket::bind(path, group).map_err(|error| cannot_write(&self.dir.dir, &error))
     }
 
     /// Implements `wardroom swarm lock` for all managers. The workers are stopped too, which ends their tasks.
     async fn lock(&mut self, actor: Actor) -> Result<(), Refusal> {
         let managers = self.router.managers();
+        // If no manager runs, there are no keys in memory to remove.
         let Some(first_manager) = managers.first() else { return Ok(()) };
         if !managers.iter().all(has_autolock) {
             return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
@@ -363,6 +372,7 @@ impl Cluster {
 
         self.stop_workers().await;
         self.is_ready.send_replace(false);
+        // The requests name no actor, because the lock is already in the audit log.
         let lock_requests = self
             .nodes
             .iter()
@@ -384,7 +394,7 @@ impl Cluster {
     }
 
     /// Records that the node at `index` has stopped because of an error. Fails if most managers have stopped that way.
-    fn handle_node_failure(&mut self, index: usize, report: &Report) -> Result<(), Report> {
+    fn record_node_failure(&mut self, index: usize, report: &Report) -> Result<(), Report> {
         let node = &mut self.nodes[index];
         tracing::error!(node = node.hostname(), reason = report.message, "a node has stopped");
         node.running = None;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use wardroom_report::Report;
 
 use crate::files::json_file::{ContentError, JsonFile, is_safe_name};
-use crate::files::manifest::{CLUSTER_MANIFEST, Manifest as NodeManifest, NodeRole, Phase};
+use crate::files::manifest::{CLUSTER_MANIFEST, Manifest as NodeManifest, NO_RAFT_ID, NodeRole, Phase};
 
 /// Describes the file `cluster.json`. Format 3 is the first in which each node's directory has the same layout as a
 /// daemon's state directory.
@@ -37,7 +37,7 @@ pub struct NodeEntry {
     pub node_id: String,
     /// The node's hostname, which is also the name of its directory.
     pub hostname: String,
-    /// The manager's id in Raft, or 0 for a worker.
+    /// The manager's id in Raft, or [`NO_RAFT_ID`] for a worker.
     #[serde(default)]
     pub raft_id: u64,
     /// The node's loopback address as `host:port`. A worker has one too, because it can be promoted, but earlier
@@ -64,7 +64,7 @@ impl Manifest {
         }
         let has_safe_names = is_safe_name(&self.cluster_id)
             && self.nodes().all(|entry| is_safe_name(&entry.hostname) && is_safe_name(&entry.node_id));
-        let has_managers = !self.managers.is_empty() && self.managers.iter().all(|entry| entry.raft_id > 0);
+        let has_managers = !self.managers.is_empty() && self.managers.iter().all(|entry| entry.raft_id != NO_RAFT_ID);
         if has_safe_names && has_managers { Ok(()) } else { Err(ContentError::NotACluster) }
     }
 
@@ -114,7 +114,7 @@ impl Manifest {
 
     /// Builds the manifest with which one of the cluster's nodes starts for the first time.
     pub fn node_manifest(&self, entry: &NodeEntry) -> NodeManifest {
-        let role = if entry.raft_id == 0 { NodeRole::Worker } else { NodeRole::Manager };
+        let role = if entry.raft_id == NO_RAFT_ID { NodeRole::Worker } else { NodeRole::Manager };
         NodeManifest {
             raft_id: entry.raft_id,
             listen: entry.address.clone(),

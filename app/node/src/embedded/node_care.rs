@@ -50,32 +50,32 @@ pub async fn propose(router: &ControlRouter, command: Command) -> Result<(), Rep
 /// Unlocks managers that are still locked although the others run. Never returns.
 ///
 /// After a crash during a change of the unlock key, a manager may need an older key than the one that the user entered.
-/// If a running manager has that key in the replicated state, it is used. Each key is tried once.
+/// This waits for such a key to appear in the replicated state of a running manager, and tries each key once.
 pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> Infallible {
-    let mut epochs = locks.needed_epochs();
-    if epochs.is_empty() {
+    let mut untried_epochs = locks.needed_epochs();
+    if untried_epochs.is_empty() {
         return pending().await;
     }
     let Some(manager) = router.managers().pop() else { return pending().await };
 
-    let mut indices = manager.replica().subscribe_index();
+    let mut state_changes = manager.replica().subscribe_index();
     loop {
-        while let Some((epoch, key)) = find_stored_key(&manager, &epochs) {
-            epochs.retain(|other| *other != epoch);
+        while let Some((epoch, key)) = find_stored_key(&manager, &untried_epochs) {
+            untried_epochs.retain(|other| *other != epoch);
             let method = "with the key that the other managers store";
             let wrong_keys = 0;
             if let Err(refusal) = locks.unlock_managers(key, system_actor(), method, wrong_keys).await {
                 tracing::error!(%refusal, epoch, "a manager that uses an earlier unlock key could not be started");
             }
         }
-        if indices.changed().await.is_err() {
+        if state_changes.changed().await.is_err() {
             return pending().await;
         }
     }
 }
 
 /// Looks for an unlock key that `manager` has in its replicated state. `epochs` are the sequence numbers of the wanted
-/// keys. Returns the first one found, with its key.
+/// keys. Returns the epoch and the key of the first one that is found.
 fn find_stored_key(manager: &Manager, epochs: &[u32]) -> Option<(u32, UnlockKey)> {
     for &epoch in epochs {
         if let Some(key) = manager.stored_unlock_key(epoch) {
@@ -121,14 +121,15 @@ pub async fn replace_refused_certificate(
 pub async fn let_workers_run_tasks(router: &ControlRouter) -> Infallible {
     loop {
         let leader = router.leader().await;
-        let mut indices = leader.replica().subscribe_index();
+        let mut state_changes = leader.replica().subscribe_index();
         while leader.leadership().borrow().leads_here {
             if let Some(command) = leader.replica().read(command_to_enable_tasks) {
                 if let Err(error) = leader.proposer().propose(system_actor(), command).await {
                     tracing::warn!(%error, "a demoted manager cannot run tasks yet; retrying");
                     sleep(RETRY_PAUSE).await;
                 }
-            } else if indices.changed().await.is_err() {
+            } else if state_changes.changed().await.is_err() {
+                // The manager has stopped, so wait for the next leader.
                 break;
             }
         }

@@ -29,7 +29,8 @@ pub struct TempClusterDir {
 }
 
 impl TempClusterDir {
-    /// Creates a temporary directory. With `keep` it is never removed.
+    /// Creates and locks a temporary directory. With `keep` it is never removed. First removes the directories that
+    /// killed demos have left.
     pub fn create(keep: bool) -> Result<Self, Report> {
         let parent = std::env::temp_dir();
         if let Err(error) = remove_abandoned_dirs(&parent) {
@@ -60,7 +61,8 @@ impl TempClusterDir {
         self.dir.path()
     }
 
-    /// Hands the directory's lock over to the caller. Returns `None` if the lock was already taken.
+    /// Hands the directory's lock over to the caller. Returns `None` if another process has locked the directory, or if
+    /// this method was called before.
     pub fn take_lock(&mut self) -> Option<Lock> {
         self.lock.take()
     }

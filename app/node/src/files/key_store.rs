@@ -13,6 +13,7 @@ use wardroom_ca::{FilesError, KeyEncryption, KeyStorage, NodeFiles, durable_file
 use wardroom_keys::{Dek, KeyStore, Keyring, KeyringError, KeyringFile, Random, SecretBytes, SharedKeyring, UnlockKey};
 use wardroom_log::{Disk, DiskKeyring};
 use wardroom_report::Report;
+use wardroom_report::private_file::GROUP_AND_OTHERS_ACCESS;
 
 use crate::publish::publish;
 use crate::reports::explain_with;
@@ -81,7 +82,8 @@ impl OpenManagerKeys {
     /// Loads the node's certificate, TLS key and root CAs.
     ///
     /// This may also rewrite the key file, so that it is encrypted if autolock is on and in plaintext if it is off. A
-    /// crash while autolock was being switched can leave it in the wrong form.
+    /// crash while autolock was being switched can leave the file in the wrong form. A copy of the key stays in memory,
+    /// so that it can be encrypted again later.
     pub fn load_node_files(&self) -> Result<NodeFiles, FilesError> {
         let mut node_key = self.store.lock_node_key();
         let files = NodeFiles::load(&self.store.identity_dir, Some(&*self.keyring))?;
@@ -191,6 +193,7 @@ pub fn load(path: &Path, cluster_id: &str, node_id: &str) -> Result<StoredKeyrin
     if file.is_locked() && belongs_to_node {
         return Ok(StoredKeyring::Locked(file));
     }
+    // For a keyring of another node or cluster, locked or not, `open` returns the error.
     let keyring = Keyring::open(file, cluster_id, node_id).map_err(|error| keyring_report(path, &error))?;
     Ok(StoredKeyring::Open(keyring))
 }
@@ -234,7 +237,7 @@ pub fn is_missing(keyring_path: &Path) -> io::Result<bool> {
 /// Reads a file that contains keys. Fails if anyone but its owner has access to it.
 fn read_private_file(path: &Path) -> Result<SecretBytes, Report> {
     let metadata = fs::metadata(path).map_err(|error| unreadable_report(path, &error))?;
-    if metadata.permissions().mode() & 0o077 != 0 {
+    if metadata.permissions().mode() & GROUP_AND_OTHERS_ACCESS != 0 {
         return Err(Report::failure(format!("{} contains keys, and other users can read or write it", path.display()))
             .hint(format!(
                 "run `chmod 600 {}`, then start again; if others may have read it, rotate every secret",

@@ -17,6 +17,8 @@ use crate::files::json_file::{ContentError, JsonFile, is_safe_name};
 pub const MANIFEST: &str = "node.json";
 /// The file name of an embedded cluster's manifest, which is stored next to the directories of its nodes.
 pub const CLUSTER_MANIFEST: &str = "cluster.json";
+/// The `raft_id` of a worker. No manager has this id.
+pub const NO_RAFT_ID: u64 = 0;
 const FILE: JsonFile = JsonFile {
     name: MANIFEST,
     format: 1,
@@ -34,7 +36,7 @@ pub struct Manifest {
     pub node_id: String,
     /// The node's role, copied from its certificate. If the two differ after a crash, the certificate wins.
     pub role: NodeRole,
-    /// The manager's id in Raft, or 0 for a worker.
+    /// The manager's id in Raft, or [`NO_RAFT_ID`] for a worker.
     pub raft_id: u64,
     /// The `ip:port` at which a manager listens.
     pub listen: String,
@@ -103,7 +105,7 @@ impl Manifest {
             cluster_id,
             node_id,
             role,
-            raft_id: 0,
+            raft_id: NO_RAFT_ID,
             listen: String::new(),
             advertise: String::new(),
             managers: Vec::new(),
@@ -129,7 +131,7 @@ impl Manifest {
         if !is_safe_name(&self.cluster_id) || !is_safe_name(&self.node_id) {
             return Err(ContentError::NotANode);
         }
-        if self.role == NodeRole::Manager && self.raft_id == 0 {
+        if self.role == NodeRole::Manager && self.raft_id == NO_RAFT_ID {
             return Err(ContentError::NoRaftId);
         }
         Ok(())

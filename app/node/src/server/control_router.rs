@@ -92,6 +92,7 @@ impl ControlRouter {
 
     /// Waits for a limited time until the process is no longer in a transient state, such as starting.
     pub async fn wait_until_settled(&self) {
+        // Producing the error includes exactly this wait. The error itself is not needed.
         (self.no_manager_error)().await;
     }
 
@@ -102,7 +103,8 @@ impl ControlRouter {
 
     /// Adds the node's manager, which has just started. It gets no calls until [`Self::enable_calls`].
     pub fn add_manager(&self, manager: &Manager) {
-        self.replace_entry(Some(manager.clone()), None);
+        let routes = None;
+        self.replace_entry(Some(manager.clone()), routes);
     }
 
     /// Routes calls to the node's manager from now on. Does nothing if calls are already enabled.
@@ -173,6 +175,7 @@ impl ControlRouter {
             tokio::select! {
                 biased;
                 Some(leader) = candidates.next() => return leader,
+                // The list of managers has changed, so start again with the new list.
                 _ = changes.changed() => {}
             }
         }

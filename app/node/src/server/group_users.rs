@@ -57,9 +57,9 @@ fn authorize(request: &mut Request, router: &ControlRouter, marker: &Path) -> Re
 
 /// Waits until the cluster has group members who are not admins, then writes the marker file.
 pub async fn write_marker_when_needed(replica: Replica, manager_dir: PathBuf) {
-    let mut indices = replica.subscribe_index();
+    let mut state_changes = replica.subscribe_index();
     while !replica.read(|state| state.teams().restricts_group_admins()) {
-        if indices.changed().await.is_err() {
+        if state_changes.changed().await.is_err() {
             return;
         }
     }

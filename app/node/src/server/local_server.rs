@@ -150,7 +150,8 @@ async fn serve_docker(
 /// Returns a client for this machine's container engine, if that is configured with a unix socket.
 fn find_local_engine() -> Option<wardroom_engine::Engine> {
     let path = LocalEngine::from_environment().socket()?;
-    wardroom_engine::Engine::find(&EngineHost::Socket(path), &|_| None).ok()
+    let no_environment_variables = |_: &str| None;
+    wardroom_engine::Engine::find(&EngineHost::Socket(path), &no_environment_variables).ok()
 }
 
 /// Opens an in-memory connection to wardroom's API, in the name of `user`.

@@ -2,7 +2,7 @@
 //! name would have no role, and members of the socket's group who have no role are admins.
 //!
 //! The cluster knows Unix accounts by name, because their ids differ between machines. So each manager records in a
-//! file which id each name has on its machine, and refuses that id under a name that has no role.
+//! file the user id of each account that has a role. It refuses a user who has one of these ids, but another name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -52,7 +52,7 @@ fn former_name<'a>(uids: &'a UidsByName, name: &str, uid: u32) -> Option<&'a str
 
 /// Records the user ids of the accounts that have a role: when the manager starts, and whenever these accounts change.
 pub async fn keep_uids_recorded(replica: Replica, manager_dir: PathBuf) {
-    let mut indices = replica.subscribe_index();
+    let mut state_changes = replica.subscribe_index();
     let mut recorded_names: Vec<String> = Vec::new();
     loop {
         let changed_names = replica.read(|state| {
@@ -69,7 +69,7 @@ pub async fn keep_uids_recorded(replica: Replica, manager_dir: PathBuf) {
                 tracing::warn!(%error, "could not record the ids of Unix users; a renamed account may become an admin");
             }
         }
-        if indices.changed().await.is_err() {
+        if state_changes.changed().await.is_err() {
             return;
         }
     }

@@ -233,7 +233,8 @@ impl Throttle {
         u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Handles a clock that was set back: a wrong key whose time is in the future counts as entered now.
+    /// If the clock was set back to before the last wrong key, counts that key as entered now. Otherwise the pause
+    /// would last until the clock has caught up.
     pub(super) fn adjust_to_clock(&mut self, now_ms: i64) {
         self.last_wrong_key_ms = self.last_wrong_key_ms.min(now_ms);
     }

@@ -123,7 +123,7 @@ impl Locks {
     }
 
     /// Unlocks and starts every manager that `key` fits. Each manager records its unlock in the audit log once it runs.
-    /// `method` describes for that record how the key was entered.
+    /// That record says how the key was entered (`method`), and how many `wrong_keys` were entered before it.
     pub async fn unlock_managers(
         &self,
         key: UnlockKey,
@@ -212,6 +212,7 @@ impl<R> LockService<R> {
     /// Waits for a limited time while the process is starting, because it does not know yet whether it is locked.
     async fn wait_until_started(&self) {
         let status = self.locks.status(&self.router);
+        // The cluster id is empty until the state directory has been read, and on a machine that is in no cluster.
         let may_be_starting = !status.locked && status.cluster_id.is_empty();
         if may_be_starting {
             self.router.wait_until_settled().await;
@@ -231,7 +232,8 @@ impl<R: Send + 'static> Lock for LockService<R> {
         let actor = actor_without_role(&request).unwrap_or_else(system_actor);
         let key = SecretBytes::new(request.into_inner().key.unwrap_or_default().take());
 
-        let result = self.locks.unlock(&key, actor.clone(), "").await;
+        let audit_prefix = "";
+        let result = self.locks.unlock(&key, actor.clone(), audit_prefix).await;
         let status = self.locks.status(&self.router);
         if let Err(refusal) = result {
             tracing::warn!(by = actor.name, reason = refusal.text, "an unlock attempt failed");

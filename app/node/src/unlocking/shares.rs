@@ -69,6 +69,8 @@ impl Shares {
             };
         }
 
+        // Put the set back as the most recent one, even if the share was refused. If there are too many sets now,
+        // forget the oldest.
         self.sets.push(set);
         if self.sets.len() > SETS_MAX {
             self.sets.remove(0);

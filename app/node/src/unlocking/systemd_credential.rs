@@ -35,7 +35,8 @@ fn read_credential_lines(dir: &Path) -> Vec<SecretBytes> {
 
 fn read_secret_file(path: &Path) -> io::Result<SecretBytes> {
     let file = File::open(path)?;
-    // Allocate the buffer once. A growing buffer would leave copies of the key in memory.
+    // Allocate the buffer once, with a spare byte for the read that finds the end of the file. A growing buffer would
+    // leave copies of the key in memory.
     let file_size = usize::try_from(file.metadata()?.len().min(BYTES_MAX)).unwrap_or(0);
     let mut bytes = Vec::with_capacity(file_size + 1);
     file.take(BYTES_MAX).read_to_end(&mut bytes)?;

@@ -17,7 +17,7 @@ use super::init::{Addresses, ListenPort, init_response, restored_keyring};
 use super::resume::start_agent;
 use crate::daemon::supervisor::{Node, Supervisor, stop_agent};
 use crate::files::key_store::OpenManagerKeys;
-use crate::files::manifest::{Manifest, NodeRole, Phase};
+use crate::files::manifest::{Manifest, NO_RAFT_ID, NodeRole, Phase};
 use crate::initial_state::{random_id, system_actor};
 use crate::messages;
 use crate::refusal::Refusal;
@@ -93,6 +93,7 @@ impl Supervisor {
             return Err(Refusal::wrong_state(messages::NOT_IN_CLUSTER));
         };
         if let Err(refusal) = result {
+            // Show the error in the node's status too, until the command is repeated.
             let error = format!("{refusal}. Repeat `wardroom swarm init --force-new-cluster`.");
             member.manager_retry.last_error = Some(error);
             return Err(refusal);
@@ -263,7 +264,7 @@ async fn becomes_leader_in_time(manager: &Manager) -> bool {
 fn unused_raft_id(state: &State, random: &dyn Random) -> u64 {
     loop {
         let raft_id = random.next_u64();
-        if raft_id != 0 && !state.raft_id_used(raft_id) {
+        if raft_id != NO_RAFT_ID && !state.raft_id_used(raft_id) {
             return raft_id;
         }
     }

@@ -23,7 +23,7 @@ use crate::daemon::address::{self, AddressError};
 use crate::daemon::start_node::DaemonEnvironment;
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::key_store::OpenManagerKeys;
-use crate::files::manifest::{Manifest, NodeRole, Phase};
+use crate::files::manifest::{Manifest, NO_RAFT_ID, NodeRole, Phase};
 use crate::initial_state::{new_cluster, new_node, random_id};
 use crate::messages;
 use crate::refusal::Refusal;
@@ -37,8 +37,8 @@ pub struct Addresses {
     pub advertise: SocketAddr,
 }
 
-/// The listen and advertise addresses as far as `--listen-addr` and `--advertise-addr` determine them, before any
-/// guessing.
+/// The addresses that follow from `--listen-addr` and `--advertise-addr`. Unlike in [`Addresses`], the address to
+/// advertise may still be undecided.
 pub struct RequestedAddresses {
     pub listen: SocketAddr,
     /// `None` if no address to advertise was specified, and the node listens on all interfaces.
@@ -154,7 +154,7 @@ impl Supervisor {
         let random = &*environment.random;
         let cluster_id = random_id(random);
         let node_id = random_id(random);
-        let raft_id = random.next_u64().max(1);
+        let raft_id = random.next_u64().max(NO_RAFT_ID + 1);
         let manifest = addresses.first_manager_manifest(cluster_id, node_id, raft_id);
         self.state_dir.save_manifest(&manifest)?;
 
@@ -173,10 +173,10 @@ impl Supervisor {
             v1::Availability::Pause => Availability::Pause,
             v1::Availability::Drain => Availability::Drain,
         };
-        let first_change = Command::Bootstrap { cluster, nodes: vec![node] };
+        let bootstrap = Command::Bootstrap { cluster, nodes: vec![node] };
         let peer = Peer { address: manifest.advertise.clone(), node_id: manifest.node_id.clone() };
         let members = BTreeMap::from([(manifest.raft_id, peer)]);
-        let result = self.unless_stopped(manager.initialize(members, actor.clone(), first_change)).await?;
+        let result = self.unless_stopped(manager.initialize(members, actor.clone(), bootstrap)).await?;
         result.map_err(|error| Refusal::failure(error.to_string()))?;
 
         let mut response = init_response(&manifest, &worker_token);
@@ -293,6 +293,7 @@ fn first_keyring(
         return Keyring::create(random, cluster_id, node_id, master_key, now_ms);
     }
     let unlock_key = UnlockKey::generate(random);
+    // The first epoch is reserved for the unlock key that managers store unencrypted while autolock is off.
     let epoch = FIRST_UNLOCK_KEY + 1;
     let mut keyring = Keyring::join(random, cluster_id, node_id, master_key, &unlock_key, epoch, now_ms);
     keyring.set_autolock(true);

@@ -86,11 +86,10 @@ impl Supervisor {
             identity: None,
         };
         let tls = JoinTls::new(token.pin(), self.environment.clock.clone());
-        let call = manager_client::join(&*self.environment.net, &tls, &request.remotes, &admit_request, |root_pem| {
-            // A node that rejoins may only join the cluster that it already belongs to. Check that before anything is
-            // sent.
-            if is_rejoin { self.check_own_cluster(root_pem) } else { Ok(()) }
-        });
+        // A node that rejoins may only join the cluster that it already belongs to. `join` makes this check on the
+        // manager's root certificate before it sends the token.
+        let check_root = |root_pem: &str| if is_rejoin { self.check_own_cluster(root_pem) } else { Ok(()) };
+        let call = manager_client::join(&*self.environment.net, &tls, &request.remotes, &admit_request, check_root);
         let admission = self.unless_stopped(call).await?.map_err(admission_error)?;
         // Erase all copies of the token from memory, now that it is no longer needed.
         drop((token, token_text, admit_request));
@@ -151,8 +150,8 @@ impl Supervisor {
 
     /// Checks and saves the certificate that a manager has issued, and starts the node with it.
     ///
-    /// `old_manifest` is set if the node is rejoining. If the daemon crashes in between, its next start either
-    /// completes the join or undoes it.
+    /// `old_manifest` is set if the node is rejoining, in which case the running node is stopped first. If the daemon
+    /// crashes before all files are saved, its next start either completes the join or undoes it.
     async fn install_identity(
         &mut self,
         old_manifest: Option<Manifest>,
@@ -183,6 +182,7 @@ impl Supervisor {
 
         if let Err(report) = self.save_admitted_node(old_manifest.as_ref(), &manifest, &files, keys.as_ref()) {
             let refusal = Refusal::from(report);
+            // Once a certificate is on disk, the machine no longer counts as being outside of a cluster.
             let is_node_on_disk = old_manifest.is_some() || self.has_saved_certificate(&manifest);
             if is_node_on_disk {
                 let reason = format!("{}. Then start the daemon again, or run `wardroom swarm leave`", refusal.text);

@@ -91,7 +91,8 @@ impl Supervisor {
     }
 
     /// Erases the keys and secrets of a node that the cluster has removed. Its manifest stays, because that contains
-    /// the reason for the removal. A failure is added to the node's status, and retried later.
+    /// the reason for the removal. A failure is added to the node's status, and retried later. For a node in any other
+    /// state, this only cancels the retries.
     pub fn erase_removed_node(&mut self) {
         let result = match &self.node {
             Node::Broken { manifest, .. } if manifest.phase == Phase::Removed => self.erase_keys_and_secrets(manifest),
@@ -105,6 +106,7 @@ impl Supervisor {
         };
         match result {
             Ok(()) => {
+                // Drop the error that an earlier attempt may have appended to the status.
                 reason.clone_from(&manifest.reason);
                 self.erasure_retry.reset();
             }
@@ -150,7 +152,8 @@ fn is_only_manager(member: &Member) -> bool {
 fn count_managers(manager: &Manager) -> ManagerCounts {
     let receiver = manager.managers().subscribe();
     let statuses = receiver.borrow();
-    let total = statuses.since(0).count();
-    let reachable = statuses.since(0).filter(|(_, entry)| matches!(entry, StatusEntry::Status(_))).count();
-    ManagerCounts { reachable, unreachable: total - reachable }
+    // Every entry has changed since revision 0.
+    let all_entries: Vec<_> = statuses.since(0).collect();
+    let reachable = all_entries.iter().filter(|(_, entry)| matches!(entry, StatusEntry::Status(_))).count();
+    ManagerCounts { reachable, unreachable: all_entries.len() - reachable }
 }

@@ -38,9 +38,9 @@ impl Supervisor {
         // not broken.
         self.environment.load_identity(&self.state_dir, Some(&keys))?;
 
-        let object = self.environment.hostname.clone();
+        let hostname = self.environment.hostname.clone();
         self.pending_unlock_event =
-            Some(LockEvent { actor, action: LockEvent::UNLOCKED, object, detail: audit_detail });
+            Some(LockEvent { actor, action: LockEvent::UNLOCKED, object: hostname, detail: audit_detail });
         // Keep the old `Node::Locked` value alive until this function returns, because clients see the manager as
         // locked for as long as it exists. With a long Raft log, the start below takes a while.
         let _locked_node = std::mem::replace(&mut self.node, Node::None);
@@ -80,29 +80,29 @@ impl Supervisor {
         let Some(keys) = self.stop_node().await else {
             return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
         };
-        let file_from_memory = keys.keyring().file();
+        let keyring_from_memory = keys.keyring().file();
         let still_has_autolock = keys.has_autolock();
         let are_keys_erased = keys.release();
         if !are_keys_erased {
             tracing::error!("a part of this manager still has its keys in memory; restart the daemon to erase them");
         }
         if !still_has_autolock {
-            // Autolock was turned off while the manager was stopping.
+            // Autolock was turned off while the manager was stopping, so the node starts again instead of locking.
             self.start_node(manifest, None).await;
             return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
         }
 
-        // Read the keyring file only now, because a running manager may still replace it. If it cannot be read, lock
-        // anyway: the user can repair the file before unlocking.
-        let file = match self.load_keyring(&manifest) {
-            Ok(Some(StoredKeyring::Locked(file_on_disk))) => file_on_disk,
-            Ok(_) => file_from_memory,
+        // Read the keyring file only now, because a running manager may still replace it. If the file is missing, not
+        // locked or unreadable, lock anyway with the copy from memory: the user can repair the file before unlocking.
+        let encrypted_keyring = match self.load_keyring(&manifest) {
+            Ok(Some(StoredKeyring::Locked(keyring_on_disk))) => keyring_on_disk,
+            Ok(None | Some(StoredKeyring::Open(_))) => keyring_from_memory,
             Err(report) => {
                 tracing::error!(%report, "the keyring of this manager cannot be read; repair it before you unlock");
-                file_from_memory
+                keyring_from_memory
             }
         };
-        self.enter_locked_state(manifest, certificate_not_after_ms, file);
+        self.enter_locked_state(manifest, certificate_not_after_ms, encrypted_keyring);
         Ok(())
     }
 }

@@ -14,20 +14,25 @@ use crate::daemon::reconcile::{install_certificate, request_keys};
 use crate::daemon::state_dir::StateDir;
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::key_store::OpenManagerKeys;
-use crate::files::manifest::NodeRole;
+use crate::files::manifest::{NO_RAFT_ID, NodeRole};
 
 impl Supervisor {
-    /// Handles the response to a request for a new certificate: installs the certificate, stops the node if it was
+    /// Acts on the response to a request for a new certificate: installs the certificate, stops the node if it was
     /// removed from the cluster, or schedules another attempt.
-    pub async fn handle_renewal(&mut self, key_request: KeyRequest, response: Result<v1::RenewResponse, CallFailure>) {
+    pub async fn finish_or_retry_renewal(
+        &mut self,
+        key_request: KeyRequest,
+        response: Result<v1::RenewResponse, CallFailure>,
+    ) {
         let Node::Member(member) = &mut self.node else { return };
         member.is_waiting_for_manager = false;
         let result = match response {
             Ok(response) => self.apply_renewal(key_request.key, response).await,
             Err(CallFailure::Refused(status)) if removal_message(&status).is_some() => {
-                return self.handle_removal(status.message()).await;
+                return self.accept_removal(status.message()).await;
             }
             Err(failure) => {
+                // The call may have failed because the certificate with which it was made is not valid.
                 self.replace_invalid_certificate();
                 Err(Report::failure(failure.to_string()))
             }
@@ -48,8 +53,9 @@ impl Supervisor {
         }
     }
 
-    /// Schedules the next renewal after a new certificate was installed. If the certificate does not have the desired
-    /// role yet, the node soon asks again: a demoted manager only gets a worker's certificate after it has left Raft.
+    /// Schedules the next renewal after a new certificate was installed. If the certificate does not have the role that
+    /// the cluster wants for this node, schedules an early retry. That happens to a demoted manager, which only gets a
+    /// worker's certificate after it has left Raft.
     fn finish_renewal(&mut self) {
         // The new certificate may look invalid on this machine if the issuing manager's clock is far from ours. Asking
         // again would give the same result, so a manager issues one for itself instead.
@@ -76,7 +82,7 @@ impl Supervisor {
         let was_manager = member.role() == Role::Manager;
         let is_manager = role == NodeRole::Manager;
 
-        let has_other_raft_id = member.manifest.raft_id != 0 && member.manifest.raft_id != response.raft_id;
+        let has_other_raft_id = member.manifest.raft_id != NO_RAFT_ID && member.manifest.raft_id != response.raft_id;
         if is_manager && has_other_raft_id {
             // The node was removed from Raft and promoted again while it was away. Its old log belongs to another Raft
             // id, so it is deleted.
@@ -102,7 +108,8 @@ impl Supervisor {
             // encrypts it. The node stays a worker until `finish_promotion` saves the new certificate.
             let tls = self.environment.tls(&files)?;
             let dependencies = self.environment.dependencies(&self.state_dir)?;
-            request_keys(member, tls, Some(Box::new(files)), dependencies);
+            let promotion_files = Some(Box::new(files));
+            request_keys(member, tls, promotion_files, dependencies);
             return Ok(());
         }
 
@@ -142,7 +149,7 @@ impl Supervisor {
         self.stop_and_wipe_manager().await?;
         let Node::Member(member) = &mut self.node else { return Ok(()) };
         member.manifest.role = NodeRole::Worker;
-        member.manifest.raft_id = 0;
+        member.manifest.raft_id = NO_RAFT_ID;
         self.state_dir.save_manifest(&member.manifest)?;
         tracing::info!("this node was demoted to a worker");
         Ok(())

@@ -8,7 +8,7 @@ use crate::daemon::member::Member;
 use crate::daemon::start_node::DaemonEnvironment;
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::key_store::{self, OpenManagerKeys, StoredKeyring};
-use crate::files::manifest::{Manifest, NodeRole, Phase};
+use crate::files::manifest::{Manifest, NO_RAFT_ID, NodeRole, Phase};
 use crate::refusal::Refusal;
 use crate::requests::NodeEvent;
 
@@ -64,12 +64,13 @@ impl Supervisor {
         self.state_dir.read_certificate().is_ok_and(|(identity, _)| identity.node_id == manifest.node_id)
     }
 
-    /// Starts the node that `manifest` describes. A manager or agent that fails to start is retried later. Any other
-    /// error leaves the node in the state [`Node::Broken`].
+    /// Starts the node that `manifest` describes. Without `keys`, a manager reads its keyring from disk.
+    ///
+    /// A manager or agent that fails to start is retried later. Any other error leaves the node in the state
+    /// [`Node::Broken`], and ends those tasks of the previous run that cannot be adopted later.
     pub async fn start_node(&mut self, mut manifest: Manifest, keys: Option<OpenManagerKeys>) {
         if let Err(report) = self.try_start_node(&mut manifest, keys).await {
-            let error = Refusal::from(report).text;
-            let reason = format!("{}. Then start the daemon again", error.trim_end_matches('.'));
+            let reason = format!("{}. Then start the daemon again", Refusal::from(report).text);
             tracing::error!(why = reason, "this node cannot run");
             self.environment.keep_adoptable_tasks(&manifest);
             self.node = Node::Broken { manifest, reason };
@@ -77,7 +78,7 @@ impl Supervisor {
     }
 
     /// Loads the node's identity and starts the node. A manager without `keys` reads its keyring from disk. If that is
-    /// locked, the node waits for the unlock key instead of starting.
+    /// locked, the node waits for the unlock key instead of starting. Updates the role and the phase in `manifest`.
     async fn try_start_node(
         &mut self,
         manifest: &mut Manifest,
@@ -88,10 +89,11 @@ impl Supervisor {
         // wrong one.
         manifest.role = NodeRole::from_certificate_role(identity.role).unwrap_or(NodeRole::Worker);
         if manifest.role == NodeRole::Worker {
-            manifest.raft_id = 0;
+            manifest.raft_id = NO_RAFT_ID;
             keys = None;
         } else if keys.is_none() {
             keys = match self.load_keyring(manifest)? {
+                // `reconcile` below requests the keys from the other managers.
                 None => None,
                 Some(StoredKeyring::Open(keyring)) => Some(self.environment.open_keys(&self.state_dir, keyring)?),
                 Some(StoredKeyring::Locked(file)) => {
