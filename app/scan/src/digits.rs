@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use wardroom_api::scan::WINDOW;
 
-/// The shortest run of base64 digits that is worth decoding. It yields [`WINDOW`] bytes, which is the least by which
-/// the scan can recognize a secret.
+/// The shortest run of base64 digits that is worth decoding. It yields [`WINDOW`] bytes, and the scan cannot recognize
+/// a secret in fewer.
 const BASE64_RUN_MIN: usize = 11;
 /// The entry in [`BASE64_VALUES`] for CR and LF, which may appear between the digits of a run.
 const LINE_BREAK: u8 = 64;
@@ -45,6 +45,7 @@ pub(crate) fn decode_runs(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8]
         if sextets.contains(&LINE_BREAK) {
             sextets.retain(|sextet| *sextet != LINE_BREAK);
         }
+        // Base64 is decoded in groups of four digits, and hex in groups of two.
         for offset in 0..4 {
             if sextets.len() >= offset + BASE64_RUN_MIN {
                 decode_base64(&sextets[offset..], &mut decoded);
@@ -70,8 +71,9 @@ pub(crate) fn find_runs(
 ) -> impl Iterator<Item = Range<usize>> {
     let mut start = 0;
     std::iter::from_fn(move || {
-        // Check the next `min_length` bytes backwards. If one is rejected, no long enough run can start before it, so
-        // jump past it. This skips most bytes of ordinary text without reading them.
+        // Check the next `min_length` bytes, last byte first. If one is rejected, a long enough run can only start
+        // after that byte, so jump there. This skips most bytes of ordinary text without reading them. The `?` ends the
+        // iteration when fewer than `min_length` bytes are left.
         while let Some(rejected_index) = text.get(start..start + min_length)?.iter().rposition(|byte| !accepts(*byte)) {
             start += rejected_index + 1;
         }

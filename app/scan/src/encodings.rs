@@ -22,8 +22,8 @@ pub fn for_each_decoding(text: &[u8], visit: &mut dyn FnMut(&[&'static str], &[u
     visit(&[], text);
     decode_once(text, &mut |outer_encoding, decoded| {
         visit(&[outer_encoding], decoded);
-        // Most of what we have decoded is binary noise, so do not decode all of it again. An encoded secret is ASCII
-        // text and longer than `WINDOW`, so only look around such runs. Zero bytes are allowed for UTF-16.
+        // Most decoded data is binary noise. A secret that is still encoded is ASCII text of more than `WINDOW` bytes,
+        // so decode again only around runs of ASCII text that are this long. Zero bytes count as text, for UTF-16.
         let ascii_runs = find_runs(decoded, WINDOW + 1, |byte| byte.is_ascii() && (byte >= b' ' || byte == 0));
         for part in parts_around(decoded, ascii_runs) {
             decode_once(part, &mut |inner_encoding, decoded| visit(&[inner_encoding, outer_encoding], decoded));
@@ -48,8 +48,8 @@ fn find_escapes(text: &[u8], escape: &Escape) -> impl Iterator<Item = Range<usiz
         .map(|index| index..index + 1)
 }
 
-/// Returns the parts of the text that lie within [`MARGIN`] bytes of the `ranges`, which must be sorted. Parts that
-/// would overlap are joined into one.
+/// Widens each of the sorted `ranges` by [`MARGIN`] bytes on both sides, and returns these parts of the text. Parts
+/// that would overlap are joined into one.
 fn parts_around(text: &[u8], ranges: impl Iterator<Item = Range<usize>>) -> impl Iterator<Item = &[u8]> {
     let mut ranges = ranges.peekable();
     std::iter::from_fn(move || {

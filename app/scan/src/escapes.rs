@@ -18,6 +18,7 @@ pub(crate) const ESCAPES: [Escape; 7] = [
     Escape {
         name: "UTF-16",
         marker: 0,
+        // An ASCII character between zero bytes. The second pattern also matches UTF-32, which has three of them.
         is_sequence: |after_marker| matches!(after_marker, [1..=0x7f, 0, ..] | [0, 0, 1..=0x7f, 0, ..]),
         decode: |text| text.iter().copied().filter(|byte| *byte != 0).collect(),
     },

@@ -25,7 +25,8 @@ impl ExpansionBudget {
         Self { remaining_bytes: Cell::new(Some(INITIAL_BUDGET_BYTES)) }
     }
 
-    /// Wraps the reader of the original input, so that every byte read from it increases the budget.
+    /// Wraps the reader of the original input, so that every byte read from it allows [`BUDGET_PER_INPUT_BYTE`] more
+    /// bytes to be unpacked. A budget that is already exceeded stays exceeded.
     pub(crate) fn wrap_input(&self, reader: impl Read) -> impl Read {
         InspectingReader::new(reader, |bytes| {
             if let Some(remaining) = self.remaining_bytes.get() {
@@ -36,8 +37,8 @@ impl ExpansionBudget {
         })
     }
 
-    /// Wraps a reader of unpacked data, so that every byte read from it uses up the budget. Reads fail once the budget
-    /// is exceeded.
+    /// Wraps a reader of unpacked data, so that every byte read from it is subtracted from the bytes that may still be
+    /// unpacked. Reads fail once that limit is exceeded.
     pub(crate) fn wrap_unpacked(&self, reader: impl Read) -> impl Read {
         InspectingReader::new(reader, |bytes| {
             if let Some(remaining) = self.remaining_bytes.get() {

@@ -20,7 +20,8 @@ pub(crate) fn is_repository(path: &Path) -> bool {
 /// is such a file, and `None` otherwise. Fails if the file points to something that is not a repository.
 pub(crate) fn linked_repository(file: &Path) -> io::Result<Option<PathBuf>> {
     let Some(git_dir) = read_git_dir_link(file) else { return Ok(None) };
-    // A worktree shares the objects of its main repository, whose path is in the file `commondir`.
+    // A worktree shares the objects of its main repository, whose path is in the file `commondir`. A submodule has no
+    // such file, so the path is empty and `git_dir` is the repository.
     let path_to_main_repository = read_first_line(&git_dir.join("commondir")).unwrap_or_default();
     if let Ok(repository) = fs::canonicalize(git_dir.join(path_to_main_repository))
         && is_repository(&repository)
@@ -117,6 +118,8 @@ pub enum GitStatus {
 /// git fails.
 pub fn git_status(file: &Path) -> Option<GitStatus> {
     let file = fs::canonicalize(file).ok()?;
+    // `ls-files --error-unmatch` exits with 0 for a tracked file. `check-ignore` exits with 0 for an ignored file, with
+    // 1 for any other file, and with another code after an error.
     if git_exit_code(&["--literal-pathspecs", "ls-files", "--error-unmatch"], &file)? == 0 {
         return Some(GitStatus::Tracked);
     }

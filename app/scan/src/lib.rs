@@ -35,8 +35,9 @@ pub struct ImageSearch {
 pub fn find_in_image(engine: &[String], image: &str, values: &[&[u8]]) -> io::Result<ImageSearch> {
     let matcher = AhoCorasick::new(values).map_err(io::Error::other)?;
     let mut leaked_index = None;
-    let mut stop_at_first_match = |_: &str, chunk: &[u8]| {
-        for_each_decoding(chunk, &mut |_, decoded| {
+    // The search calls this for each chunk of the image, and stops when it returns an `Interrupted` error.
+    let mut stop_at_first_match = |_location: &str, chunk: &[u8]| {
+        for_each_decoding(chunk, &mut |_encodings, decoded| {
             if leaked_index.is_none() {
                 leaked_index = matcher.find(decoded).map(|hit| hit.pattern().as_usize());
             }

@@ -21,6 +21,11 @@ use crate::walk::Search;
 /// If the same suspicious piece of text occurs in many files, at most this many of them are remembered.
 const LOCATIONS_MAX: usize = 20;
 
+/// The supported range for the number of bits in a mark. The shortest marks fill one `u64` of the bitset, and the
+/// longest need 32 MiB.
+const MARK_BITS_MIN: u32 = 6;
+const MARK_BITS_MAX: u32 = 28;
+
 /// A filter that tells whether eight bytes of text might be part of a secret. It holds *marks*, which are short hashes
 /// that the managers have computed from the secrets.
 pub struct Marks {
@@ -35,9 +40,10 @@ pub struct Marks {
 
 impl Marks {
     pub fn new(response: &ScanResponse) -> Self {
-        let bits_per_mark = response.bits.clamp(6, 28);
-        // Each `u64` of the bitset covers 64, or 2^6, hash values.
-        let mut bitset = vec![0; 1 << (bits_per_mark - 6)];
+        let bits_per_mark = response.bits.clamp(MARK_BITS_MIN, MARK_BITS_MAX);
+        // The bitset has one bit for each possible mark, and 64 bits in each element.
+        let possible_marks = 1_usize << bits_per_mark;
+        let mut bitset = vec![0; possible_marks / 64];
         for mark in &response.marks {
             if let Some(element) = bitset.get_mut(*mark as usize / 64) {
                 *element |= 1 << (mark % 64);
@@ -55,7 +61,7 @@ impl Marks {
             return false;
         }
         let mark = mark(window, self.hash_key, self.bits_per_mark);
-        self.bitset[mark as usize / 64] >> (mark % 64) & 1 == 1
+        self.bitset[mark as usize / 64] & (1 << (mark % 64)) != 0
     }
 }
 
@@ -103,8 +109,9 @@ impl PassageCollector<'_> {
         Ok(())
     }
 
-    /// Records that `passage` was found at `location`, and queues it for the managers if it is new. If it is found at
-    /// the same location again, the match with the fewest encodings is kept.
+    /// Records that `passage`, a piece of text that may contain a secret, was found at `location`, and queues it for
+    /// the managers if it is new. If that location is already the passage's latest one, only the match with the fewest
+    /// encodings is kept. Locations beyond [`LOCATIONS_MAX`] are dropped.
     fn record_passage(&mut self, location: &str, encodings: &[&'static str], passage: &[u8]) {
         let index = self.find_or_queue(passage);
         let locations = &mut self.locations[index];

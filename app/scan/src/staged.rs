@@ -20,7 +20,8 @@ pub struct StagedFile {
     pub(crate) blob_id: Option<String>,
 }
 
-/// Returns the staged files of the repository that contains the current directory.
+/// Returns the staged files of the repository that contains the current directory, except for deleted files and
+/// submodules.
 pub fn staged_files() -> io::Result<Vec<StagedFile>> {
     let mut base_tree = run_git(&["rev-parse", "--revs-only", "HEAD^{tree}"])?;
     if base_tree.is_empty() {
@@ -30,6 +31,7 @@ pub fn staged_files() -> io::Result<Vec<StagedFile>> {
     // Unlike `git diff`, `diff-index` ignores the user's settings. It lists a renamed file as a new file.
     let changes = run_git(&["diff-index", "--cached", "--raw", "-z", "--diff-filter=d", base_tree.trim(), "--"])?;
 
+    // The output alternates between the description of a change and the name of its file.
     let mut fields = changes.split_terminator('\0');
     let mut files = Vec::new();
     while let (Some(change), Some(name)) = (fields.next(), fields.next()) {

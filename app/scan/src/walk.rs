@@ -26,6 +26,8 @@ const NAME_BYTES_MAX: usize = 512;
 /// How many files that could not be searched are listed individually.
 const FAILURES_MAX: usize = 10_000;
 
+/// How many bytes at the start of a stream are read to detect its format.
+const HEAD_BYTES: usize = 512;
 /// A tar file is recognized by this text at [`TAR_MAGIC_OFFSET`].
 const TAR_MAGIC: &[u8] = b"ustar";
 const TAR_MAGIC_OFFSET: usize = 257;
@@ -221,11 +223,13 @@ impl<'a> Search<'a> {
     /// Searches everything that `reader` provides, and unpacks gzip and tar data. Fails for other archive formats.
     pub fn search_input(&mut self, location: &str, reader: &mut dyn Read) -> io::Result<()> {
         let budget = ExpansionBudget::new();
-        self.search_stream(location, &mut budget.wrap_input(reader), 0, &budget)
+        let depth = 0;
+        self.search_stream(location, &mut budget.wrap_input(reader), depth, &budget)
     }
 
     /// Detects the format of a stream from its first bytes, and searches it. `depth` is the number of archives around
-    /// the stream. An archive that cannot be unpacked is searched as raw bytes, and then reported as an error.
+    /// the stream, and `budget` limits how many bytes may be unpacked. An archive that is nested too deeply or has an
+    /// unsupported format is searched as raw bytes, and then reported as an error.
     fn search_stream(
         &mut self,
         location: &str,
@@ -233,8 +237,9 @@ impl<'a> Search<'a> {
         depth: usize,
         budget: &ExpansionBudget,
     ) -> io::Result<()> {
-        let mut head = Vec::with_capacity(512);
-        if let Err(error) = reader.take(512).read_to_end(&mut head) {
+        let mut head = Vec::with_capacity(HEAD_BYTES);
+        if let Err(error) = reader.take(HEAD_BYTES as u64).read_to_end(&mut head) {
+            // The bytes before the error may contain a value.
             self.search_raw_bytes(location, &mut Cursor::new(head))?;
             return Err(error);
         }
@@ -281,6 +286,7 @@ impl<'a> Search<'a> {
         // printed.
         let header_location = format!("{location}: the name or header of an entry");
         loop {
+            // Search the raw header even if it is invalid or marks the end of the archive.
             let (entry, header) = recorder.record(|| entries.next());
             self.search_raw_bytes(&header_location, &mut header.as_slice())?;
             let Some(entry) = entry.transpose()? else { return Ok(()) };
@@ -290,6 +296,7 @@ impl<'a> Search<'a> {
             let entry_location = format!("{location}: {short_name}");
             let mut contents = budget.wrap_unpacked(entry);
             let result = self.search_stream(&entry_location, &mut contents, depth, budget);
+            // If the archive has expanded too far, give up on all of it. Any other error only affects this entry.
             budget.check()?;
             self.record_failure(&entry_location, result)?;
 
@@ -302,6 +309,7 @@ impl<'a> Search<'a> {
     fn search_raw_bytes(&mut self, location: &str, reader: &mut dyn Read) -> io::Result<()> {
         let mut chunk = Vec::new();
         loop {
+            // `chunk` still holds the end of the previous chunk.
             let overlap = chunk.len();
             let read_result = reader.take((CHUNK_BYTES - overlap) as u64).read_to_end(&mut chunk);
             let new_bytes = chunk.len() - overlap;
@@ -324,6 +332,7 @@ impl<'a> Search<'a> {
         if error.kind() == io::ErrorKind::Interrupted {
             return Err(error);
         }
+        // When the list is full, add one last line that says so, and drop all later failures.
         match self.failures.len() {
             ..FAILURES_MAX => self.failures.push(format!("{location}: {error}")),
             FAILURES_MAX => self.failures.push("more locations, too many to list".to_owned()),
