@@ -100,7 +100,9 @@ fn similarity_rank(typed: &str, name: &str) -> Option<usize> {
     let literal_distance = strsim::osa_distance(typed, name);
     let normalized_distance = strsim::osa_distance(&typed_words.concat(), &name_words.concat());
     let distance = literal_distance.min(normalized_distance);
+    // Allow one edit for every three letters, but at least one and at most three.
     let max_distance = (typed_words.concat().len() / 3).clamp(1, 3);
+    // A name does not count as a misspelling if it takes as many edits as the user has typed characters.
     if distance <= max_distance && distance < typed.len() {
         return Some(distance);
     }
@@ -114,8 +116,9 @@ fn similarity_rank(typed: &str, name: &str) -> Option<usize> {
     if is_shortened || is_extended { Some(WORST_RANK) } else { None }
 }
 
-/// Reduces a command or option to a sorted list of words that is the same for equivalent spellings, such as `secret`,
-/// `secret-add` and `add-secret`, or `secret-rm` and `remove-secret`.
+/// Splits a command or option into sorted words, so that equivalent spellings compare as equal. `add` and `set` are
+/// dropped unless they stand alone, so `add-secret` equals `secret`. All synonyms for a removal become `rm`, so
+/// `remove-secret` equals `secret-rm`.
 fn normalized_words(name: &str) -> Vec<&str> {
     let mut words: Vec<&str> = split_words(name).collect();
     if words.len() > 1 {

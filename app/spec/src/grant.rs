@@ -78,6 +78,7 @@ fn check_is_plain_name(text: &str) -> Result<(), Report> {
         None => return Ok(()),
     };
     let report = syntax_error(format!("'{text}' is not a name: a target or a version needs the long form"));
+    // With a second colon, as in `NAME:FILE:ro`, the suggested target would contain text that is not a file name.
     if parse(&long_form).is_ok() && text.matches(':').count() <= 1 {
         return Err(report.hint(format!("write {long_form} instead")));
     }

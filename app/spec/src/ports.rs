@@ -101,17 +101,17 @@ pub fn parse_short_bindings(text: &str) -> Result<Vec<PortBinding>, PortError> {
 
     // In `8000-8010:80`, several host ports are mapped to one container port. That is a single binding, for which the
     // Docker Engine picks one free port from the range.
-    let mut last_choice = None;
+    let mut published_range_end = None;
     if let Some(range) = &mut published
         && range.count() > 1
         && form.target.count() == 1
     {
-        last_choice = Some(range.last);
+        published_range_end = Some(range.last);
         range.last = range.first;
     }
 
     let ports = expand_ports(published, form.target, form.protocol, form.address)?;
-    Ok(ports.into_iter().map(|port| PortBinding { port, published_range_end: last_choice }).collect())
+    Ok(ports.into_iter().map(|port| PortBinding { port, published_range_end }).collect())
 }
 
 /// Pairs each target port with the corresponding published port. Both ranges must have the same length. If `published`

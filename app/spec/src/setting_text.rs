@@ -42,16 +42,19 @@ pub enum SettingError {
     Duration(#[from] duration::DurationError),
 }
 
-/// Parses `text` as the value of a setting, and stores it in `object`. `form` gives the type of the setting and access
-/// to its field. If the setting is a list, the value is added to it, and replaces any entry with the same name.
+/// Parses `text` as the value of a setting, and stores it in `object`. `form` gives the type of the setting, and a
+/// function `field` that returns the setting's field in the object.
+///
+/// If the setting is a list, the value is added to it. The last argument of `add_or_replace` returns what identifies an
+/// entry, so that the value replaces an entry with the same identity.
 pub fn set_value<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), SettingError> {
     match form {
         Form::Text(field) => text.clone_into(field(object)),
         Form::Signal(field) => *field(object) = normalize_signal(text),
         Form::Switch(field) => *field(object) = parse_bool(text)?,
         Form::Number(field, limits) => *field(object) = parse_integer_within(text, limits)?,
-        Form::Count(field) => *field(object) = parse_integer(text, 0)?,
-        Form::Attempts(field) => *field(object) = parse_integer(text, 0)?,
+        Form::Count(field) => *field(object) = parse_integer_at_least(text, 0)?,
+        Form::Attempts(field) => *field(object) = parse_integer_at_least(text, 0)?,
         Form::Bytes(field) => *field(object) = size::parse_bytes(text)?,
         Form::Cpus(field) => *field(object) = size::parse_cpus(text)?,
         Form::Duration(field) => *field(object) = duration::millis(duration::parse(text)?),
@@ -136,13 +139,13 @@ pub fn format_values<O>(form: &Form<O>, object: &mut O) -> Vec<String> {
         Form::Number(field, _) | Form::Bytes(field) => list_unless_empty(field(object).to_string()),
         Form::Count(field) => list_unless_empty(field(object).to_string()),
         Form::Attempts(field) => list_unless_empty(field(object).to_string()),
-        Form::Cpus(field) => list_unless_empty(size::format_decimal(*field(object), 1_000_000_000)),
+        Form::Cpus(field) => list_unless_empty(size::format_decimal(*field(object), size::NANO_CPUS_PER_CPU)),
         Form::Duration(field) => list_unless_empty(duration::format(*field(object))),
         Form::OptionalDuration(field) => match *field(object) {
             Some(milliseconds) => vec![duration::format(milliseconds)],
             None => Vec::new(),
         },
-        Form::Ratio(field) => list_unless_empty(size::format_decimal(i64::from(*field(object)), 1_000_000)),
+        Form::Ratio(field) => list_unless_empty(size::format_decimal(i64::from(*field(object)), size::RATIO_SCALE)),
         Form::Permissions(field) => list_unless_empty(format!("{:04o}", field(object))),
         Form::Choice(field, names) => list_unless_empty(label_of_number(names, *field(object)).to_owned()),
         Form::Texts(field)
@@ -169,8 +172,10 @@ fn list_unless_empty(text: String) -> Vec<String> {
     if text.is_empty() { Vec::new() } else { vec![text] }
 }
 
-/// Returns the choices of an enum setting that are shown to the user. The table `names` may have several names for one
-/// value, or several values for one name; the result lists only the main name of each value, once.
+/// Returns the choices of an enum setting that are shown to the user.
+///
+/// The table `names` may have several names for one value, or several values for one name. To list each choice once, a
+/// row counts only if looking up its value gives its name, and looking up its name gives its value.
 pub fn choice_names(names: LabelTable) -> Vec<&'static str> {
     let mut choices = Vec::new();
     for &(name, value) in names {
@@ -206,7 +211,7 @@ pub fn parse_bool(text: &str) -> Result<bool, SettingError> {
     }
 }
 
-fn parse_integer<T: FromStr + PartialOrd + Copy>(text: &str, minimum: T) -> Result<T, SettingError> {
+fn parse_integer_at_least<T: FromStr + PartialOrd + Copy>(text: &str, minimum: T) -> Result<T, SettingError> {
     match text.parse::<T>() {
         Ok(number) if number >= minimum => Ok(number),
         _ => Err(SettingError::WholeNumber(text.to_owned())),
@@ -214,7 +219,7 @@ fn parse_integer<T: FromStr + PartialOrd + Copy>(text: &str, minimum: T) -> Resu
 }
 
 fn parse_integer_within(text: &str, limits: &RangeInclusive<i64>) -> Result<i64, SettingError> {
-    let number = parse_integer(text, *limits.start())?;
+    let number = parse_integer_at_least(text, *limits.start())?;
     if !limits.contains(&number) {
         return Err(SettingError::OutOfRange { number, limits: limits.clone() });
     }
@@ -277,7 +282,11 @@ fn parse_label(text: &str) -> Result<(&str, &str), SettingError> {
 fn parse_ulimit(text: &str) -> Result<Ulimit, SettingError> {
     let (name, limits) = parse_pair(text)?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    Ok(Ulimit { name: name.to_owned(), soft: parse_integer(soft, -1)?, hard: parse_integer(hard, -1)? })
+    Ok(Ulimit {
+        name: name.to_owned(),
+        soft: parse_integer_at_least(soft, -1)?,
+        hard: parse_integer_at_least(hard, -1)?,
+    })
 }
 
 fn format_ulimit(limit: &Ulimit) -> String {

@@ -1,5 +1,13 @@
 //! Parses sizes such as `64M`, and CPU counts and ratios such as `0.5`. As in Docker, the units are powers of 1024.
 
+/// The API stores a number of CPUs in billionths.
+pub(crate) const NANO_CPUS_PER_CPU: i64 = 1_000_000_000;
+/// The API stores a ratio in millionths, so this stands for a ratio of 1.
+pub(crate) const RATIO_SCALE: i64 = 1_000_000;
+/// How many digits a decimal number may have before its point, and how many are used after it.
+const WHOLE_DIGITS_MAX: usize = 18;
+const FRACTION_DIGITS_MAX: usize = 12;
+
 /// Why a text is not a valid quantity. Each variant contains the invalid text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
@@ -29,14 +37,14 @@ pub fn parse_bytes(text: &str) -> Result<i64, QuantityError> {
 
 /// Parses a number of CPUs such as `0.5`, and returns it in billionths of a CPU.
 pub fn parse_cpus(text: &str) -> Result<i64, QuantityError> {
-    scale_decimal(text.trim(), 1_000_000_000).ok_or_else(|| QuantityError::Cpus(text.to_owned()))
+    scale_decimal(text.trim(), NANO_CPUS_PER_CPU.into()).ok_or_else(|| QuantityError::Cpus(text.to_owned()))
 }
 
 /// Parses a ratio from 0 to 1, and returns it in millionths.
 pub fn parse_ratio(text: &str) -> Result<u32, QuantityError> {
-    if let Some(millionths) = scale_decimal(text, 1_000_000)
+    if let Some(millionths) = scale_decimal(text, RATIO_SCALE.into())
+        && millionths <= RATIO_SCALE
         && let Ok(millionths) = u32::try_from(millionths)
-        && millionths <= 1_000_000
     {
         return Ok(millionths);
     }
@@ -57,12 +65,12 @@ pub fn scale_decimal(number: &str, factor: i128) -> Option<i64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let has_digits = !whole.is_empty() || !fraction.is_empty();
     let has_only_digits = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
-    if !has_digits || !has_only_digits || whole.len() > 18 {
+    if !has_digits || !has_only_digits || whole.len() > WHOLE_DIGITS_MAX {
         return None;
     }
 
+    let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS_MAX)];
     // Either part may be empty, as in `.5`, and then counts as 0.
-    let fraction = &fraction[..fraction.len().min(12)];
     let whole_value: i128 = whole.parse().unwrap_or(0);
     let numerator: i128 = fraction.parse().unwrap_or(0);
     let denominator = 10_i128.pow(u32::try_from(fraction.len()).ok()?);

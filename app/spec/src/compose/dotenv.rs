@@ -38,7 +38,7 @@ pub type Variable = (String, Located<Option<Zeroizing<String>>>);
 type VariablesByName = BTreeMap<String, Located<Option<Zeroizing<String>>>>;
 
 /// Parses a `.env` file, and returns its variables in the order of their lines. If a name is set more than once, only
-/// its last line is returned. `file` is the name of the file for messages.
+/// its last line is returned. Errors and warnings are added to `problems`, where `file` is used as the file's name.
 pub fn parse(file: &str, bytes: &[u8], dollar: DollarMode<'_>, problems: &mut Problems) -> Vec<Variable> {
     let file: Arc<str> = file.into();
     if refuse_encrypted_file(&SourceLocation::start_of(&file), bytes, problems) {
@@ -59,6 +59,7 @@ pub fn parse(file: &str, bytes: &[u8], dollar: DollarMode<'_>, problems: &mut Pr
     let mut line_number = 1;
     while !remaining.is_empty() {
         let location = SourceLocation { file: Arc::clone(&file), line: line_number, column: 1 };
+        // A quoted value may span several lines, so count the line breaks that the parser has consumed.
         let from_line_start = remaining;
         let parsed = parse_assignment(&mut remaining, escaped_dollar);
         let consumed = &from_line_start[..from_line_start.len() - remaining.len()];
@@ -66,6 +67,7 @@ pub fn parse(file: &str, bytes: &[u8], dollar: DollarMode<'_>, problems: &mut Pr
 
         let assignment = match parsed {
             Ok(Some(assignment)) => assignment,
+            // The line is blank or a comment.
             Ok(None) => continue,
             Err(error) => {
                 problems.refuse(&location, error.to_string());
@@ -171,7 +173,9 @@ impl Value {
     }
 }
 
-/// Returns the final text of a value, after keeping, expanding or refusing its dollar signs as `dollar` specifies.
+/// Returns the final text of a value, after keeping, expanding or refusing its dollar signs as `dollar` specifies. A
+/// refused value is returned unchanged, and an error is added to `problems`. `budget` limits how much text the expanded
+/// variables of the whole file may insert.
 fn resolve_dollars(
     name: &str,
     value: Value,
@@ -349,6 +353,7 @@ fn read_single_quoted(text: &str) -> Option<(Value, &str)> {
                 // To write an apostrophe, shells close the quotes, escape the apostrophe, and reopen the quotes if more
                 // text follows: `'it'\''s'`.
                 let Some(after_apostrophe) = strip_escaped_apostrophe(characters.as_str()) else { break };
+                // An escaped apostrophe follows. The value ends after it, unless the quotes are reopened.
                 value.push('\'');
                 characters = after_apostrophe.chars();
                 let Some(after_reopening) = after_apostrophe.strip_prefix('\'') else { break };
@@ -360,7 +365,7 @@ fn read_single_quoted(text: &str) -> Option<(Value, &str)> {
     Some((Value { text: value, quoting: Quoting::Single }, characters.as_str()))
 }
 
-/// If the text starts with one of the two ways in which shells escape an apostrophe, returns the text after that.
+/// If the text starts with `\'` or `"'"`, the two ways in which shells escape an apostrophe, returns the text after it.
 fn strip_escaped_apostrophe(text: &str) -> Option<&str> {
     [r"\'", r#""'""#].iter().find_map(|apostrophe| text.strip_prefix(apostrophe))
 }

@@ -59,13 +59,15 @@ impl WrappedBase64Detector {
         }
         match value {
             // The line is just `NAME` or `NAME=`, which could also be an ordinary variable without a value. Take it for
-            // base64 only if the previous line was full, its length fits base64, and it does not look like a name.
+            // base64 only if the previous line filled the wrap width, and this line consists of whole groups of four
+            // base64 digits and does not look like a name.
             None | Some("") => {
                 let follows_full_line =
                     matches!(self.previous_line, LineEnd::FullBase64Line | LineEnd::ReportedContinuation);
                 let line_length = if value.is_some() { name.len() + "=".len() } else { name.len() };
                 follows_full_line && line_length.is_multiple_of(4) && !looks_like_variable_name(name)
             }
+            // The line is base64 only if it looks like `dGV4dA==`, whose "value" is the rest of the `=` padding.
             Some(value) => {
                 let is_padding = value.bytes().all(|byte| byte == b'=');
                 let follows_base64 = self.previous_line != LineEnd::Other;

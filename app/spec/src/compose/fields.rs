@@ -55,6 +55,8 @@ pub fn one_key_per_row(rows: KeyReasons<'_>) -> impl Iterator<Item = KeyReason> 
 pub struct Fields<'a, 'p> {
     /// How messages refer to this map, for example `service web`.
     pub subject: String,
+    /// What messages put between `subject` and one of the map's keys.
+    key_separator: &'static str,
     pub problems: &'p mut Problems,
     entries: &'a [Entry],
     /// The keys that the caller has asked for, whether or not the map contains them.
@@ -62,22 +64,26 @@ pub struct Fields<'a, 'p> {
 }
 
 impl<'a, 'p> Fields<'a, 'p> {
-    /// Starts to read a map. A null node counts as an empty map, and a node of any other type is reported as an error.
-    pub fn new(node: &'a Node, subject: impl Into<String>, problems: &'p mut Problems) -> Self {
+    /// Like [`Self::nested`], but for the whole file, or for an object in a top-level section, such as a service.
+    pub fn top_level(node: &'a Node, subject: impl Into<String>, problems: &'p mut Problems) -> Self {
+        Self { key_separator: ": ", ..Self::nested(node, subject, problems) }
+    }
+
+    /// Starts to read a map inside an object, such as the `deploy:` of a service. A null node counts as an empty map,
+    /// and a node of any other type is reported as an error.
+    pub fn nested(node: &'a Node, subject: impl Into<String>, problems: &'p mut Problems) -> Self {
         let subject = subject.into();
         let is_map = matches!(node.value, Value::Map(_));
         if !is_map && !node.is_null() {
             refuse_wrong_type(node, &subject, "a map", problems);
         }
-        Self { subject, problems, entries: node.entries(), taken_keys: BTreeSet::new() }
+        Self { subject, key_separator: ".", problems, entries: node.entries(), taken_keys: BTreeSet::new() }
     }
 
     /// Returns how messages refer to a key of this map: `service web: deploy`, or one level deeper,
     /// `service web: deploy.mode`.
     pub fn key_subject(&self, key: &str) -> String {
-        let is_nested = self.subject.contains(": ");
-        let separator = if is_nested { "." } else { ": " };
-        format!("{}{separator}{key}", self.subject)
+        format!("{}{}{key}", self.subject, self.key_separator)
     }
 
     /// Returns the value of a key, and records that the key is known, so that `refuse_remaining` does not report it.
@@ -141,7 +147,7 @@ impl<'a, 'p> Fields<'a, 'p> {
     /// Takes a nested map, and returns a reader for its entries.
     pub fn take_map(&mut self, key: &'static str) -> Option<Fields<'a, '_>> {
         let node = self.take(key)?;
-        Some(Fields::new(node, self.key_subject(key), self.problems))
+        Some(Fields::nested(node, self.key_subject(key), self.problems))
     }
 
     /// Accepts the `ignored` keys without applying them, as `docker stack` does. If one of them is set in the file,

@@ -23,7 +23,10 @@ pub fn read_as_octal(node: &Node, subject: &str, max_mode: u32, problems: &mut P
         return Some(original);
     }
 
-    let mode = match (parse_mode(text, 10, max_mode), parse_mode(text, 8, max_mode)) {
+    // If both readings are valid, octal wins, unless they are equal or only the decimal one is plausible.
+    let as_decimal = parse_mode(text, 10, max_mode);
+    let as_octal = parse_mode(text, 8, max_mode);
+    let mode = match (as_decimal, as_octal) {
         (None, None) => return Some(original),
         (Some(decimal), None) => decimal,
         (Some(decimal), Some(octal)) if decimal == octal || (is_plausible(decimal) && !is_plausible(octal)) => {

@@ -21,7 +21,8 @@ pub fn interpolate(root: Node, lookup: Lookup<'_>, problems: &mut Problems) -> N
     map_scalars(root, &mut |scalar, location| interpolate_scalar(scalar, location, lookup, &budget, problems))
 }
 
-/// Replaces the variables in a single text. All texts of one file must share the same `budget`.
+/// Replaces the variables in a single text. `budget` limits how much text they may insert, and must be the same for all
+/// texts of one file.
 pub fn interpolate_text(
     text: String,
     location: &SourceLocation,
@@ -56,7 +57,8 @@ fn map_scalars(mut node: Node, transform: &mut dyn FnMut(Scalar, &SourceLocation
     node
 }
 
-/// Replaces the variables in one scalar. Invalid syntax and exceeded limits are added to `problems`.
+/// Replaces the variables in one scalar, and charges their lengths to `budget`, the limit on the text that is inserted
+/// into the whole file. Invalid syntax and exceeded limits are added to `problems`.
 fn interpolate_scalar(
     scalar: Scalar,
     location: &SourceLocation,
@@ -72,7 +74,8 @@ fn interpolate_scalar(
 
     let charging_lookup: Lookup<'_> = &|name| budget.lookup_and_charge(name, lookup);
     let mut expander = Expander { remaining: &scalar.text, location, lookup: charging_lookup, problems };
-    let result = expander.expand_text(0);
+    let depth = 0;
+    let result = expander.expand_text(depth);
     if budget.is_exceeded() {
         problems.refuse(location, InsertionBudget::EXCEEDED_MESSAGE);
         return scalar;
@@ -176,6 +179,7 @@ impl<'t> Expander<'t, '_> {
             } else if self.consume('$') {
                 expanded.push_str(&self.expand_after_dollar(depth)?);
             } else if is_operand {
+                // The input has ended before the closing brace.
                 return Err(InterpolationError::Unclosed);
             } else {
                 return Ok(expanded);
@@ -195,7 +199,8 @@ impl<'t> Expander<'t, '_> {
         Ok(self.value_or_warn(name))
     }
 
-    /// Reads what follows `${`, such as `NAME}` or `NAME:-default}`. Returns the replacement text.
+    /// Reads what follows `${`, such as `NAME}` or `NAME:-default}`. Returns the replacement text. The *operand* is the
+    /// text after the operator `-`, `?` or `+`, and `depth` is the number of `${...}` around this one.
     fn expand_braced(&mut self, depth: usize) -> Result<String, InterpolationError> {
         let name = self.read_name().ok_or(InterpolationError::NoName)?;
         if self.consume('}') {
@@ -304,6 +309,7 @@ fn literal_operand(text: &str) -> Option<&str> {
     let operand = &text[..find_closing_brace(text)?];
     for after_dollar in operand.split('$').skip(1) {
         let starts_variable = after_dollar.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_' || c == '{');
+        // An empty part comes from `$$`, or from a dollar sign at the end of the operand.
         if !after_dollar.is_empty() && !starts_variable {
             return Some(operand);
         }

@@ -31,7 +31,8 @@ pub fn merge(files: Vec<Node>, problems: &mut Problems) -> Option<Node> {
     let mut files = files.into_iter();
     let mut merged = files.next()?;
     for file in files {
-        merged = merge_nodes(merged, file, &[], problems);
+        let root_path = [];
+        merged = merge_nodes(merged, file, &root_path, problems);
     }
     Some(remove_directives(merged))
 }

@@ -174,7 +174,8 @@ impl<'t> TreeBuilder<'t, '_> {
                 }
                 Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
                 event => {
-                    let (node, _) = self.read_node(event, location, 0)?;
+                    let depth = 0;
+                    let (node, _size) = self.read_node(event, location, depth)?;
                     root = Some(node);
                 }
             }
@@ -183,7 +184,11 @@ impl<'t> TreeBuilder<'t, '_> {
         root.ok_or_else(|| self.stop(&start, "the file is empty; a compose file needs at least `services:`"))
     }
 
-    /// Reads the node that begins with this event. `depth` is the number of lists and maps around it.
+    /// Reads the node that begins with this event, and returns it with its size. `depth` is the number of lists and
+    /// maps around it.
+    ///
+    /// Adds the node to the totals for the file, and stops if they exceed a limit. If the node has an anchor (`&name`),
+    /// keeps a copy of it for the aliases (`*name`) that follow.
     fn read_node(&mut self, event: Event<'t>, location: SourceLocation, depth: usize) -> Result<(Node, Size), Stopped> {
         let mut size = Size { nodes: 1, levels: 1, bytes: NODE_OVERHEAD_BYTES };
         let (anchor, node) = match event {
@@ -302,7 +307,8 @@ impl<'t> TreeBuilder<'t, '_> {
                 self.problems.refuse(&location, "a key must be a string, not a list or a map");
                 continue;
             };
-            if key.plain && key.text == "<<" {
+            let is_merge_key = key.plain && key.text == "<<";
+            if is_merge_key {
                 match node.value {
                     Value::List(maps) => maps_to_merge.extend(maps),
                     _ => maps_to_merge.push(node),

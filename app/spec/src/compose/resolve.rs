@@ -35,6 +35,7 @@ pub fn resolve_networks(
         if let Some(declaration) = compose.networks.get(key) {
             networks.push(resolve_declared_network(reference, declaration.clone(), &service.key, context.stack));
         } else if key == "default" {
+            // A stack has the network `default` even if the file does not declare it.
             networks.push(resolve_declared_network(reference, Declaration::default(), &service.key, context.stack));
         } else if BUILT_IN_NETWORKS.contains(&key) {
             networks.push(v1::NetworkUse { name: reference.key, ..reference.settings });
@@ -177,6 +178,7 @@ fn resolve_host_path(path: &str, context: &DeployContext<'_>) -> Result<String, 
         return Ok(normalize_path(&format!("{home}{below_home}")));
     }
     if context.directory.is_empty() && !path.starts_with('/') {
+        // A path that still starts with `~` has the form `~user`.
         return Err(if path.starts_with('~') { HostPathError::NoHome } else { HostPathError::NoDirectory });
     }
     Ok(absolute_path(path, context.directory))

@@ -15,6 +15,9 @@ use super::write_yaml::{MapBuilder, map_node, plain_node, text_list_node, text_n
 use super::yaml_tree::{Entry, Node, Value};
 use crate::setting_text;
 
+/// The path prefix of the keys that are directly in an object's map, and not in a nested one.
+const NO_PREFIX: &str = "";
+
 /// Lists the keys that may appear in the YAML map for an object of type `O`, and says how each is treated. Keys of
 /// nested maps are written as paths, such as `deploy.mode`.
 pub struct KeyTable<O: 'static> {
@@ -31,10 +34,21 @@ impl<O> KeyTable<O> {
         Self { settings: settings_with_key.map(|setting| (setting.key, setting)).collect(), ignored, refused }
     }
 
-    /// Reads the settings in `fields`, and in the maps nested in it, into `object`. `prefix` is the path of `fields`:
-    /// either empty, or ending with a dot, as in `deploy.`. Afterwards the caller may take further keys itself, and
-    /// must then call [`KeyTable::check_remaining`].
-    pub fn read_settings(&self, prefix: &str, fields: &mut Fields<'_, '_>, object: &mut O) {
+    /// Reads the settings in `fields`, and in the maps nested in it, into `object`. Afterwards the caller may take
+    /// further keys itself, and must then call [`KeyTable::check_remaining`].
+    pub fn read_settings(&self, fields: &mut Fields<'_, '_>, object: &mut O) {
+        self.read_settings_below(NO_PREFIX, fields, object);
+    }
+
+    /// Finishes reading an object's map. Warns about the keys that wardroom ignores, and reports an error for any other
+    /// key that has not been read.
+    pub fn check_remaining(&self, fields: Fields<'_, '_>) {
+        self.check_remaining_below(NO_PREFIX, fields);
+    }
+
+    /// Reads the settings whose paths start with `prefix` into `object`. `fields` is the map at that path, and `prefix`
+    /// is either empty or ends with a dot, as in `deploy.`.
+    fn read_settings_below(&self, prefix: &str, fields: &mut Fields<'_, '_>, object: &mut O) {
         let mut visited_maps = BTreeSet::new();
         for (path, setting) in &self.settings {
             let Some(key) = path.strip_prefix(prefix) else { continue };
@@ -44,8 +58,8 @@ impl<O> KeyTable<O> {
                 let is_first_visit = visited_maps.insert(map_key);
                 if is_first_visit && let Some(mut nested_fields) = fields.take_map(map_key) {
                     let nested_prefix = format!("{prefix}{map_key}.");
-                    self.read_settings(&nested_prefix, &mut nested_fields, object);
-                    self.check_remaining(&nested_prefix, nested_fields);
+                    self.read_settings_below(&nested_prefix, &mut nested_fields, object);
+                    self.check_remaining_below(&nested_prefix, nested_fields);
                 }
             } else if let Some(node) = fields.take(key) {
                 read_setting(&setting.form, node, &fields.key_subject(key), object, fields.problems);
@@ -53,17 +67,16 @@ impl<O> KeyTable<O> {
         }
     }
 
-    /// Finishes reading the YAML map at the path `prefix`. Warns about the keys that wardroom ignores, and reports an
-    /// error for any other key that has not been read.
-    pub fn check_remaining(&self, prefix: &str, mut fields: Fields<'_, '_>) {
+    /// Like [`Self::check_remaining`], for the map at the path `prefix`.
+    fn check_remaining_below(&self, prefix: &str, mut fields: Fields<'_, '_>) {
         fields.ignore(&keys_directly_below(prefix, self.ignored));
         fields.refuse_remaining(&keys_directly_below(prefix, self.refused));
     }
 
     /// Reads a map into `object`, and refuses every key that the table does not list.
     pub fn read_whole_map(&self, mut fields: Fields<'_, '_>, object: &mut O) {
-        self.read_settings("", &mut fields, object);
-        self.check_remaining("", fields);
+        self.read_settings(&mut fields, object);
+        self.check_remaining(fields);
     }
 }
 
@@ -159,7 +172,7 @@ fn read_ulimit(entry: &Entry, ulimits_subject: &str, problems: &mut Problems) ->
 
 /// Reads a map with the keys `soft` and `hard`, and returns `SOFT:HARD`. If only one is given, it is used for both.
 fn read_soft_and_hard_limit(node: &Node, subject: &str, problems: &mut Problems) -> Option<String> {
-    let mut fields = Fields::new(node, subject, problems);
+    let mut fields = Fields::nested(node, subject, problems);
     let soft = fields.take_text("soft");
     let hard = fields.take_text("hard");
     fields.refuse_remaining(&[]);
@@ -197,6 +210,7 @@ fn setting_node<O>(form: &Form<O>, texts: &[String], object: &mut O) -> Node {
         Form::Ulimits(field) => ulimits_node(field(object)),
         Form::Command(_) | Form::HealthCommand(_) => text_list_node(texts),
         _ if form.is_list() => text_list_node(texts),
+        // The remaining forms, such as numbers and booleans, are written without quotes.
         _ => plain_node(texts.concat()),
     }
 }

@@ -147,6 +147,8 @@ fn convert_services(
     problems: &mut Problems,
 ) -> Vec<Located<v1::ServiceSpec>> {
     let budget = InsertionBudget::default();
+    // Wrap both callbacks, so that they count the bytes that they return. Once the limit is exceeded they return empty
+    // values, and the loop below reports the error.
     let charging_context = DeployContext {
         lookup_variable: &|name| budget.lookup_and_charge(name, context.lookup_variable),
         read_env_file: &|path| {

@@ -60,7 +60,7 @@ pub fn read_compose(root: &Node, problems: &mut Problems) -> Compose {
         return Compose::default();
     }
 
-    let mut fields = Fields::new(root, "the compose file", problems);
+    let mut fields = Fields::top_level(root, "the compose file", problems);
     // The Compose specification has made `version` obsolete, so it is accepted and ignored.
     fields.take("version");
     let name = match fields.take("name") {
@@ -123,7 +123,7 @@ fn read_identity(fields: &mut Fields<'_, '_>) -> Identity {
         return Identity { name, is_external: fields.take_bool("external") };
     };
 
-    let mut external_fields = Fields::new(external, fields.key_subject("external"), fields.problems);
+    let mut external_fields = Fields::nested(external, fields.key_subject("external"), fields.problems);
     let external_name = external_fields.take_text("name");
     external_fields.refuse_remaining(&[]);
     if name.is_some() && external_name.is_some() {

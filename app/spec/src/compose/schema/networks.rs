@@ -30,12 +30,12 @@ pub struct NetworkReference {
 
 /// Reads an entry under the top-level `networks:`.
 pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v1::Network> {
-    let mut fields = Fields::new(&entry.node, format!("network {}", entry.key), problems);
+    let mut fields = Fields::top_level(&entry.node, format!("network {}", entry.key), problems);
     let Identity { name, is_external } = read_identity(&mut fields);
 
     let mut network = v1::Network::default();
     let table = KeyTable::new(NETWORK, IGNORED_DECLARATION_KEYS, &[]);
-    table.read_settings("", &mut fields, &mut network);
+    table.read_settings(&mut fields, &mut network);
     // wardroom's networks do not span machines, so `overlay` gets the same as `bridge`. An empty driver selects
     // Docker's default, which is a bridge.
     if matches!(network.driver.as_str(), "overlay" | "default" | "bridge") {
@@ -44,7 +44,7 @@ pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v
     if let Some(ipam) = fields.take_map("ipam") {
         network.subnets.extend(read_subnets(ipam));
     }
-    table.check_remaining("", fields);
+    table.check_remaining(fields);
     Declaration { name, is_external, settings: network }
 }
 
@@ -54,7 +54,7 @@ fn read_subnets(mut ipam: Fields<'_, '_>) -> Vec<v1::Subnet> {
     let mut subnets = Vec::new();
     for node in ipam.take_list("config") {
         let mut subnet = v1::Subnet::default();
-        let fields = Fields::new(node, &subject, ipam.problems);
+        let fields = Fields::nested(node, &subject, ipam.problems);
         KeyTable::new(SUBNET, IGNORED_SUBNET_KEYS, &[]).read_whole_map(fields, &mut subnet);
         subnets.push(subnet);
     }
@@ -70,7 +70,7 @@ pub fn read_references(node: &Node, service_key: &str, problems: &mut Problems) 
     if let Value::Map(entries) = &node.value {
         for entry in entries {
             let mut settings = v1::NetworkUse::default();
-            let fields = Fields::new(&entry.node, format!("{subject}: {}", entry.key), problems);
+            let fields = Fields::nested(&entry.node, format!("{subject}: {}", entry.key), problems);
             KeyTable::new(NETWORK_USE, IGNORED_REFERENCE_KEYS, &[]).read_whole_map(fields, &mut settings);
             references.push(NetworkReference { location: entry.location.clone(), key: entry.key.clone(), settings });
         }

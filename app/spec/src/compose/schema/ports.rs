@@ -63,7 +63,7 @@ fn read_short_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v
 
 /// Reads a port that is written as a map, with keys such as `target` and `published`.
 fn read_long_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v1::Port> {
-    let mut fields = Fields::new(node, subject, problems);
+    let mut fields = Fields::nested(node, subject, problems);
     let target = fields.take_text("target");
     let published = fields.take_text("published");
     let protocol = fields.take_enum("protocol").unwrap_or(Protocol::Tcp);

@@ -78,7 +78,7 @@ pub struct SecretReference {
 pub fn read_declaration(entry: &Entry, kind: Kind, problems: &mut Problems) -> Secret {
     let noun = kind.noun();
     let subject = format!("{noun} {}", entry.key);
-    let mut fields = Fields::new(&entry.node, &subject, problems);
+    let mut fields = Fields::top_level(&entry.node, &subject, problems);
     let Identity { name, is_external } = read_identity(&mut fields);
 
     let origin = read_origin(&mut fields, kind, is_external);
@@ -87,10 +87,12 @@ pub fn read_declaration(entry: &Entry, kind: Kind, problems: &mut Problems) -> S
         fields.problems.refuse(&entry.location, message);
     }
 
+    // These two keys only apply when the stack creates the object.
     if is_external && let Some(node) = fields.take("labels").or(fields.take("template_driver")) {
         let message = format!("{subject}: an external {noun} cannot be changed here; omit labels and template_driver");
         fields.problems.refuse(&node.location, message);
     }
+    // `golang` is the only valid choice, so its number does not matter.
     let is_template = fields.take_choice("template_driver", &[("golang", 1)]).is_some();
     let template_driver = if is_template { "golang".to_owned() } else { String::new() };
     let labels = fields.take_labels("labels");
@@ -166,7 +168,7 @@ fn read_short_form(node: &Node, kind: Kind, subject: &str, problems: &mut Proble
 
 /// Reads a reference that is a map, with keys such as `source`, `target` and `mode`.
 fn read_long_form(node: &Node, kind: Kind, subject: &str, problems: &mut Problems) -> Option<SecretReference> {
-    let mut fields = Fields::new(node, subject, problems);
+    let mut fields = Fields::nested(node, subject, problems);
     let source = fields.take_located_text("source");
     let target = fields.take_located_text("target");
     let mut grant = read_grant_settings(&mut fields);

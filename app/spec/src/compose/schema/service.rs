@@ -52,10 +52,10 @@ pub struct Service {
 /// Reads an entry under `services:`.
 pub fn read_service(entry: &Entry, problems: &mut Problems) -> Service {
     let key = entry.key.as_str();
-    let mut fields = Fields::new(&entry.node, format!("service {key}"), problems);
+    let mut fields = Fields::top_level(&entry.node, format!("service {key}"), problems);
     let table = service_key_table();
     let mut spec = v1::ServiceSpec { replicas: DEFAULT_REPLICAS, ..v1::ServiceSpec::default() };
-    table.read_settings("", &mut fields, &mut spec);
+    table.read_settings(&mut fields, &mut spec);
     read_restart(&mut fields, &mut spec);
 
     let run = spec.run.get_or_insert_default();
@@ -88,7 +88,7 @@ pub fn read_service(entry: &Entry, problems: &mut Problems) -> Service {
     if executor == Executor::Process {
         check_process_targets(&service, fields.problems);
     }
-    table.check_remaining("", fields);
+    table.check_remaining(fields);
     service
 }
 
@@ -168,6 +168,7 @@ fn parse_restart_policy(text: &str) -> Option<RestartPolicy> {
         _ => return None,
     };
     let max_attempts = max_attempts.parse().ok()?;
+    // 0 means that there is no limit. Only `on-failure` may have one.
     if max_attempts != 0 && condition != RestartCondition::OnFailure {
         return None;
     }
@@ -200,7 +201,7 @@ fn read_wardroom_extension(service_fields: &mut Fields<'_, '_>, run: &mut v1::Ru
 /// Reads `x-wardroom.reload`, which says how programs on the host are told that their files have changed. It must have
 /// exactly one of `pidfile`, `unit`, `restart_unit` and `command`.
 fn read_reload(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1::Reload> {
-    let mut fields = Fields::new(node, subject, problems);
+    let mut fields = Fields::nested(node, subject, problems);
     let mut methods = Vec::new();
     if let Some(pidfile) = read_pidfile_signal(&mut fields) {
         methods.push(reload::How::Pidfile(pidfile));

@@ -23,7 +23,7 @@ const REFUSED_MOUNT_KEYS: KeyReasons<'static> = &[
 /// Reads an entry under the top-level `volumes:`. Its settings are returned as a mount, because the API stores the
 /// settings of a volume in each mount that uses it.
 pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v1::Mount> {
-    let mut fields = Fields::new(&entry.node, format!("volume {}", entry.key), problems);
+    let mut fields = Fields::top_level(&entry.node, format!("volume {}", entry.key), problems);
     let Identity { name, is_external } = read_identity(&mut fields);
     let mut settings = v1::Mount {
         driver: fields.take_text("driver").unwrap_or_default(),
@@ -130,7 +130,7 @@ fn read_short_form(node: &Node, subject: &str, problems: &mut Problems) -> Optio
 fn read_long_form(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1::Mount> {
     let mut mount = v1::Mount::default();
     let table = KeyTable::new(MOUNT, IGNORED_MOUNT_KEYS, REFUSED_MOUNT_KEYS);
-    table.read_whole_map(Fields::new(node, subject, problems), &mut mount);
+    table.read_whole_map(Fields::nested(node, subject, problems), &mut mount);
     mount.target = trim_trailing_slashes(&mount.target);
 
     let reason = if mount.kind() == MountKind::Unspecified || mount.target.is_empty() {
