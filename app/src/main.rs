@@ -57,9 +57,11 @@ static WIPING_ALLOCATOR: ZeroAlloc<System> = ZeroAlloc(System);
 fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     c_library::disable_nss_plugins();
+    // The agent runs this same program as a helper process, for example to start a task.
     if let Some(exit_code) = wardroom_agent::run_hidden_command() {
         return exit_code;
     }
+    // The commands cannot depend on the manager's code, so they get the function that decrypts backups from here.
     #[cfg(feature = "embedded")]
     let _ = DECRYPT_BACKUP.set(open_backup::open_backup);
     harden_process();
@@ -230,7 +232,10 @@ fn exec_wardroom(command: &str, arguments: &Arguments) -> Report {
     Report::failure(format!("cannot start again: {error}")).hint(format!("run `wardroom {command}`"))
 }
 
-/// Runs the console on the selected cluster until it is closed. Starts the user's own cluster first if necessary.
+/// Runs the console on the selected cluster until it is closed. Starts the user's own cluster first if necessary, but
+/// offers this machine's Docker Swarm instead of creating a new cluster.
+///
+/// Unless a signal has closed the console, then waits for the rotations that it has started on a Docker Swarm.
 fn run_console_on(selection: &Selection, arguments: &Arguments) -> Result<ConsoleExit, Report> {
     let selected_cluster = ClusterEndpoint::choose(selection, &endpoint::environment)?;
     let (target, advice) = match offer_docker_swarm::offer(&selected_cluster)? {
@@ -251,8 +256,8 @@ fn run_console_on(selection: &Selection, arguments: &Arguments) -> Result<Consol
 
     #[cfg(feature = "embedded")]
     if let EndpointKind::Embedded(_) = target.kind {
-        return own_cluster::run_own_cluster(|client, is_own| {
-            run_console(client, TuiOptions { hosts_cluster: is_own, offers_demo: is_own, ..options })
+        return own_cluster::run_own_cluster(|client, hosts_cluster| {
+            run_console(client, TuiOptions { hosts_cluster, offers_demo: hosts_cluster, ..options })
         });
     }
     single_thread_runtime()?.block_on(async {
@@ -302,8 +307,8 @@ fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opene
     };
     let options = TuiOptions { lesson, notice, ..console_options(arguments, None)? };
 
-    let console_exit = own_cluster::run_demo(demo, shared_dir.as_ref(), &output, |client, is_own| {
-        run_console(client, TuiOptions { hosts_cluster: is_own, ..options })
+    let console_exit = own_cluster::run_demo(demo, shared_dir.as_ref(), &output, |client, hosts_cluster| {
+        run_console(client, TuiOptions { hosts_cluster, ..options })
     })?;
     handle_console_exit(console_exit, arguments)
 }

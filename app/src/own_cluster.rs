@@ -31,7 +31,7 @@ const MANAGERS: u8 = 3;
 const WORKERS: u8 = 2;
 
 /// Implements `wardroom`: opens the console on the user's own cluster, and starts that cluster unless it is running.
-/// The second argument of `console` tells whether the managers run in this process.
+/// `console` runs the console with a client; its second argument is true if the managers run in this process.
 pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(console: impl FnOnce(Client, bool) -> F) -> ConsoleResult {
     process_hardening::lock_all_memory();
     let dir = endpoint::embedded_cluster_dir(&|name| std::env::var_os(name))?;
@@ -39,7 +39,8 @@ pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(console: impl FnOnce(C
         NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS, age: Duration::ZERO };
     match cluster_dir::open(&dir, &new_cluster, &OsRandom)? {
         OpenOutcome::Acquired(cluster_dir) => {
-            two_thread_runtime()?.block_on(run_with_console(cluster_dir, DemoOptions::default(), None, None, console))
+            let (options, samples, shared_dir) = (DemoOptions::default(), None, None);
+            two_thread_runtime()?.block_on(run_with_console(cluster_dir, options, samples, shared_dir, console))
         }
         OpenOutcome::Running { socket, .. } => {
             two_thread_runtime()?.block_on(async { console(Client::unix(socket), false).await })
@@ -79,6 +80,7 @@ pub fn run_demo<F: Future<Output = ConsoleResult>>(
 
     let console_exit =
         two_thread_runtime()?.block_on(run_with_console(cluster_dir, options, samples, shared_dir, console))?;
+    // Remove the temporary directory before the closing message says that it is gone.
     drop(temp_dir);
     // Print the closing message only after a normal quit. After a signal such as SIGHUP, the terminal may be gone.
     if console_exit == wardroom_console::Exit::Quit {
@@ -98,7 +100,8 @@ fn open_demo_dir(
     let Some(dir) = &demo.dir else {
         let mut temp_dir = TempClusterDir::create(demo.keep)?;
         let Some(lock) = temp_dir.take_lock() else {
-            return Err(already_running(temp_dir.path(), 0, &temp_dir.path().join(SOCKET)));
+            let unknown_pid = 0;
+            return Err(already_running(temp_dir.path(), unknown_pid, &temp_dir.path().join(SOCKET)));
         };
         let cluster_dir = cluster_dir::open_with_lock(temp_dir.path(), lock, new_cluster, random)?;
         return Ok((cluster_dir, Some(temp_dir)));
@@ -154,17 +157,18 @@ async fn run_with_console<F: Future<Output = ConsoleResult>>(
         return Err(cannot_write(&cluster_dir.dir, &error));
     }
     let address = format!("unix://{}", cluster_dir.socket().display());
-    let (client, streams) = in_process_client::open(address.clone());
+    let (client, connections) = in_process_client::open(address.clone());
 
     let setup =
         DemoSetup { address: address.clone(), samples, shared_dir: shared_dir.map(|dir| dir.path().to_owned()) };
     let mut start_task = tokio::spawn(async move {
-        let cluster = embedded_cluster::start(cluster_dir, options, streams).await?;
+        let cluster = embedded_cluster::start(cluster_dir, options, connections).await?;
         tokio::spawn(setup.run(cluster.clock_setter()));
         Ok::<EmbeddedCluster, Report>(cluster)
     });
 
-    let console = console(client, true);
+    let hosts_cluster = true;
+    let console = console(client, hosts_cluster);
     tokio::pin!(console);
     tokio::select! {
         biased;
@@ -241,8 +245,8 @@ async fn run_headless(
     let stop_signal = shutdown_signal()?;
     tokio::pin!(stop_signal);
     let address = format!("unix://{}", cluster_dir.socket().display());
-    let (_client, streams) = in_process_client::open(address.clone());
-    let mut cluster = embedded_cluster::start(cluster_dir, options, streams).await?;
+    let (_client, connections) = in_process_client::open(address.clone());
+    let mut cluster = embedded_cluster::start(cluster_dir, options, connections).await?;
     let failure = cluster.failure();
     tokio::pin!(failure);
 
