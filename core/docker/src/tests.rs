@@ -13,7 +13,7 @@ use crate::names::VersionName;
 use crate::objects::change_files;
 use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL, RotatedService};
 use crate::snapshot::{EngineObjects, SwarmSnapshot, convert};
-use crate::swarm::secrets::plan_rotation;
+use crate::swarm::plan::plan_rotation;
 use crate::swarm::services::{GrantChanges, apply_spec_changes};
 
 /// Parses the objects in the same way as a list that an engine has sent.

@@ -1,4 +1,5 @@
-//! Creates, rotates, revokes and removes secrets of a Docker Swarm.
+//! Creates, rotates, revokes and removes secrets of a Docker Swarm. `plan` decides which services a rotation or
+//! a revocation changes, and whether it is allowed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,22 +11,22 @@ use serde_json::{Value, json};
 use tonic::Status;
 use wardroom_api::audit::Event;
 use wardroom_api::plural::plural;
-use wardroom_api::v1::{self, PlanAction, RotationAction, value};
+use wardroom_api::v1::{self, RotationAction, value};
 use wardroom_engine::json;
-use wardroom_keys::{OsRandom, Placeholder, Random, SecretBytes, hex, password};
+use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
 
-use super::plan::{PlannedChange, plan_replacement, rotated_services, services_using, warning};
+use super::plan::{next_version, placeholder_refusal, plan_revocation, plan_rotation, services_using};
 use super::{CallResult, Swarm, check_basis, compare_values, not_found, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
+use crate::audit_log;
 use crate::earlier_values::DEPLOYED_LABEL;
 use crate::names::{REVOKED_LABEL, VersionName, collection, display_name, is_internal_label, version_labels};
 use crate::objects::{Created, change_files};
 use crate::owner::OwnerLabel;
 use crate::rotation::{self, is_abandoned};
 use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL, RotatedService};
+use crate::snapshot::held_secrets;
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::snapshot::{EngineObjects, SwarmSnapshot, held_secrets};
-use crate::{audit_log, deployments};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
 /// What the error says that Docker lacks, when a user tries to roll a secret back to an earlier value.
@@ -481,19 +482,6 @@ fn find_rotation<'a>(
     None
 }
 
-/// Returns an error message if the new value of a secret looks like a placeholder rather than a real value, unless the
-/// secret's labels allow that.
-///
-/// A wardroom cluster also accepts a placeholder that replaces a similar one. That is not possible here, because Docker
-/// does not return the current value.
-fn placeholder_refusal(secret: &VersionedSecret, new_value: Option<&v1::Value>) -> Option<String> {
-    if secret.is_config() {
-        return None;
-    }
-    let Some(value::Source::Bytes(bytes)) = &new_value?.source else { return None };
-    Placeholder::refusal(bytes, None, &secret.name, secret.latest()?.labels())
-}
-
 /// Returns the content of version `number` of a config, for a rollback. Fails for a secret, whose value is unreadable.
 fn earlier_config_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
     if !secret.is_config() {
@@ -507,94 +495,4 @@ fn earlier_config_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<
 
 fn decode_config(version: &Version) -> CallResult<Vec<u8>> {
     STANDARD.decode(&version.docker.spec.config_data).map_err(|error| Status::internal(error.to_string()))
-}
-
-/// Returns the number and Docker's name for the secret's next version. The number is at least `number_min`, and is
-/// increased until no other secret or config in the Swarm has the name.
-pub(crate) fn next_version(docker: &EngineObjects, secret: &VersionedSecret, number_min: u32) -> (u32, String) {
-    let mut number = secret.next_number().max(number_min);
-    loop {
-        let name = secret.docker_name_for(number);
-        let is_taken = docker.versions().any(|other| other.spec.name.eq_ignore_ascii_case(&name));
-        if !is_taken {
-            return (number, name);
-        }
-        number += 1;
-    }
-}
-
-/// Plans a rotation of the secret: which services get the new version, what may delay them, and what blocks it.
-pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases_old: bool) -> PlannedChange {
-    let docker = &snapshot.docker;
-    let effect = if erases_old {
-        "fails if the old version is `external`, and restores it if it has a `file`"
-    } else {
-        "restores the old version"
-    };
-    let (_, new_name) = next_version(docker, secret, 0);
-    let stack_warning = format!(
-        "the next `docker stack deploy` {effect}; write `external: true` and `name: {new_name}` in the stack file, or \
-         use `wardroom stack deploy`, which keeps the new version"
-    );
-    let detail = "with the new version in the same files";
-    let mut change = plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &stack_warning);
-
-    change.services = rotated_services(docker, secret);
-    for service in change.services.iter().filter_map(|entry| docker.service(&entry.id)) {
-        if let Some(text) = deployments::rotation_warning(docker, service) {
-            change.plan.checks.push(warning(text));
-        }
-    }
-
-    if let Some(owner) = secret.owner() {
-        change.block(owner.refusal(&secret.name));
-    }
-    if let Some(current) = secret.current()
-        && current.has_driver()
-    {
-        let driver = &current.docker.spec.driver.name;
-        change.block(format!(
-            "the driver {driver} provides the value of this secret; change the value in the driver's store, and \
-             restart the services"
-        ));
-    }
-    if let Some(journal) = secret.journals().find(|journal| !journal.is_over()) {
-        change.block(format!("rotation {} has not finished; resume or cancel it first", journal.id));
-    }
-    change
-}
-
-/// Plans the revocation of these versions. Revoking a single version is blocked while a rotation depends on it, because
-/// the rotation could restore the version, or fail without it.
-fn plan_revocation(
-    snapshot: &SwarmSnapshot,
-    secret: &VersionedSecret,
-    version_ids: &[String],
-    revokes_all: bool,
-) -> PlannedChange {
-    let stack_warning = "the next `docker stack deploy` restores the revoked value; `wardroom stack deploy` does not";
-    let mut change = plan_replacement(snapshot, version_ids, PlanAction::Cut, "without the secret", stack_warning);
-    if let Some(owner) = secret.owner() {
-        change.block(owner.refusal(&secret.name));
-    }
-    if !revokes_all && let Some(journal) = rotation_depending_on(secret, version_ids) {
-        change.block(format!(
-            "rotation {} has not finished; wait for it, run `wardroom rotation cancel {}`, or revoke all versions",
-            journal.id, secret.name
-        ));
-    }
-    change
-}
-
-/// Finds a running rotation of the secret that has created one of these versions, or may roll back to one.
-fn rotation_depending_on<'a>(secret: &'a VersionedSecret, version_ids: &[String]) -> Option<&'a Journal> {
-    for version in &secret.versions {
-        if let Some(journal) = &version.journal
-            && journal.is_running()
-            && version_ids.iter().any(|id| *id == version.docker.id || journal.may_restore(id))
-        {
-            return Some(journal);
-        }
-    }
-    None
 }

@@ -15,8 +15,8 @@ use crate::rotation_journal::{Journal, Phase};
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::swarm::compare_values;
-use crate::swarm::plan::rotated_services;
-use crate::swarm::secrets::{NewVersion, next_version};
+use crate::swarm::plan::{next_version, rotated_services};
+use crate::swarm::secrets::NewVersion;
 
 impl SwarmSync {
     /// Takes the next step of the secret's running rotation, or returns `None` if there is none. The rotation is rolled
