@@ -12,7 +12,7 @@ use wardroom_api::plural::counted;
 use wardroom_engine::{Engine, EngineError, OUTDATED};
 
 use crate::names::VersionName;
-use crate::objects::{Service, Task, change_files};
+use crate::objects::{FileChange, Service, Task, change_files};
 use crate::rotation_journal::ROTATION_LABEL;
 use crate::snapshot::EngineObjects;
 
@@ -125,7 +125,8 @@ pub(crate) fn rotation_warning(docker: &EngineObjects, service: &Service) -> Opt
     describe_long_delay(service).map(|delay| format!("{name} has {delay}"))
 }
 
-/// Describes the service's delay between the updates of two tasks, if it is a minute or more.
+/// Describes the service's delay between the updates of two tasks. Returns `None` if the delay is under a minute, or if
+/// the service has at most one replica.
 pub(crate) fn describe_long_delay(service: &Service) -> Option<String> {
     let delay_ms = service.spec.update_config.as_ref()?.delay.as_ms();
     let minutes = usize::try_from(delay_ms / 60_000).unwrap_or(usize::MAX);
@@ -138,7 +139,7 @@ pub(crate) fn describe_long_delay(service: &Service) -> Option<String> {
 
 /// Returns an obstacle if the service has too few working tasks to be updated safely.
 fn missing_tasks_obstacle(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
-    let counts = docker.task_counts(&service.id, None);
+    let counts = docker.task_counts(&service.id);
     if counts.settled >= counts.wanted {
         return None;
     }
@@ -181,7 +182,7 @@ pub(crate) fn obstacle_to_undo(docker: &EngineObjects, service: &Service) -> Opt
 /// Whether the service has too few working tasks, and tasks with its current spec have failed since the newest working
 /// task started.
 pub(crate) fn is_failing(docker: &EngineObjects, service: &Service) -> bool {
-    let counts = docker.task_counts(&service.id, None);
+    let counts = docker.task_counts(&service.id);
     let settled_tasks = docker.tasks_of(&service.id).filter(|task| docker.is_settled(task));
     let last_success_ms = settled_tasks.map(|task| task.status.timestamp.unix_ms).max().unwrap_or(i64::MIN);
     let failures = docker
@@ -199,8 +200,8 @@ pub(crate) fn is_failing(docker: &EngineObjects, service: &Service) -> bool {
 pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     let state = service.update_status.state.as_str();
     if let Some(author) = update_author(service) {
-        // The last update was wardroom's own. It is an obstacle only while Docker or the rotation that made it is still
-        // at work, and the new tasks have not all run for the service's monitor time yet.
+        // The last update was wardroom's own. It is an obstacle only if the service is not stable yet, and if either
+        // the rotation that made the update is still running, or Docker is still replacing tasks.
         let has_running_rotation =
             docker.unfinished_journals().any(|journal| journal.id == author && !journal.is_stuck());
         let is_updating = state == "updating" || is_update_about_to_start(docker, service);
@@ -258,7 +259,7 @@ fn is_update_about_to_start(docker: &EngineObjects, service: &Service) -> bool {
 /// Whether the service is up to date and stable. That is the case if it has all its tasks, they have the secrets and
 /// configs of its current spec, and they have run for the service's monitor time (`--update-monitor`).
 pub(crate) fn is_settled(docker: &EngineObjects, service: &Service) -> bool {
-    let counts = docker.task_counts(&service.id, None);
+    let counts = docker.task_counts(&service.id);
     let mut wanted_tasks = docker.tasks_of(&service.id).filter(|task| task.is_wanted());
     counts.settled >= counts.wanted && wanted_tasks.all(|task| has_current_files(task, service))
 }
@@ -279,22 +280,23 @@ pub(crate) fn update_author(service: &Service) -> Option<&str> {
     if previous_spec.labels.get(ROTATION_LABEL) == Some(label) || service.update_status.is_rollback() {
         return None;
     }
+    // The label has the form `AUTHOR INDEX`.
     label.split(' ').next()
 }
 
 /// Updates a service so that it mounts other versions of its secrets and configs. `author`, such as the id of a
 /// rotation, is recorded in a label, so that `update_author` can recognize this update later.
 ///
-/// `choose_version` receives the name and version of each file, and returns the version that the file should have, or
-/// `None` to remove the file. Returns false without writing if the service was changed or removed since it was read.
+/// `choose_change` receives the name and version of each file. Returns false without writing if the service was changed
+/// or removed since it was read.
 pub(crate) async fn update_files(
     engine: &Engine,
     service: &Service,
     author: &str,
-    choose_version: impl Fn(&str, &VersionName) -> Option<VersionName>,
+    choose_change: impl Fn(&str, &VersionName) -> FileChange,
 ) -> Result<bool, EngineError> {
     write_if_unchanged(engine, service, |spec| {
-        change_files(spec, &choose_version);
+        change_files(spec, &choose_change);
         // `update_author` needs the label to change with every write. Appending the service's version index ensures
         // that, even if the same author writes twice.
         spec["Labels"][ROTATION_LABEL] = Value::from(format!("{author} {}", service.version.index));
@@ -309,7 +311,7 @@ pub(crate) async fn update_files(
 ///
 /// Returns false without writing if the service was changed or removed since it was read.
 pub(crate) async fn drop_previous_spec(engine: &Engine, service: &Service) -> Result<bool, EngineError> {
-    write_if_unchanged(engine, service, |_| {}).await
+    write_if_unchanged(engine, service, |_unchanged_spec| {}).await
 }
 
 /// Applies `change` to the service's spec and writes it. Returns false without writing if the service was changed or

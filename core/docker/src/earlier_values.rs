@@ -48,6 +48,7 @@ fn unlisted_deployed_version(secret: &Secret) -> Option<u32> {
     // This check is only for wardroom clusters. On a Docker Swarm, where `version_index` is always 0, the rotation's
     // plan reports a deleted version instead.
     let is_in_wardroom_cluster = secret.version_index > 0;
+    // Without a label, the deployed version is the one with which the secret was created.
     let number = last_deployed_version(secret).max(1);
     if is_in_wardroom_cluster && secret.version(number).is_none() { Some(number) } else { None }
 }

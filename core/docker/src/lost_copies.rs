@@ -44,7 +44,7 @@ impl LostCopy {
 
     /// Converts the copy into a file record whose erasure will never be confirmed.
     pub(crate) fn file_record(&self) -> FileRecord {
-        let place = self.location();
+        let location = self.location();
         let Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms } =
             self.clone();
         FileRecord {
@@ -57,7 +57,7 @@ impl LostCopy {
             target,
             since_ms,
             never_confirmed: true,
-            copy: Some(UnconfirmedCopy { hostname, location: place, ..UnconfirmedCopy::default() }),
+            copy: Some(UnconfirmedCopy { hostname, location, ..UnconfirmedCopy::default() }),
             ..FileRecord::default()
         }
     }
@@ -89,7 +89,8 @@ pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), Engi
     let path = format!("configs/{NAME}");
     let edit = engine.edit(&path, |spec| {
         for copy in copies {
-            spec["Labels"][copy.label()] = json!(json!(copy).to_string());
+            let label_value = json!(copy).to_string();
+            spec["Labels"][copy.label()] = label_value.into();
         }
         true
     });

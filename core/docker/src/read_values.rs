@@ -107,7 +107,8 @@ fn reader_spec(name: &str, image: &str, node_id: &str, secrets: &[(String, Strin
     })
 }
 
-/// Removes the temporary services that were left behind when an earlier wardroom process was killed.
+/// Removes the temporary services that were left behind when an earlier wardroom process was killed. Recent ones stay,
+/// because another process may still be using them.
 async fn remove_stale_services(engine: &Engine) -> Result<(), EngineError> {
     let services: Vec<Service> = engine.read("/services").await?;
     let stale_before_ms = engine.now_ms() - i64::try_from(2 * START_TIMEOUT.as_millis()).unwrap_or(i64::MAX);
@@ -169,7 +170,8 @@ async fn read_file(engine: &Engine, container_id: &str, path: &str) -> Result<Se
     // The buffer is allocated at its full size, because growing it would leave copies of the value in freed memory.
     let mut stdout = Vec::with_capacity(frames.expose().len());
     let mut stderr = Vec::new();
-    let mut output = ProgramOutput::new(frames.expose(), false);
+    let is_terminal = false;
+    let mut output = ProgramOutput::new(frames.expose(), is_terminal);
     while let Some((is_stderr, chunk)) = output.next().await {
         let buffer = if is_stderr { &mut stderr } else { &mut stdout };
         buffer.extend_from_slice(chunk.expose());

@@ -110,7 +110,7 @@ pub(crate) fn grant_from_file(file: SecretFile) -> Grant {
     Grant {
         secret_id: file.secret_id,
         secret_name: file.secret_name,
-        pinned: 0,
+        pinned: 0, // The grant follows the current version.
         target: file.target,
         uid: file.uid,
         gid: file.gid,

@@ -10,7 +10,7 @@ use wardroom_api::v1::{RotationPhase, VersionState, object};
 use wardroom_engine::{Engine, json};
 
 use crate::names::VersionName;
-use crate::objects::change_files;
+use crate::objects::{FileChange, change_files};
 use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL, RotatedService};
 use crate::snapshot::{EngineObjects, SwarmSnapshot, convert};
 use crate::swarm::plan::plan_rotation;
@@ -88,8 +88,8 @@ fn snapshot(spec: &Value, status: &Value, tasks: &[Value]) -> SwarmSnapshot {
 fn a_rotation_changes_only_the_reference() {
     let new = VersionName { id: "new".to_owned(), name: "db_v2".to_owned() };
     let mut changed = spec("old");
-    assert!(change_files(&mut changed, &|_, _| Some(new.clone())));
-    assert!(!change_files(&mut changed, &|_, _| Some(new.clone())), "there is nothing left to change");
+    assert!(change_files(&mut changed, &|_, _| FileChange::SwitchTo(new.clone())));
+    assert!(!change_files(&mut changed, &|_, _| FileChange::SwitchTo(new.clone())), "there is nothing left to change");
     let mut expected = spec("new");
     expected["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretName"] = json!("db_v2");
     assert_eq!(changed, expected);

@@ -57,7 +57,8 @@ pub(super) fn spec_as_sent(spec: &ServiceSpec) -> Value {
 /// policies.
 pub(super) fn spec_with_defaults(spec: &ServiceSpec) -> Value {
     let mut docker = spec_as_sent(spec);
-    let complete_spec = to_docker(spec, &[]);
+    let omitted_policies = [];
+    let complete_spec = to_docker(spec, &omitted_policies);
     for path in POLICIES {
         let mut policy = complete_spec.pointer(path).cloned().unwrap_or_default();
         if let Some(Value::Object(sent_fields)) = docker.pointer(path)
@@ -94,7 +95,8 @@ fn with_stored_parts(spec: &ServiceSpec) -> Value {
 
 /// Converts Docker's spec into wardroom's and back. Two specs with the same meaning have the same normal form.
 fn normal_form(docker: &Value) -> Value {
-    let mut spec = parse_spec(docker, None);
+    let old_spec = None;
+    let mut spec = parse_spec(docker, old_spec);
     // The publish mode makes no difference, because wardroom publishes every port on the task's host.
     if let Some(run) = &mut spec.run {
         for port in &mut run.ports {
@@ -113,7 +115,7 @@ fn set_field(spec: &mut Value, path: &str, value: Value) {
 }
 
 /// Adds to `parts` every value in `sent` that differs from the value at the same path in `converted`. Arrays are
-/// compared as a whole.
+/// compared as a whole. `path` is the JSON path of the two values, and is empty for the whole spec.
 fn collect_differences(sent: &Value, converted: &Value, path: &str, parts: &mut Parts) {
     if let (Value::Object(sent_fields), Value::Object(converted_fields)) = (sent, converted) {
         for (name, sent_value) in sent_fields {

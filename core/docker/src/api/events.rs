@@ -13,11 +13,11 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use wardroom_api::v1::{Kind, Node, Object, Secret, Service, WatchMessage, change, object, watch_message};
-use wardroom_api::{Client, FeedEvent, Labeled, SOURCE, WatchFeed};
+use wardroom_api::{Client, FeedEvent, Labeled, WatchFeed};
 
 use super::request::Filters;
 use super::routes::ApiResult;
-use super::{ApiRequest, ErrorResponse};
+use super::{ApiRequest, ErrorResponse, secrets};
 use crate::names::{CONFIG_PREFIX, display_name, id_from_name};
 
 /// The types of objects for which events are sent. A client can also use each type as a filter, as in `service=web`.
@@ -36,7 +36,9 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client) -> ApiResult {
 
     // Events are found by comparing with the cluster's previous state, so wait for the initial state before responding.
     // Otherwise a change that the client makes right after the response starts could produce no event.
-    let mut feed = WatchFeed::new(client.clone(), &[Kind::Service, Kind::Secret, Kind::Node, Kind::Cluster], false);
+    let kinds = [Kind::Service, Kind::Secret, Kind::Node, Kind::Cluster];
+    let with_managers = false;
+    let mut feed = WatchFeed::new(client.clone(), &kinds, with_managers);
     let mut objects = Objects::default();
     while !objects.has_snapshot {
         match feed.next_event().await {
@@ -132,7 +134,7 @@ fn actors_of(object: &Object) -> BTreeMap<String, Actor> {
                 actors.insert(service.id.clone(), actor);
             }
         }
-        Some(object::Kind::Secret(secret)) if secret.current > 0 && !secret.name.starts_with(SOURCE) => {
+        Some(object::Kind::Secret(secret)) if secrets::is_visible(secret) => {
             actors.insert(secret.id.clone(), secret_actor(secret));
         }
         Some(object::Kind::Node(node)) => {
@@ -226,7 +228,8 @@ impl Objects {
         }
     }
 
-    /// Replaces the actors that `is_replaced` selects with `new_actors`, and returns an event for each difference.
+    /// Removes the known actors for whose id and value `is_replaced` is true, and adds `new_actors`. Returns an event
+    /// for each difference between the removed and the added actors.
     fn replace(
         &mut self,
         is_replaced: impl Fn(&str, &Actor) -> bool,

@@ -22,7 +22,8 @@ pub(super) async fn of_task(request: &ApiRequest, reference: &str, client: &Clie
 
 /// Streams the output of all tasks of a service.
 pub(super) async fn of_service(request: &ApiRequest, service: &v1::Service, client: &Client) -> ApiResult {
-    stream_logs(request, service, None, client).await
+    let task_id = None;
+    stream_logs(request, service, task_id, client).await
 }
 
 /// Streams the output of the task `task_id`, or without one, of the whole service.
@@ -46,6 +47,7 @@ async fn stream_logs(
         tail: request.query("tail").parse().ok(),
         #[expect(clippy::cast_possible_truncation, reason = "seconds since 1970, in milliseconds")]
         since_ms: (since_seconds * 1_000.0) as i64,
+        // Ask for a marker after the task's last line, so that the response can end there.
         ends: is_single_task,
     };
     let feed = LogFeed::open(client.clone(), message).await?;
@@ -56,6 +58,7 @@ async fn stream_logs(
     };
     let content_type = content_type(format.is_terminal, request.minor_version);
 
+    // The state becomes `None` after an error, which ends the stream once that error has been sent.
     let frames = stream::unfold(Some((feed, format)), move |state| async move {
         let (mut feed, format) = state?;
         loop {

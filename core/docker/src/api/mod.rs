@@ -64,7 +64,9 @@ pub enum Access {
 
 /// Returns the JSON of a service as `GET /services/ID` returns it, with all defaults filled in.
 pub fn service_json(service: &Service) -> Value {
-    response::service(service, true, None)
+    let insert_defaults = true;
+    let task_counts = None;
+    response::service(service, insert_defaults, task_counts)
 }
 
 /// Returns the JSON of a service's spec as `GET /services/ID` returns it, with all defaults filled in.
@@ -193,7 +195,8 @@ async fn serve(stream: BoxStream, client: Client, engine: Option<Engine>, access
     }
 }
 
-/// Reads one request, handles it, and returns the response with Docker's usual headers.
+/// Reads one request, passes it to the handler for its route, and returns the response with Docker's usual headers.
+/// `timeout` limits how long the client may take to send the body.
 async fn respond(
     mut request: Request<Incoming>,
     client: &Client,

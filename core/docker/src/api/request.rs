@@ -52,7 +52,8 @@ fn supported_field_name(key: &str) -> Option<&'static str> {
     FIELDS.split_whitespace().chain(names_in_paths).find(|name| name.eq_ignore_ascii_case(key))
 }
 
-/// Refuses a spec that sets a field which this cluster does not support, so that no setting is silently ignored.
+/// Refuses a spec that sets a field which this cluster does not support, so that no setting is silently ignored. Calls
+/// itself for each nested object and array.
 pub(super) fn check_supported(spec: &Value) -> Result<(), ErrorResponse> {
     let fields = match spec {
         Value::Object(fields) => fields,
@@ -60,6 +61,7 @@ pub(super) fn check_supported(spec: &Value) -> Result<(), ErrorResponse> {
         _ => return Ok(()),
     };
     for (key, value) in fields {
+        // `Type` is the kind of a mount. An empty one means a volume.
         if key == "Type" && !["", "bind", "volume", "tmpfs"].contains(&value.as_str().unwrap_or_default()) {
             return Err(ErrorResponse::bad_request(format!(
                 "mounts of type {value} are not supported by this cluster"
@@ -182,6 +184,7 @@ fn parse_grant(reference: &Reference) -> Grant {
 /// Converts the spec that a client has sent into wardroom's. For an update, the settings that Docker's API cannot
 /// express are kept from `old_spec`.
 pub(super) fn parse_spec(sent: &Value, old_spec: Option<&ServiceSpec>) -> ServiceSpec {
+    // Start from the old spec, without the settings that the client's spec replaces.
     let mut wardroom_settings = old_spec.cloned().unwrap_or_default();
     settings::clear(SETTINGS, &mut wardroom_settings);
     wardroom_settings.restart = None;

@@ -164,12 +164,12 @@ pub(super) fn service(service: &Service, insert_defaults: bool, task_counts: Opt
 ///
 /// The tasks of a job are an exception and keep their desired state after they end, because the `docker` command relies
 /// on that when it waits for a job.
-pub(super) fn desired_state(task: &Task, service: Option<&ServiceSpec>) -> &'static str {
+pub(super) fn desired_state(task: &Task, service: Option<&ServiceSpec>) -> TaskState {
     let has_ended = task.state() > TaskState::Running;
     if has_ended && !service.is_some_and(ServiceSpec::is_job) {
-        return "shutdown";
+        return TaskState::Shutdown;
     }
-    task.desired().label()
+    task.desired()
 }
 
 /// Returns Docker's JSON for a task. `container` is known only if the task runs on this machine.
@@ -188,7 +188,7 @@ pub(super) fn task(task: &Task, service: Option<&ServiceSpec>, container: Option
             "ServiceID": task.service_id,
             "NodeID": task.node_id,
             "Status": task_status(task, container),
-            "DesiredState": desired_state(task, service),
+            "DesiredState": desired_state(task, service).label(),
         }),
     );
 

@@ -40,11 +40,7 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, subpath: &[&st
 
     let noun = if is_config { "config" } else { "secret" };
     let mut secrets = list_all::<v1::Secret>(client).await?;
-    // Two kinds of secrets are hidden from Docker's clients: the credentials with which the managers log in to external
-    // stores, and secrets that have no current version.
-    secrets.retain(|secret| {
-        secret.name.starts_with(CONFIG_PREFIX) == is_config && !secret.name.starts_with(SOURCE) && secret.current > 0
-    });
+    secrets.retain(|secret| secret.name.starts_with(CONFIG_PREFIX) == is_config && is_visible(secret));
     match (request.method.as_str(), subpath) {
         ("GET", []) => list(request, secrets, is_config, client).await,
         ("GET", [reference]) => {
@@ -62,6 +58,12 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, subpath: &[&st
         }
         _ => Err(ErrorResponse::unknown_route()),
     }
+}
+
+/// Whether Docker's clients see the secret. They see neither the credentials with which the managers log in to external
+/// stores, nor secrets that have no current version.
+pub(super) fn is_visible(secret: &v1::Secret) -> bool {
+    !secret.name.starts_with(SOURCE) && secret.current > 0
 }
 
 fn find_secret(
@@ -153,6 +155,7 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
     let deployed_version = match client.call(plan_request).await?.plan {
         // The cluster returns no plan if there is nothing to do, because the value is already the current one.
         None => secret.current,
+        // The file is, or may be, unchanged since the last deployment, and the secret has been rotated since.
         Some(plan) if check_replaced(secret, &plan).is_some() => return Ok(()),
         Some(plan) => {
             refuse_earlier_value(secret, &plan)?;
@@ -161,7 +164,7 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
     };
 
     // Record in a label which version holds the file's value. The next deployment needs that to tell whether the file
-    // has changed.
+    // has changed. Version 1 needs no label, because it is assumed if there is none.
     if deployed_version > 1 && last_deployed_version(secret) != deployed_version {
         let label = [(DEPLOYED_LABEL.to_owned(), deployed_version.to_string())].into();
         update_labels(secret, label, Vec::new(), client).await?;
@@ -226,12 +229,12 @@ async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiRe
 
 /// Returns Docker's JSON for a secret or config. With `includes_data`, reads the content of a config and adds it.
 async fn secret_json(secret: &v1::Secret, includes_data: bool, client: &Client) -> Result<Value, ErrorResponse> {
-    if !includes_data {
-        return Ok(response::secret(secret, None));
+    let mut data = None;
+    if includes_data {
+        let message = v1::ReadConfigRequest { reference: secret.id.clone(), ..Default::default() };
+        data = Some(STANDARD.encode(client.call(message).await?.data));
     }
-    let message = v1::ReadConfigRequest { reference: secret.id.clone(), ..Default::default() };
-    let data = client.call(message).await?.data;
-    Ok(response::secret(secret, Some(&STANDARD.encode(data))))
+    Ok(response::secret(secret, data.as_deref()))
 }
 
 /// Decodes base64 in either the standard or the URL-safe alphabet.

@@ -37,7 +37,10 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
     let name = service.spec.as_ref().map(|spec| spec.name.as_str()).unwrap_or_default();
     check_reference(request, reference, "service", [&service.id, name])?;
     match (request.method.as_str(), action) {
-        ("GET", []) => ok(&response::service(&service, request.is_set("insertDefaults"), None)),
+        ("GET", []) => {
+            let task_counts = None;
+            ok(&response::service(&service, request.is_set("insertDefaults"), task_counts))
+        }
         ("DELETE", []) => {
             client.call(v1::RemoveServiceRequest { reference: service.id }).await?;
             ok(&Value::Null)
@@ -65,8 +68,9 @@ fn registry_credentials(request: &ApiRequest) -> Option<v1::Confidential> {
 }
 
 async fn create(request: &ApiRequest, credentials: Option<v1::Confidential>, client: &Client) -> ApiResult {
+    let old_spec = None;
     let message = v1::CreateServiceRequest {
-        spec: Some(requested_spec(request, None, client).await?),
+        spec: Some(requested_spec(request, old_spec, client).await?),
         registry_credentials: credentials,
         ..Default::default()
     };
@@ -173,7 +177,8 @@ async fn list(request: &ApiRequest, client: &Client) -> ApiResult {
 
     let insert_defaults = request.is_set("insertDefaults");
     if !request.is_set("status") {
-        return ok(&services.iter().map(|service| response::service(service, insert_defaults, None)).collect());
+        let task_counts = None;
+        return ok(&services.iter().map(|service| response::service(service, insert_defaults, task_counts)).collect());
     }
 
     let tasks: Vec<v1::Task> = list_all(client).await?;
@@ -192,7 +197,7 @@ fn count_tasks(service: &v1::Service, all_tasks: &[v1::Task], down_node_ids: &BT
     let spec = service.spec.as_ref();
     let mut counts = TaskCounts { running: 0, wanted: 0, complete: 0 };
     for task in all_tasks.iter().filter(|task| task.service_id == service.id) {
-        if response::desired_state(task, spec) == "running" {
+        if response::desired_state(task, spec) == TaskState::Running {
             counts.wanted += 1;
         }
         if task.state() == TaskState::Running && !down_node_ids.contains(&task.node_id) {

@@ -305,6 +305,7 @@ async fn non_manager_info(status_error: &CallError, client: &Client) -> (String,
         // No daemon of wardroom answers either, so all that can be reported is the error of the status request.
         Err(_) => v1::InfoResponse { error: status_error.to_string(), ..Default::default() },
     };
+    // Without a state from the daemon, the error of the status request shows whether the manager is locked.
     let state = match info.state() {
         v1::LocalState::Unspecified if status_error.kind() == CallKind::Locked => v1::LocalState::Locked,
         v1::LocalState::Unspecified => v1::LocalState::Error,

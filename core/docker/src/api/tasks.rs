@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use wardroom_api::{Client, v1};
+use wardroom_api::{Client, Labeled, v1};
 use wardroom_engine::Engine;
 
 use super::containers::{self, Container};
@@ -70,7 +70,7 @@ fn passes_filters(task: &v1::Task, services: &[v1::Service], nodes: &[v1::Node],
         && filters.passes("name", |prefix| task.name.starts_with(prefix))
         && filters.passes("service", |reference| task.service_id.starts_with(reference) || service_name == reference)
         && filters.passes("node", |reference| task.node_id.starts_with(reference) || hostname == reference)
-        && filters.passes("desired-state", |state| state == desired_state)
+        && filters.passes("desired-state", |state| state == desired_state.label())
         && filters.passes_labels("label", labels)
         && (!filters.is_set("_up-to-date") || is_up_to_date)
 }

@@ -12,7 +12,9 @@ use wardroom_engine::objects::Labels;
 
 pub(crate) use node::{Node, NodeSpec};
 pub(crate) use secret::{Secret, SecretSpec, Templating};
-pub(crate) use service::{Mode, PortConfig, Reference, Service, ServiceSpec, TaskSpec, UpdateConfig, change_files};
+pub(crate) use service::{
+    FileChange, Mode, PortConfig, Reference, Service, ServiceSpec, TaskSpec, UpdateConfig, change_files,
+};
 pub(crate) use swarm::{Swarm, SwarmSpec, TlsInfo};
 pub(crate) use task::Task;
 

@@ -35,7 +35,8 @@ impl Service {
         self.update_status.is_rollback() && self.previous_spec.is_none()
     }
 
-    /// Returns when the service's last update began. An automatic rollback does not change that time.
+    /// Returns when the service's last update began. An automatic rollback does not change that time. If Docker shows
+    /// no update, this is the time of the last write to the service.
     pub(crate) fn last_update_ms(&self) -> i64 {
         if self.update_status.state.is_empty() {
             self.updated_at.unix_ms
@@ -296,14 +297,16 @@ pub(crate) struct File {
     pub(crate) mode: Option<u32>,
 }
 
+/// What [`change_files`] does with one of a service's files.
+pub(crate) enum FileChange {
+    Keep,
+    SwitchTo(VersionName),
+    Remove,
+}
+
 /// Replaces the versions of files in a service's JSON spec, or removes files, and keeps all other fields.
-///
-/// `choose_version` receives the name and version of each file, and returns the version that the file should have, or
-/// `None` to remove the file. Returns whether the spec has changed.
-pub(crate) fn change_files(
-    spec: &mut Value,
-    choose_version: &dyn Fn(&str, &VersionName) -> Option<VersionName>,
-) -> bool {
+/// `choose_change` receives the name and version of each file. Returns whether the spec has changed.
+pub(crate) fn change_files(spec: &mut Value, choose_change: &dyn Fn(&str, &VersionName) -> FileChange) -> bool {
     let mut is_changed = false;
     let container = field_mut(spec, "/TaskTemplate/ContainerSpec");
     for noun in ["Secret", "Config"] {
@@ -311,16 +314,17 @@ pub(crate) fn change_files(
         references.retain_mut(|raw_reference| {
             let reference: Reference = json::read(raw_reference);
             let old_version = reference.version();
-            let Some(new_version) = choose_version(&reference.file.name, &old_version) else {
-                is_changed = true;
-                return false;
-            };
-            if new_version != old_version {
+            let change = choose_change(&reference.file.name, &old_version);
+            let is_removed = matches!(change, FileChange::Remove);
+            is_changed |= is_removed;
+            if let FileChange::SwitchTo(new_version) = change
+                && new_version != old_version
+            {
                 raw_reference[format!("{noun}ID")] = new_version.id.into();
                 raw_reference[format!("{noun}Name")] = new_version.name.into();
                 is_changed = true;
             }
-            true
+            !is_removed
         });
     }
     is_changed

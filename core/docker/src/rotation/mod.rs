@@ -21,7 +21,7 @@ use self::step::{Rotation, Step, UpdateProgress, colon_suffix};
 use crate::audit_log;
 use crate::deployments::{self, Obstacle};
 use crate::names::VersionName;
-use crate::objects::Service;
+use crate::objects::{FileChange, Service};
 use crate::rotation_journal::{Journal, Phase, Progress, RotatedService};
 use crate::snapshot::{EngineObjects, Poller, runs_once};
 
@@ -133,6 +133,7 @@ pub(crate) async fn run(
         match temporary_error {
             Some(error) if Instant::now() > deadline => return Err(error),
             Some(_) => {}
+            // The rotation is waiting for something that ends by itself, which does not count against the timeout.
             None => deadline = Instant::now() + PROGRESS_TIMEOUT,
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -200,6 +201,7 @@ pub(crate) async fn advance(
         move_services(engine, rotation, new_version, &mut journal.services, timers).await
     };
 
+    // Every outcome except `Unfinished` changes the journal.
     let mut round = Round::Changed;
     match (outcome, old_phase) {
         (PhaseOutcome::Unfinished(unfinished_round), _) => round = unfinished_round,
@@ -207,6 +209,8 @@ pub(crate) async fn advance(
         (PhaseOutcome::Finished, Phase::Back) => journal.phase = Phase::RolledBack,
         (PhaseOutcome::Finished, _) => journal.phase = Phase::Done,
         (PhaseOutcome::Failed(error @ MoveError::Refused { .. }), Phase::Back) => {
+            // Docker refuses to give a service its earlier version again. The rollback stays unfinished until an
+            // operator resumes it.
             let stuck_error = RotationError::Stuck(error);
             journal.why = stuck_error.to_string();
             store_journal(engine, new_version, &mut journal, old_phase).await?;
@@ -219,6 +223,7 @@ pub(crate) async fn advance(
             journal.phase = Phase::RolledBack;
         }
         (PhaseOutcome::Failed(error), _) => {
+            // A service has failed with the new version, so start the rollback.
             journal.why = error.to_string();
             journal.phase = Phase::Back;
         }
@@ -250,9 +255,10 @@ pub(crate) async fn store_journal(
         return Err(RotationError::TakenOver);
     }
 
+    let no_detail = "";
     match journal.phase {
-        Phase::Done => audit_log::record(engine, "rotation.done", &new_version.name, "").await,
-        Phase::RolledBack => audit_log::record(engine, "rotation.rollback", &new_version.name, "").await,
+        Phase::Done => audit_log::record(engine, "rotation.done", &new_version.name, no_detail).await,
+        Phase::RolledBack => audit_log::record(engine, "rotation.rollback", &new_version.name, no_detail).await,
         Phase::Rolling | Phase::Erasing | Phase::Back => {}
     }
     Ok(())
@@ -271,8 +277,8 @@ impl PhaseOutcome {
     }
 }
 
-/// Takes the next step for each service of the rotation, which may update the service in Docker, and records the step
-/// in `journal_entries`. Returns whether the current phase has finished, has failed, or needs more rounds.
+/// Updates each service of the rotation that can be updated now, checks the progress of the others, and records both in
+/// `journal_entries`. Returns whether the current phase has finished, has failed, or needs more rounds.
 async fn move_services(
     engine: &Engine,
     rotation: Rotation<'_>,
@@ -288,6 +294,7 @@ async fn move_services(
     for (service, mut entry) in rotation.services() {
         let name = &service.spec.name;
         match rotation.next_step(service, &entry) {
+            // `has_settled` is about the new version, so a rollback does not set it.
             Step::Done if is_rollback => {}
             Step::Done => entry.has_settled = true,
             // Another service has failed, so the rotation is about to be rolled back. Updating this service now would
@@ -295,6 +302,7 @@ async fn move_services(
             Step::Move if failure.is_some() && !is_rollback => {}
             Step::Move => match move_service(engine, rotation, new_version, service, &mut entry).await {
                 Ok(()) => has_changed = true,
+                // Docker considers the new spec invalid. Any other error may be temporary, and is retried.
                 Err(source) if source.status() == Some(400) => {
                     failure = Some(MoveError::Refused { service: name.clone(), source });
                 }
@@ -313,6 +321,7 @@ async fn move_services(
                 waits.push(obstacle_progress(docker, service, &obstacle, timers));
             }
             Step::Watch(progress) => match timers.check_stalled(docker, service) {
+                // The rotation fails only if its own update has stalled. It keeps waiting for another client's update.
                 Some(minutes) if rotation.is_own_update(service) => {
                     failure = Some(MoveError::NoProgress { service: name.clone(), progress, minutes });
                 }
@@ -378,14 +387,14 @@ async fn move_service(
     let journal = rotation.journal;
     let files_to_move = rotation.files_to_move(&service.spec);
     let was_updated = deployments::update_files(engine, service, &journal.id, |file_name, version| {
-        let target_version = if files_to_move.get(file_name) != Some(version) {
-            version
+        if files_to_move.get(file_name) != Some(version) {
+            FileChange::Keep
         } else if journal.is_rollback() {
-            entry.files.get(file_name).unwrap_or(&journal.from)
+            // The journal has no earlier version for a file that got the new version from another client.
+            FileChange::SwitchTo(entry.files.get(file_name).unwrap_or(&journal.from).clone())
         } else {
-            new_version
-        };
-        Some(target_version.clone())
+            FileChange::SwitchTo(new_version.clone())
+        }
     })
     .await?;
     if !was_updated {
@@ -406,8 +415,10 @@ async fn move_service(
     Ok(())
 }
 
-/// Takes the next step towards deleting the old version. It is deleted once no container has it and no rollback of a
-/// service can return to it. If it cannot be deleted, the journal records why, and the phase ends anyway.
+/// Deletes the old version, which takes several rounds. It first waits until no container has the version. Then it
+/// drops the previous specs that use the version, one service per round, so that no rollback can return to it.
+///
+/// If the version cannot be deleted, the journal records why, and the phase ends anyway.
 async fn erase_old_version(
     engine: &Engine,
     docker: &EngineObjects,

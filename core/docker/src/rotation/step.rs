@@ -109,6 +109,7 @@ impl<'a> Rotation<'a> {
     /// Decides the next step for a service while the rotation moves services to the new version.
     fn step_forward(self, service: &Service, entry: &RotatedService) -> Step {
         if self.needs_update(&service.spec) {
+            // The rotation has updated the service before, but Docker has restored the spec with the old version.
             if entry.updates > 0 && service.was_rolled_back_by_docker() {
                 return self.step_after_stopped_update(service, entry);
             }
@@ -157,7 +158,8 @@ impl<'a> Rotation<'a> {
         let (rejected_tasks, failed_tasks): (Vec<&Task>, Vec<&Task>) =
             self.failed_tasks(service).into_iter().partition(|task| task.status.state == "rejected");
         if failed_tasks.is_empty() {
-            let counts = self.docker.task_counts(&service.id, None);
+            // A retry is pointless while the rejected tasks are still missing, because it would be rejected too.
+            let counts = self.docker.task_counts(&service.id);
             let is_still_rejected = !rejected_tasks.is_empty() && counts.running < counts.wanted;
             if entry.updates < UPDATES_MAX && !is_still_rejected {
                 return self.retry_update(service);
@@ -190,6 +192,7 @@ impl<'a> Rotation<'a> {
         }
 
         let other_update = if is_own_update { None } else { deployments::update_in_progress(self.docker, service) };
+        // Only the tasks that have yet to start or to be replaced can hold up the update.
         let tasks = self.docker.tasks_of(&service.id);
         let pending_tasks = tasks.filter(|task| !task.has_container() || self.is_outdated(service, task));
         let placement = deployments::placement_obstacle(self.docker, pending_tasks);
@@ -202,7 +205,7 @@ impl<'a> Rotation<'a> {
     /// Counts the service's tasks that run stably, and finds a reason to show if the update is slow.
     fn update_progress(self, service: &Service) -> UpdateProgress {
         let required_version = if self.journal.is_rollback() { None } else { Some(self.new_id) };
-        let counts = self.docker.task_counts(&service.id, required_version);
+        let counts = self.docker.task_counts_with_version(&service.id, required_version);
 
         let failed_tasks = self.failed_tasks(service);
         let cause = if !failed_tasks.is_empty() {

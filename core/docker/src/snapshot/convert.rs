@@ -92,7 +92,8 @@ fn convert_rotation(
     // A finished rotation is shown as complete, whatever has happened to its services since.
     let is_done = journal.phase == Phase::Done;
     let progress = journal.services.iter().map(|service| {
-        let counts = docker.task_counts(&service.id, Some(journal.target_version_id(service, &to.docker.id)));
+        let counts =
+            docker.task_counts_with_version(&service.id, Some(journal.target_version_id(service, &to.docker.id)));
         RotationProgress {
             service_id: service.id.clone(),
             service_name: service.name.clone(),
@@ -126,7 +127,8 @@ fn convert_rotation(
     }
 }
 
-/// Returns what the rotation is waiting for, or else why it has failed.
+/// Returns what the rotation is waiting for, or else why it has failed. During a rollback, the reason for the failure
+/// takes precedence over a wait that ends by itself. The text is empty if there is nothing to report.
 fn rotation_message(journal: &Journal) -> String {
     if let Some(progress) = &journal.waiting
         && journal.is_running()
@@ -201,14 +203,17 @@ fn sha256(bytes: &[u8]) -> String {
 /// While the root CA is being rotated, Docker reports the old root's certificate but the new root's public key. So the
 /// issuer is recognized by its public key, and the new root gets the placeholder `NEW_ROOT`.
 fn issuer(node: &objects::Node, swarm: &objects::Swarm) -> String {
-    let key = &node.description.tls_info.cert_issuer_public_key;
-    if *key != swarm.tls_info.cert_issuer_public_key {
-        sha256(key.as_bytes())
+    if !is_issued_by_newest_root(node, swarm) {
+        sha256(node.description.tls_info.cert_issuer_public_key.as_bytes())
     } else if swarm.root_rotation_in_progress {
         NEW_ROOT.to_owned()
     } else {
         fingerprint(&swarm.tls_info.trust_root)
     }
+}
+
+fn is_issued_by_newest_root(node: &objects::Node, swarm: &objects::Swarm) -> bool {
+    node.description.tls_info.cert_issuer_public_key == swarm.tls_info.cert_issuer_public_key
 }
 
 fn convert_cluster(docker: &EngineObjects) -> Cluster {
@@ -217,7 +222,7 @@ fn convert_cluster(docker: &EngineObjects) -> Cluster {
     let (root_fingerprint, retiring) = if swarm.root_rotation_in_progress {
         // Until the rotation of the root CA has ended, `trusted_root` is still the old root. Count the nodes whose
         // certificates do not come from the new root yet.
-        let remaining = count(docker.nodes.iter().filter(|node| issuer(node, swarm) != NEW_ROOT));
+        let remaining = count(docker.nodes.iter().filter(|node| !is_issued_by_newest_root(node, swarm)));
         let old_root = RetiringRoot { fingerprint: trusted_root, since_ms: swarm.updated_at.unix_ms, remaining };
         (NEW_ROOT.to_owned(), vec![old_root])
     } else {

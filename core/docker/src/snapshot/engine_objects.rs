@@ -40,7 +40,8 @@ pub(crate) struct TaskCounts {
 impl EngineObjects {
     /// Returns all secrets and configs with their versions, by name.
     pub(crate) fn versioned_secrets(&self) -> BTreeMap<String, VersionedSecret> {
-        let mut secrets = group(&self.secrets, "");
+        let no_prefix = "";
+        let mut secrets = group(&self.secrets, no_prefix);
         secrets.extend(group(&self.configs, CONFIG_PREFIX));
         secrets
     }
@@ -86,8 +87,15 @@ impl EngineObjects {
     }
 
     /// Counts how many tasks a service should have, how many are running, and how many have run for the service's
-    /// monitor time. If `version_id` is given, the last two counts include only tasks that have that secret version.
-    pub(crate) fn task_counts(&self, service_id: &str, version_id: Option<&str>) -> TaskCounts {
+    /// monitor time.
+    pub(crate) fn task_counts(&self, service_id: &str) -> TaskCounts {
+        let any_version = None;
+        self.task_counts_with_version(service_id, any_version)
+    }
+
+    /// Like [`Self::task_counts`], but if `version_id` is given, a task counts as running or settled only if it has
+    /// that secret version.
+    pub(crate) fn task_counts_with_version(&self, service_id: &str, version_id: Option<&str>) -> TaskCounts {
         let running_tasks = self
             .tasks_of(service_id)
             .filter(|task| task.should_run() && task.is_running())
@@ -202,7 +210,7 @@ mod tests {
             ]),
             ..EngineObjects::default()
         };
-        let counts = docker.task_counts("s", None);
+        let counts = docker.task_counts("s");
         assert_eq!((counts.running, counts.wanted), (1, 2));
     }
 

@@ -28,8 +28,8 @@ pub(super) fn removed_secrets(docker: &EngineObjects) -> Vec<objects::Secret> {
     placeholders.into_values().collect()
 }
 
-/// Finds the secret files in `objects` that hold a revoked version, and marks each as still waiting to be erased. Its
-/// message is set to the reason why the container is still running.
+/// Finds the secret files in `objects` that hold a revoked version, and marks each as still waiting to be erased.
+/// The message of each such file is set to the reason why its container is still running.
 pub(super) fn mark_pending_erasures(objects: &mut [Object], docker: &EngineObjects) {
     let revoked_versions = docker.versions().filter(|version| version.spec.labels.contains_key(REVOKED_LABEL));
     let revoked_ids: BTreeSet<&str> = revoked_versions.map(|version| version.id.as_str()).collect();

@@ -166,6 +166,7 @@ impl Poller {
 
         let watcher =
             Watcher { snapshots, kinds: request.kinds.clone(), wants_managers: request.managers, last_sent: None };
+        // The state becomes `None` after an error, which ends the stream once that error has been sent.
         let batches = stream::unfold(Some(watcher), |watcher| async move {
             let mut watcher = watcher?;
             let snapshot = watcher.wait_for_snapshot().await?;

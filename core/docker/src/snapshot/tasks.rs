@@ -98,7 +98,8 @@ pub(super) fn normalize_slots(tasks: &mut [Task], services: &BTreeMap<String, Se
         if let Some(newest_index) = newest_index {
             correct_desired_state(&mut tasks[newest_index]);
         }
-        if slot.node_id.is_empty() {
+        let is_numbered_slot = slot.node_id.is_empty();
+        if is_numbered_slot {
             slots_by_service.entry(slot.service_id).or_default().push(task_indexes);
         }
     }

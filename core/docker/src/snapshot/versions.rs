@@ -59,10 +59,11 @@ impl Version {
     /// It has not if its rotation was rolled back. If the rotation's journal cannot be read, the outcome is unknown,
     /// and the answer is no unless the version is revoked. A version without a journal has always taken effect.
     pub(crate) fn has_taken_effect(&self) -> bool {
-        match &self.journal {
-            Some(journal) => !journal.is_rollback(),
-            None => !self.is_unusable || self.is_revoked(),
+        if let Some(journal) = &self.journal {
+            return !journal.is_rollback();
         }
+        let has_unreadable_journal = self.labels().contains_key(ROTATION_LABEL);
+        !has_unreadable_journal || self.is_revoked()
     }
 }
 
@@ -238,7 +239,7 @@ pub(crate) fn group(objects: &[Secret], prefix: &str) -> BTreeMap<String, Versio
 
     for secret in secrets.values_mut() {
         // A secret that a wardroom cluster syncs can have its current version twice, for example as both `db_v3` and
-        // `db`. The copy with the plain name has no journal, so it is sorted first.
+        // `db`. The copy named `db` has no journal, so it is sorted first.
         secret.versions.sort_by_key(|version| (version.number, version.journal.is_some()));
     }
     secrets

@@ -113,7 +113,7 @@ impl Swarm {
     async fn read_join_token(&self, role: v1::Role) -> CallResult<v1::JoinTokenResponse> {
         let SwarmTokens { join_tokens } = json::read_and_wipe(self.engine.get("/swarm").await?);
         let token = if role == v1::Role::Manager { join_tokens.manager } else { join_tokens.worker };
-        self.audit("join-token.read", role_name(role), "").await;
+        self.audit("join-token.read", role_name(role)).await;
         let address = own_address(&self.engine).await?;
         Ok(v1::JoinTokenResponse {
             token: Some(v1::Confidential::new(token.expose().to_vec())),
@@ -170,7 +170,7 @@ impl Swarm {
         });
         edit.await?;
 
-        let action = if sets_availability {
+        let audit_action = if sets_availability {
             "node.availability"
         } else if sets_role {
             "node.role"
@@ -178,7 +178,7 @@ impl Swarm {
             "node.labels"
         };
         let new_values: Vec<&str> = fields.iter().map(|(_, value)| *value).collect();
-        self.audit(action, &node.description.hostname, &new_values.join(", ")).await;
+        self.audit_with_detail(audit_action, &node.description.hostname, &new_values.join(", ")).await;
         Ok(())
     }
 
@@ -219,7 +219,7 @@ impl Swarm {
             }
             return Err(error);
         }
-        self.audit("node.rm", hostname, "").await;
+        self.audit("node.rm", hostname).await;
         Ok(())
     }
 
@@ -237,10 +237,11 @@ impl Swarm {
         let role = request.role();
         let flag = if role == v1::Role::Manager { "rotateManagerToken" } else { "rotateWorkerToken" };
         self.update_with_flag(flag).await?;
-        self.audit("token.rotate", role_name(role), "").await;
+        self.audit("token.rotate", role_name(role)).await;
         self.read_join_token(role).await
     }
 
+    /// Changes the Swarm's settings, and refuses those that only a wardroom cluster has.
     pub(super) async fn update_cluster(
         &self,
         request: v1::UpdateClusterRequest,
@@ -279,7 +280,7 @@ impl Swarm {
         let has_changed = edit.await?;
         if has_changed {
             let names: Vec<&str> = settings.iter().filter_map(|(path, _)| path.split('/').next_back()).collect();
-            self.audit("cluster.update", "the swarm", &names.join(", ")).await;
+            self.audit_with_detail("cluster.update", "the swarm", &names.join(", ")).await;
         }
         Ok(v1::UpdateClusterResponse { index: self.read_index().await, plan: None })
     }
@@ -307,7 +308,7 @@ impl Swarm {
             true
         });
         edit.await?;
-        self.audit("root.rotate", "the swarm", "").await;
+        self.audit("root.rotate", "the swarm").await;
         Ok(v1::RotateRootResponse {
             fingerprint: NEW_ROOT.to_owned(),
             index: self.read_index().await,
@@ -333,11 +334,11 @@ impl Swarm {
             });
         }
         self.update_with_flag("rotateManagerUnlockKey").await?;
-        self.audit("unlock-key.rotate", "the swarm", "").await;
+        self.audit("unlock-key.rotate", "the swarm").await;
         Ok(v1::RotateUnlockKeyResponse { index: self.read_index().await, ..Default::default() })
     }
 
-    /// Handles the operator's confirmation that a new unlock key has been saved. There is nothing to do, because Docker
+    /// Accepts the operator's confirmation that a new unlock key has been saved. There is nothing to do, because Docker
     /// activates a new key at once.
     pub(super) async fn keep_unlock_key(&self, _: v1::KeepUnlockKeyRequest) -> CallResult<v1::KeepUnlockKeyResponse> {
         Ok(v1::KeepUnlockKeyResponse { index: self.read_index().await, order: 0 })
@@ -354,7 +355,7 @@ impl Swarm {
         let key = if unlock_key.is_empty() {
             None
         } else {
-            self.audit("unlock-key.read", "whole", "").await;
+            self.audit("unlock-key.read", "whole").await;
             Some(v1::Confidential::new(unlock_key.expose().to_vec()))
         };
         Ok(v1::GetUnlockKeyResponse { key, index: self.read_index().await, ..Default::default() })

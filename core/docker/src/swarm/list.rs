@@ -46,7 +46,8 @@ impl<'a> Selection<'a> {
             Some(object::Kind::Rotation(rotation)) => passes(secret_id, &rotation.secret_id),
             Some(object::Kind::Service(service)) => secret_id.is_none_or(|id| has_grant(service, id)),
             Some(object::Kind::Audit(record)) => {
-                self.request.audit.as_ref().is_none_or(|filter| filter.matches(record, |_| None))
+                // A Swarm's records name nodes by hostname, so there are no node ids to look up.
+                self.request.audit.as_ref().is_none_or(|filter| filter.matches(record, |_node_id| None))
             }
             _ => true,
         }

@@ -118,6 +118,7 @@ fn take_frames(buffer: &mut Vec<u8>, task_names: &TaskNames) -> Vec<LogLine> {
     let mut lines = Vec::new();
     let mut frame_start = 0;
     while let Some(header) = buffer.get(frame_start..frame_start + FRAME_HEADER_BYTES) {
+        // A header has the stream in its first byte, and the length of the text in its last four.
         let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]) as usize;
         let text_start = frame_start + FRAME_HEADER_BYTES;
         let Some(text) = buffer.get(text_start..text_start + length) else { break };

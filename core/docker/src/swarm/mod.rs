@@ -212,13 +212,17 @@ impl Swarm {
         });
     }
 
-    pub(crate) async fn audit(&self, action: &str, object: &str, detail: &str) {
+    pub(crate) async fn audit(&self, action: &str, object: &str) {
+        self.audit_with_detail(action, object, "").await;
+    }
+
+    pub(crate) async fn audit_with_detail(&self, action: &str, object: &str, detail: &str) {
         audit_log::record(&self.engine, action, object, detail).await;
     }
 
     async fn audit_event(&self, event: Event<'_>) {
         let Encoded { action, object, detail, .. } = event.encode();
-        self.audit(action, &object, &detail).await;
+        self.audit_with_detail(action, &object, &detail).await;
     }
 }
 
@@ -233,6 +237,7 @@ fn describe_failure(version_name: &str, result: Result<Journal, RotationError>, 
     if !is_done && !was_cancelled {
         return Some(format!("the rotation to {version_name} was rolled back: {}", journal.why));
     }
+    // A rotation that is done has a reason in its journal only if it could not delete the old version.
     if is_done && !journal.why.is_empty() {
         return Some(format!("{version_name} is in use, but {}", journal.why));
     }

@@ -52,9 +52,10 @@ pub(crate) fn services_using<'a>(snapshot: &'a SwarmSnapshot, version_ids: &[Str
 /// version through a rollback or a `docker stack deploy`.
 pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret) -> Vec<RotatedService> {
     let from_number = secret.latest().map(|latest| latest.number).unwrap_or_default();
+    let new_id = None; // The new version does not exist yet.
     let mut services = Vec::new();
     for service in &docker.services {
-        let files = secret.files_to_rotate(&service.spec, from_number, None);
+        let files = secret.files_to_rotate(&service.spec, from_number, new_id);
         if !files.is_empty() && !runs_once(docker, service) {
             services.push(RotatedService::new(service, files));
         }
@@ -140,7 +141,7 @@ fn plan_replacement(
             continue;
         }
 
-        let counts = snapshot.docker.task_counts(&service.id, None);
+        let counts = snapshot.docker.task_counts(&service.id);
         warnings.add_risks(service, &counts);
         steps.push(PlanStep {
             action: action.into(),
@@ -155,10 +156,10 @@ fn plan_replacement(
     PlannedChange { plan: Plan { basis, checks, ..snapshot.plan(steps) }, services }
 }
 
-/// Returns the number and Docker's name for the secret's next version. The number is at least `number_min`, and is
+/// Returns the number and Docker's name for a new version of the secret. The number starts at `number_min`, and is
 /// increased until no other secret or config in the Swarm has the name.
-pub(crate) fn next_version(docker: &EngineObjects, secret: &VersionedSecret, number_min: u32) -> (u32, String) {
-    let mut number = secret.next_number().max(number_min);
+pub(crate) fn first_free_version(docker: &EngineObjects, secret: &VersionedSecret, number_min: u32) -> (u32, String) {
+    let mut number = number_min;
     loop {
         let name = secret.docker_name_for(number);
         let is_taken = docker.versions().any(|other| other.spec.name.eq_ignore_ascii_case(&name));
@@ -177,7 +178,7 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
     } else {
         "restores the old version"
     };
-    let (_, new_name) = next_version(docker, secret, 0);
+    let (_, new_name) = first_free_version(docker, secret, secret.next_number());
     let stack_warning = format!(
         "the next `docker stack deploy` {effect}; write `external: true` and `name: {new_name}` in the stack file, or \
          use `wardroom stack deploy`, which keeps the new version"
@@ -185,6 +186,7 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
     let detail = "with the new version in the same files";
     let mut change = plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &stack_warning);
 
+    // `plan_replacement` has listed all files with any version of the secret, but a rotation may switch only some.
     change.services = rotated_services(docker, secret);
     for service in change.services.iter().filter_map(|entry| docker.service(&entry.id)) {
         if let Some(text) = deployments::rotation_warning(docker, service) {
@@ -255,7 +257,8 @@ pub(super) fn placeholder_refusal(secret: &VersionedSecret, new_value: Option<&v
         return None;
     }
     let Some(value::Source::Bytes(bytes)) = &new_value?.source else { return None };
-    Placeholder::refusal(bytes, None, &secret.name, secret.latest()?.labels())
+    let current_value = None;
+    Placeholder::refusal(bytes, current_value, &secret.name, secret.latest()?.labels())
 }
 
 /// Plans the drain of a node. The plan lists the tasks that stop there, and warns about services that run nowhere else.
@@ -268,7 +271,7 @@ pub(crate) fn plan_node_drain(snapshot: &SwarmSnapshot, node_id: &str) -> Plan {
             continue;
         }
         let name = service.spec.name.as_str();
-        let wanted_tasks = snapshot.docker.task_counts(&service.id, None).wanted;
+        let wanted_tasks = snapshot.docker.task_counts(&service.id).wanted;
         let is_global = service.spec.mode.global.is_some();
         let consequence = if is_global { "end" } else { "start elsewhere" };
         steps.push(PlanStep {

@@ -15,13 +15,13 @@ use wardroom_api::v1::{self, RotationAction, value};
 use wardroom_engine::json;
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
 
-use super::plan::{next_version, placeholder_refusal, plan_revocation, plan_rotation, services_using};
+use super::plan::{first_free_version, placeholder_refusal, plan_revocation, plan_rotation, services_using};
 use super::{CallResult, Swarm, check_basis, compare_values, not_found, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
 use crate::audit_log;
 use crate::earlier_values::DEPLOYED_LABEL;
 use crate::names::{REVOKED_LABEL, VersionName, collection, display_name, is_internal_label, version_labels};
-use crate::objects::{Created, change_files};
+use crate::objects::{Created, FileChange, change_files};
 use crate::owner::OwnerLabel;
 use crate::rotation::{self, is_abandoned};
 use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL, RotatedService};
@@ -118,13 +118,16 @@ impl Swarm {
             driver => json!({ "Name": driver }),
         };
         let version_id = self.create_docker_secret(&name, display_name(&name), &value, labels, &templating).await?;
-        self.audit("secret.create", &name, "").await;
+        self.audit("secret.create", &name).await;
 
         let snapshot = self.snapshot().await?;
         Ok(v1::CreateSecretResponse { id: snapshot.secret(&name)?.id, version_id, index: snapshot.index })
     }
 
     /// Stores a new version, and starts moving the services to it in the background.
+    ///
+    /// With `plan_only`, returns the plan and changes nothing. With `if_changed`, does nothing and returns no plan if
+    /// the requested value is already the current one.
     pub(super) async fn rotate_secret(
         &self,
         mut request: v1::RotateSecretRequest,
@@ -151,11 +154,12 @@ impl Swarm {
             {
                 change.plan.checks.push(check);
             }
+            // Put the value back, so that the rotation below stores the same bytes that were compared.
             request.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
         }
 
         check_basis(&request.plan_basis, &change.plan)?;
-        let (version, version_name) = next_version(&snapshot.docker, &secret, 0);
+        let (version, version_name) = first_free_version(&snapshot.docker, &secret, secret.next_number());
         if request.plan_only {
             return Ok(v1::RotateSecretResponse {
                 index: snapshot.index,
@@ -255,8 +259,8 @@ impl Swarm {
         for service in services {
             let path = format!("services/{}", service.id);
             let edit = self.engine.edit(&path, |spec| {
-                change_files(spec, &|_, version| {
-                    if version_ids.contains(&version.id) { None } else { Some(version.clone()) }
+                change_files(spec, &|_file_name, version| {
+                    if version_ids.contains(&version.id) { FileChange::Remove } else { FileChange::Keep }
                 })
             });
             edit.await?;
@@ -312,7 +316,7 @@ impl Swarm {
         for version in secret.stored_versions() {
             self.engine.delete(&format!("/{}", secret.path_of(version))).await?;
         }
-        self.audit("secret.remove", name, "").await;
+        self.audit("secret.remove", name).await;
         Ok(v1::RemoveSecretResponse { id: secret.id, index: self.read_index().await })
     }
 
@@ -345,7 +349,7 @@ impl Swarm {
             let path = secret.path_of(version);
             self.engine.edit(&path, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
         }
-        self.audit("secret.update", &secret.name, "labels").await;
+        self.audit_with_detail("secret.update", &secret.name, "labels").await;
         Ok(v1::UpdateSecretResponse { id: secret.id, index: self.read_index().await })
     }
 
@@ -359,8 +363,9 @@ impl Swarm {
         else {
             return Err(not_found("running rotation", &request.reference));
         };
-        let keeps_direction = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
-        if keeps_direction {
+        // Cancelling a rotation that is already rolling back only resumes that rollback.
+        let is_resuming = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
+        if is_resuming {
             self.check_may_resume(secret, version, &journal.id).await?;
         }
 
@@ -374,8 +379,9 @@ impl Swarm {
         };
         let new_version = version.name();
         let rotation_id = journal.id.clone();
-        self.audit(audit_action, &new_version.name, "").await;
+        self.audit(audit_action, &new_version.name).await;
 
+        // `begin` returns `None` if this process is already running the rotation.
         if let Some(guard) = ActiveRotation::begin(&journal.id) {
             self.spawn_rotation(guard, new_version, journal);
         } else if journal.phase == Phase::Back {

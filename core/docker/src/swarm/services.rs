@@ -10,12 +10,13 @@ use wardroom_engine::{OUTDATED, json};
 use super::plan::warning;
 use super::{CallResult, Swarm, not_found};
 use crate::names::{CONFIG_PREFIX, VersionName, is_internal_label};
-use crate::objects::{self, Reference, change_files};
+use crate::objects::{self, FileChange, Reference, change_files};
 use crate::service_spec::reference_json;
 use crate::snapshot::SwarmSnapshot;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
 impl Swarm {
+    /// Gives the service the spec in the request. Without a spec, changes only the requested grants and replicas.
     pub(super) async fn update_service(
         &self,
         request: v1::UpdateServiceRequest,
@@ -42,8 +43,7 @@ impl Swarm {
         });
         after.replicas = request.replicas.unwrap_or(after.replicas);
         let grant_changes = GrantChanges::between(&snapshot, &before.grants, &after.grants)?;
-        // Try the changes on a copy of the spec first. That fails before anything is written if one of them is
-        // unsupported.
+        // Try the changes on a copy of the spec first, so that an unsupported change fails before anything is written.
         let changes_settings = apply_spec_changes(&mut service.spec.raw.clone(), &before, &after)?;
         if request.plan_only {
             let is_changed = changes_settings || !grant_changes.removed.is_empty() || !grant_changes.added.is_empty();
@@ -59,7 +59,7 @@ impl Swarm {
             has_changed_settings || has_changed_grants
         });
         edit.await?;
-        self.audit("service.update", name, "").await;
+        self.audit("service.update", name).await;
         Ok(v1::UpdateServiceResponse { id, index: self.read_index().await, plan: None })
     }
 
@@ -85,7 +85,7 @@ impl Swarm {
             for (service, difference) in &edits {
                 let path = format!("services/{}", service.id);
                 self.engine.edit(&path, |spec| difference.apply(spec, &snapshot)).await?;
-                self.audit("service.update", &service.spec.name, "secrets").await;
+                self.audit_with_detail("service.update", &service.spec.name, "secrets").await;
             }
         }
         Ok(v1::UpdateGrantsResponse { plan: Some(snapshot.plan(steps)), index: self.read_index().await })
@@ -99,7 +99,7 @@ impl Swarm {
         let service = snapshot.service(&request.reference)?;
         let id = service.id.clone();
         self.engine.delete(&format!("/services/{id}")).await?;
-        self.audit("service.remove", &service.spec.name, "").await;
+        self.audit("service.remove", &service.spec.name).await;
         Ok(v1::RemoveServiceResponse { id, index: self.read_index().await })
     }
 
@@ -116,7 +116,7 @@ impl Swarm {
         if !request.plan_only {
             let path = format!("/services/{id}/update?version={}&rollback=previous", service.version.index);
             self.engine.post(&path, &service.spec.raw).await?;
-            self.audit("service.rollback", &name, "").await;
+            self.audit("service.rollback", &name).await;
         }
         Ok(v1::RollbackServiceResponse { id, index: self.read_index().await, plan: Some(plan) })
     }
@@ -213,7 +213,7 @@ impl GrantChanges {
     /// Applies the changes to a service's JSON spec. Returns whether the spec has changed.
     pub(crate) fn apply(&self, spec: &mut Value, snapshot: &SwarmSnapshot) -> bool {
         let has_removed_files = change_files(spec, &|file_name, version| {
-            if self.removes_file(snapshot, file_name, &version.id) { None } else { Some(version.clone()) }
+            if self.removes_file(snapshot, file_name, &version.id) { FileChange::Remove } else { FileChange::Keep }
         });
 
         for (grant, VersionName { id, name }) in &self.added {
@@ -288,6 +288,7 @@ fn requested_version<'a>(secret: &'a VersionedSecret, grant: &Grant) -> Option<&
 pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: &ServiceSpec) -> Result<bool, Status> {
     let old_run = before.run.clone().unwrap_or_default();
     let new_run = after.run.clone().unwrap_or_default();
+    // Apply only the supported changes to `before`. If the result is not `after`, some other setting differs too.
     let with_supported_changes = ServiceSpec {
         labels: after.labels.clone(),
         replicas: after.replicas,

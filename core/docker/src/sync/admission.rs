@@ -60,7 +60,8 @@ pub(super) fn check(
             let secret_id = file.values.first().map(|value| value.secret_id.clone()).unwrap_or_default();
             Err(Refusal::Exists { noun, name: name.to_owned(), secret_id, service: owner.service.clone() })
         }
-        _ => Ok(()),
+        // The secret is this service's own, or it has no owner and may be taken over.
+        Some(_) | None => Ok(()),
     }
 }
 
@@ -79,6 +80,7 @@ fn check_name(docker: &EngineObjects, name: &str, is_config: bool) -> Result<(),
         if object.is_removed() || !object.spec.name.eq_ignore_ascii_case(name) {
             continue;
         }
+        // The object may be a version of another secret: `db_v2` is not a free name if it is a version of `db`.
         let secret_name = object.spec.labels.get(SECRET_LABEL).unwrap_or(&object.spec.name);
         if secret_name != name {
             return Err(Refusal::NameTaken { name: name.to_owned(), other: secret_name.clone() });

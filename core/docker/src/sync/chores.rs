@@ -46,7 +46,7 @@ pub(super) fn plan<'a>(
     let mut chores: Vec<Chore<'a>> =
         docker.services.iter().filter_map(|service| planner.service_chore(service)).collect();
 
-    // Delete the version with the plain name (`db` rather than `db_v2`) last. Stack files refer to that name, so it
+    // Delete the version with the base name (`db` rather than `db_v2`) last. Stack files refer to that name, so it
     // should be missing for as short a time as possible before it is created again.
     let mut versions: Vec<&Version> = secret.stored_versions().collect();
     versions.sort_by_key(|version| planner.has_base_name(version));
@@ -74,6 +74,9 @@ struct Planner<'a, 'b> {
 
 impl<'a> Planner<'a, '_> {
     /// Returns the chore that takes revoked or outdated versions out of the service, if it needs one.
+    ///
+    /// Revoked versions are taken out at once. Outdated ones are replaced only when that disturbs neither a rotation
+    /// nor a deployment. A service that runs only once is never changed, because that would run it again.
     fn service_chore(&self, service: &'a Service) -> Option<Chore<'a>> {
         let used_versions: Vec<&Version> =
             self.secret.stored_versions().filter(|version| service.spec.has_version(&version.docker.id)).collect();
@@ -84,18 +87,18 @@ impl<'a> Planner<'a, '_> {
         let should_move_forward = self.lacks_current(&used_versions)
             && !self.is_rotating
             && deployments::find_obstacle(self.docker, service).is_none();
-        let from: BTreeSet<String> = used_versions
+        let replaced_ids: BTreeSet<String> = used_versions
             .iter()
             .filter(|version| should_move_forward || self.counts_as_revoked(version))
             .map(|version| version.docker.id.clone())
             .collect();
-        if from.is_empty() {
+        if replaced_ids.is_empty() {
             return None;
         }
 
         match self.current {
-            Some(current) => Some(Chore::Move { service, from, to: current.name() }),
-            None => Some(Chore::Remove { service, from }),
+            Some(current) => Some(Chore::Move { service, from: replaced_ids, to: current.name() }),
+            None => Some(Chore::Remove { service, from: replaced_ids }),
         }
     }
 
@@ -139,13 +142,15 @@ impl<'a> Planner<'a, '_> {
             return false;
         }
         // A version from the wardroom cluster can go, since the cluster has its value too. A version that was in the
-        // Swarm before syncing began exists nowhere else. It is kept, unless it occupies the secret's plain name, which
+        // Swarm before syncing began exists nowhere else. It is kept, unless it occupies the secret's base name, which
         // the current value needs.
         let came_from_cluster = !self.copies.values_of(version).is_empty();
         came_from_cluster || self.has_base_name(version)
     }
 
-    /// Returns the next steps towards deleting the version, or nothing while a service still needs it.
+    /// Returns the chore that deletes the version. If services could still roll back to the version, returns chores
+    /// that drop their previous specs instead, so that a later round can delete it. Returns nothing while a service
+    /// still needs the version.
     fn deletion_chores(&self, version: &'a Version) -> Vec<Chore<'a>> {
         let docker = self.docker;
         let id = &version.docker.id;
@@ -154,6 +159,8 @@ impl<'a> Planner<'a, '_> {
             return Vec::new();
         }
 
+        // A service that runs only once keeps its previous spec, because the write that drops it would run the service
+        // again.
         let previous_users: Vec<&Service> = docker
             .services
             .iter()

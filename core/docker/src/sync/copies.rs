@@ -71,7 +71,7 @@ impl NodeCopy {
         }
 
         // Several nodes may have the same hostname. To be safe, assume that the copy is on one that is down, if there
-        // is such a node.
+        // is such a node (`false` sorts first).
         let node = docker.nodes.iter().filter(|node| self.is_on(node)).min_by_key(|node| node.is_ready());
         match node {
             Some(node) if node.is_ready() => return None,
@@ -99,9 +99,9 @@ impl Copies {
     /// Loads what the wardroom managers have recorded from earlier reports: which Docker objects hold which values, and
     /// which values are revoked or destroyed. This replaces what was known about those before.
     pub(super) fn load_records(&mut self, records: &[v1::SwarmValue]) {
-        // Take the copies on nodes from the records only if this sync task has just started. Later, its own view of the
-        // nodes is more recent than the managers'.
-        let is_new_task = self.contents.is_empty();
+        // Take the copies on nodes from the records only if this sync task tracks no values yet, as after its start.
+        // Otherwise its own view of the nodes is more recent than the managers'.
+        let tracks_no_values = self.contents.is_empty();
         self.contents.clear();
         self.destroyed.clear();
         self.revoked.clear();
@@ -109,7 +109,7 @@ impl Copies {
         for record in records {
             let value = ValueId { secret_id: record.secret_id.clone(), version: record.version };
             let copy = record.copy.clone().unwrap_or_default();
-            if is_new_task {
+            if tracks_no_values {
                 self.on_nodes.extend(recorded_node_copies(&value, &copy));
             }
             for id in copy.ids {
@@ -124,8 +124,8 @@ impl Copies {
         }
     }
 
-    /// Updates what is known about the copies from a new read of the Swarm. Docker secrets are considered only if their
-    /// label says that they are synced by `owner`.
+    /// Updates what is known about the copies from a new read of the Swarm. The values in a Docker secret are taken
+    /// from its label, but only if that label names `owner`.
     pub(super) fn observe(&mut self, docker: &EngineObjects, owner: &Owner) {
         for object in docker.versions() {
             if let Some(label) = OwnerLabel::from_labels(&object.spec.labels)
@@ -271,7 +271,8 @@ impl Copies {
     }
 
     /// Lists the services that have the value in their spec or in a container on a ready node, or that may roll back to
-    /// it. `ids` are the Docker objects that contain the value.
+    /// it. `ids` are the Docker objects that contain the value. Each entry says what, if anything, keeps the value from
+    /// being removed (if it is revoked) or replaced (if it is not).
     fn services_with_value(&self, docker: &EngineObjects, value: &ValueId, ids: &[String]) -> Vec<v1::SwarmService> {
         let mut tasks_by_service: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
         for service in &docker.services {
@@ -293,6 +294,7 @@ impl Copies {
             let problem = match docker.services.iter().find(|service| service.spec.name == name) {
                 Some(service) if self.revoked.contains(value) => why_not_removed(docker, service, &tasks, ids),
                 Some(service) => self.why_not_moved(docker, service, value, ids),
+                // The service was removed, and only its containers are left.
                 None => None,
             };
             services.push(v1::SwarmService {
@@ -334,6 +336,8 @@ impl Copies {
                  {name}`, or deploy it with `wardroom stack deploy`"
             ));
         }
+        // While the value is in the spec, any obstacle delays the update that replaces it. Once only tasks have the
+        // value, that update has been made, and an obstacle matters only if it will not end by itself.
         if is_in_spec || deployments::find_obstacle(docker, service).is_some_and(|obstacle| obstacle.needs_operator()) {
             return deployments::rotation_warning(docker, service);
         }
@@ -393,6 +397,7 @@ fn may_use(docker: &EngineObjects, service: &Service, version_id: &str) -> bool 
 }
 
 /// Explains why a service still has one of the revoked versions. `tasks` are its tasks that have one in a container.
+/// Returns `None` if Docker is already stopping all of those tasks.
 fn why_not_removed(
     docker: &EngineObjects,
     service: &Service,

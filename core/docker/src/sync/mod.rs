@@ -4,11 +4,11 @@
 //! of its files as a Docker secret or config, and keeps the Swarm's services on the current value. It works in rounds:
 //!
 //! ```text
-//! read the Swarm ──> take one step for each secret ──> report where each value is ──> wait for a change
+//! read the Swarm ──> write, rotate or clean up each secret ──> report where each value is ──> wait for a change
 //! ```
 //!
-//! `secret` chooses the step. `write` stores or rotates a value, if `admission` allows that. `chores` decides what to
-//! clean up, and `tidy` does it. `copies` tracks which Docker objects, services and nodes have each value.
+//! `secret` chooses among the three. `write` stores or rotates a value, if `admission` allows that. `chores` decides
+//! what to clean up, and `cleanup` does it. `copies` tracks which Docker objects, services and nodes have each value.
 //!
 //! Docker's secrets are immutable, so each version is a Docker object with its own name: `db`, `db_v2` and so on. The
 //! name without a version suffix is the *base name*. Stack files use it, so it is created again with the current value
@@ -28,7 +28,7 @@
 //!   would resume a paused deployment and replace the spec that its rollback needs.
 //! - **A value is reported until no copy is known to remain.** That includes containers that have outlived Docker's
 //!   secret, and nodes that went down or were removed with the value. The managers confirm erasures from this report.
-//! - **No secret holds up another,** because a step never waits for a service to be updated.
+//! - **No secret holds up another,** because a round never waits for a service to be updated.
 //! - **[`SwarmSync::run`] can be dropped at any point.** Owners, contents and the progress of rotations are stored in
 //!   Docker's labels, so a sync task on any manager of the Swarm can continue the work.
 //! - **Two sync tasks never undo each other's work.** A task writes a value only when it receives a new file. If it
@@ -48,11 +48,11 @@
 
 mod admission;
 mod chores;
+mod cleanup;
 mod copies;
 mod secret;
 #[cfg(test)]
 mod tests;
-mod tidy;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -179,7 +179,7 @@ impl SwarmSync {
     }
 
     /// Syncs `files` into the Swarm and publishes the progress in `status`. Returns only if the task has to be
-    /// replaced.
+    /// replaced. If the Swarm cannot be read, this first retries for up to `UNREACHABLE_MAX`.
     ///
     /// `recorded_copies` are the copies in the Swarm that the managers have recorded from earlier reports.
     pub async fn run(
@@ -195,6 +195,8 @@ impl SwarmSync {
         let mut failing_since = None;
         loop {
             let Err(error) = self.sync_until_error(files, status, &mut failing_since).await;
+            // If the engine has been locked or demoted, report that instead: it is the likely cause, and retries do not
+            // help.
             if let Err(role_error) = self.check_role().await {
                 return role_error;
             }
@@ -233,13 +235,14 @@ impl SwarmSync {
             let interval = if is_busy { BUSY_INTERVAL } else { idle_interval };
             match timeout(interval, events.frame()).await {
                 Ok(Some(Ok(_event))) => {
-                    // Events often come in quick succession. Discard those of the next moment, so that one sync covers
-                    // them all.
+                    // Events often come in quick succession. Discard those that arrive within `EVENT_DELAY`, so that
+                    // one sync covers them all.
                     let skip_events = async { while let Some(Ok(_)) = events.frame().await {} };
                     let _ = timeout(EVENT_DELAY, skip_events).await;
                     idle_interval = IDLE_INTERVAL_MIN;
                 }
-                Ok(_closed) => {
+                Ok(None | Some(Err(_))) => {
+                    // The event stream has ended or failed.
                     tokio::time::sleep(RETRY_DELAY).await;
                     events = self.swarm.poller.events().await.map_err(SyncError::Read)?;
                 }
@@ -261,7 +264,8 @@ impl SwarmSync {
         Ok(self.run_round(files).await?.status)
     }
 
-    /// Reads the Swarm once, and takes the next step for every secret.
+    /// Reads the Swarm once, syncs each file as far as is possible without waiting, and cleans up the synced secrets
+    /// that have no file. The resulting status describes the Swarm as it was read, before these changes.
     async fn run_round(&mut self, files: &[SyncedFile]) -> Result<RoundResult, SyncError> {
         let snapshot = self.swarm.poller.read().await.map_err(SyncError::Read)?;
         let docker = &snapshot.docker;
@@ -274,6 +278,7 @@ impl SwarmSync {
         let mut has_changed = false;
         let mut pending_values = Vec::new();
         for file in files {
+            // A secret that Docker has deleted counts as missing, even if containers still have it.
             let secret = match secrets.get(&file.name) {
                 Some(secret) if secret.has_stored_version() => Some(secret),
                 _ => None,
@@ -297,6 +302,7 @@ impl SwarmSync {
                     Progress { text: error.to_string(), needs_operator: true }
                 }
             };
+            // A finished file is not reported as syncing again, even if it needs more cleanup later.
             if !self.is_finished(file) {
                 pending_values.extend(&file.values);
                 for secret_id in self.copies.syncing_secret_ids(secret, file) {

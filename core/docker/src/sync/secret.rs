@@ -1,4 +1,4 @@
-//! Chooses the next step in syncing one secret into a Docker Swarm.
+//! Chooses what a round does with one secret that is synced into a Docker Swarm.
 //!
 //! A running rotation is continued first. Without one, a new value is written if there is one. Otherwise old versions
 //! are cleaned up.
@@ -6,6 +6,7 @@
 use tonic::Status;
 use wardroom_engine::EngineError;
 
+use super::cleanup::Situation;
 use super::{Progress, SwarmSync, SyncedFile};
 use crate::owner::ValueId;
 use crate::rotation::RotationError;
@@ -59,7 +60,11 @@ pub(super) enum Stage {
 }
 
 impl SwarmSync {
-    /// Takes the next step that brings `file` into the Swarm. `secret` is what Docker stores under the file's name.
+    /// Syncs `file` as far as is possible without waiting: continues the secret's running rotation, or writes the file
+    /// if it is new, or else cleans up old versions. `secret` is what Docker stores under the file's name.
+    ///
+    /// Fails with `ChangedByOtherClient` if somebody else has started a rotation of the secret, or has replaced or
+    /// deleted the value that this task wrote.
     pub(super) async fn sync_file(
         &mut self,
         docker: &EngineObjects,
@@ -87,7 +92,8 @@ impl SwarmSync {
             }
         }
 
-        let state = if let Some(secret) = secret
+        // `InSync` means here that the content needs no writing. Whether Docker still has it is checked below.
+        let write_result = if let Some(secret) = secret
             && let Some(rotation_id) = &expected_rotation_id
             && let Some(reason) = self.rollback_reason(secret, rotation_id, file)
         {
@@ -98,7 +104,7 @@ impl SwarmSync {
             SecretState::InSync
         };
 
-        match (state, secret) {
+        match (write_result, secret) {
             (SecretState::InSync, Some(secret)) => self.keep_in_sync(docker, secret, file).await,
             // The file was written in an earlier round, so somebody has deleted the secret since.
             (SecretState::InSync, None) => Err(SecretError::ChangedByOtherClient),
@@ -127,7 +133,8 @@ impl SwarmSync {
     }
 
     /// Cleans up the old versions of a secret whose file has already been written to the Swarm. Fails if the current
-    /// version in Docker no longer has the file's content, which means that another client has changed it.
+    /// version in Docker no longer has the file's content, which means that another client has changed it. Marks the
+    /// file as finished once the cleanup finds nothing to change.
     async fn keep_in_sync(
         &mut self,
         docker: &EngineObjects,
@@ -139,22 +146,28 @@ impl SwarmSync {
             return Err(SecretError::ChangedByOtherClient);
         }
 
-        let has_changed = self.tidy(docker, secret, Some(current), Some(file)).await?;
+        let has_changed = self.clean_up_versions(docker, secret, Situation::FileWritten { current, file }).await?;
         if has_changed {
             return Ok(SecretState::Changed);
         }
-        self.set_stage(file, Stage::Finished, None);
+        self.set_stage(file, Stage::Finished);
         Ok(SecretState::InSync)
     }
 
-    /// Records how far the file has been synced, and which rotation this task has started for it, if any.
-    pub(super) fn set_stage(&mut self, file: &SyncedFile, stage: Stage, rotation_id: Option<String>) {
-        self.files.insert(file.name.clone(), FileState { values: file.values.clone(), rotation_id, stage });
+    /// Records how far the file has been synced, and that no rotation of its secret is expected from now on.
+    pub(super) fn set_stage(&mut self, file: &SyncedFile, stage: Stage) {
+        self.files.insert(file.name.clone(), FileState { values: file.values.clone(), rotation_id: None, stage });
     }
 
-    /// Takes the next step for a Docker secret for which the wardroom cluster provides no value, for example because
-    /// its grant was removed or its value was revoked. Does nothing unless the secret is labeled as synced by this
-    /// service.
+    /// Records that this task has written the file by starting a rotation.
+    pub(super) fn set_written_by_rotation(&mut self, file: &SyncedFile, rotation_id: String) {
+        let state = FileState { values: file.values.clone(), rotation_id: Some(rotation_id), stage: Stage::Written };
+        self.files.insert(file.name.clone(), state);
+    }
+
+    /// Continues the running rotation, or else cleans up the versions, of a Docker secret for which there is no value
+    /// to write, for example because its grant was removed or its value was revoked. Does nothing unless the secret is
+    /// labeled as synced by this service.
     pub(super) async fn sync_without_file(
         &mut self,
         docker: &EngineObjects,
@@ -163,10 +176,11 @@ impl SwarmSync {
         if !self.owns(secret) {
             return Ok(SecretState::InSync);
         }
-        if let Some(state) = self.continue_rotation(docker, secret, None).await? {
+        let wanted_file = None;
+        if let Some(state) = self.continue_rotation(docker, secret, wanted_file).await? {
             return Ok(state);
         }
-        let has_changed = self.tidy(docker, secret, None, None).await?;
+        let has_changed = self.clean_up_versions(docker, secret, Situation::NoFile).await?;
         Ok(if has_changed { SecretState::Changed } else { SecretState::InSync })
     }
 

@@ -4,6 +4,7 @@ use serde_json::Value;
 use tonic::{Code, Status};
 use wardroom_engine::json;
 
+use super::cleanup::Situation;
 use super::secret::{SecretError, SecretState, Stage};
 use super::{SwarmSync, SyncedFile, admission};
 use crate::names::{display_name, version_labels};
@@ -15,23 +16,26 @@ use crate::rotation_journal::{Journal, Phase};
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::swarm::compare_values;
-use crate::swarm::plan::{next_version, rotated_services};
+use crate::swarm::plan::{first_free_version, rotated_services};
 use crate::swarm::secrets::NewVersion;
 
 impl SwarmSync {
-    /// Takes the next step of the secret's running rotation, or returns `None` if there is none. The rotation is rolled
-    /// back if its new value is no longer the one that the Swarm should have.
+    /// Runs one round of the secret's running rotation, or returns `None` if there is none. Revoked versions are
+    /// cleaned up first.
+    ///
+    /// The rotation is cut short instead if its old version is revoked or deleted, or if its new value is no longer
+    /// wanted. That value is wanted if it is the content of `wanted_file`, or without a file, if it is not revoked.
     pub(super) async fn continue_rotation(
         &mut self,
         docker: &EngineObjects,
         secret: &VersionedSecret,
-        file: Option<&SyncedFile>,
+        wanted_file: Option<&SyncedFile>,
     ) -> Result<Option<SecretState>, SecretError> {
         let Some((version, journal)) = secret.running_rotation() else { return Ok(None) };
         let engine = self.swarm.engine.clone();
         let new_version = version.name();
 
-        let is_new_value_wanted = match file {
+        let is_new_value_wanted = match wanted_file {
             Some(file) => file.values == self.copies.values_of(version),
             None => !self.copies.is_revoked(version),
         };
@@ -44,7 +48,7 @@ impl SwarmSync {
 
         // Clean up before continuing the rotation. A rotation can wait for a long time, and the removal of revoked
         // versions must not wait with it.
-        let has_changed = self.tidy(docker, secret, secret.current(), None).await?;
+        let has_changed = self.clean_up_versions(docker, secret, Situation::Rotating).await?;
         if has_changed {
             return Ok(Some(SecretState::Changed));
         }
@@ -52,12 +56,11 @@ impl SwarmSync {
         let rotation = Rotation { docker, secret, new_id: &new_version.id, journal };
         let timers = self.timers.entry(journal.id.clone()).or_default();
         let mut progress = match rotation::advance(&engine, rotation, &new_version, timers).await {
-            Ok((Round::Waiting(progress), _)) => progress,
+            Ok((Round::Waiting(progress), _journal)) => progress,
+            Ok((Round::Changed, _journal)) => return Ok(Some(SecretState::Changed)),
             // These two errors need no handling here. The journal in Docker says what has happened, and the next round
             // reads it.
-            Ok((Round::Changed, _)) | Err(RotationError::Stuck(_) | RotationError::TakenOver) => {
-                return Ok(Some(SecretState::Changed));
-            }
+            Err(RotationError::Stuck(_) | RotationError::TakenOver) => return Ok(Some(SecretState::Changed)),
             Err(error) => return Err(error.into()),
         };
         if journal.is_rollback() {
@@ -92,7 +95,7 @@ impl SwarmSync {
     }
 
     /// Creates the secret if Docker does not have it. Otherwise takes ownership of it, and starts a rotation unless its
-    /// current version already has the file's value.
+    /// current version already has the file's value. Once Docker has the value, the file is recorded as written.
     async fn create_or_rotate(
         &mut self,
         docker: &EngineObjects,
@@ -106,8 +109,9 @@ impl SwarmSync {
             None => 1,
         };
         let Some(secret) = secret else {
-            self.create_with_base_name(file, cluster_number, &Value::Null).await?;
-            self.set_stage(file, Stage::Written, None);
+            let no_templating = Value::Null;
+            self.create_with_base_name(file, cluster_number, &no_templating).await?;
+            self.set_stage(file, Stage::Written);
             return Ok(SecretState::Changed);
         };
 
@@ -120,17 +124,17 @@ impl SwarmSync {
 
         if compare_values::is_current(&self.swarm.engine, secret, &file.bytes).await? {
             let has_changed = self.label_current_version(secret, &file.values).await?;
-            self.set_stage(file, Stage::Written, None);
+            self.set_stage(file, Stage::Written);
             return Ok(if has_changed { SecretState::Changed } else { SecretState::InSync });
         }
 
-        let (number, name) = next_version(docker, secret, cluster_number);
+        let (number, name) = first_free_version(docker, secret, secret.next_number().max(cluster_number));
         let labels = [(OWNER_LABEL.to_owned(), self.owner_label(&file.values))].into();
         let new_version = NewVersion { number, name, value: &file.bytes, labels };
         let services = rotated_services(docker, secret);
         let erases_old = false; // The chores delete the old version.
         let journal = self.swarm.begin_rotation(secret, new_version, services, erases_old).await?.journal;
-        self.set_stage(file, Stage::Written, Some(journal.id));
+        self.set_written_by_rotation(file, journal.id);
         Ok(SecretState::Changed)
     }
 
@@ -157,7 +161,8 @@ impl SwarmSync {
         Ok(has_changed)
     }
 
-    /// Stores the file in Docker as version `number`, under the secret's name without a version suffix.
+    /// Stores the file in Docker as version `number`, under the secret's name without a version suffix, and adds an
+    /// audit record. `templating` is Docker's `Templating` object, or null.
     pub(super) async fn create_with_base_name(
         &self,
         file: &SyncedFile,
@@ -168,7 +173,7 @@ impl SwarmSync {
         let mut labels = version_labels(base_name, number);
         labels.insert(OWNER_LABEL.to_owned(), self.owner_label(&file.values));
         self.swarm.create_docker_secret(&file.name, base_name, &file.bytes, labels, templating).await?;
-        self.swarm.audit("secret.create", &file.name, "").await;
+        self.swarm.audit("secret.create", &file.name).await;
         Ok(())
     }
 
@@ -192,13 +197,12 @@ impl SwarmSync {
 
         let path = secret.path_of(version);
         let edit = self.swarm.engine.edit(&path, |spec| {
-            if let Some(old_label) = OwnerLabel::from_labels(&json::read::<AnySpec>(spec).labels)
-                && old_label.owner != self.owner
-            {
-                return false;
+            let old_label = OwnerLabel::from_labels(&json::read::<AnySpec>(spec).labels);
+            let may_write = old_label.is_none_or(|label| label.owner == self.owner);
+            if may_write {
+                spec["Labels"][OWNER_LABEL] = Value::from(new_label.as_str());
             }
-            spec["Labels"][OWNER_LABEL] = Value::from(new_label.as_str());
-            true
+            may_write
         });
         let was_written = edit.await?;
         if was_written { Ok(true) } else { Err(RotationError::TakenOver.into()) }

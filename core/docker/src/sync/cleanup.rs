@@ -10,7 +10,7 @@ use super::secret::SecretError;
 use super::{SwarmSync, SyncedFile};
 use crate::deployments;
 use crate::names::{VersionName, display_name};
-use crate::objects::Service;
+use crate::objects::{FileChange, Service};
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
@@ -18,19 +18,34 @@ use crate::snapshot::versions::{Version, VersionedSecret};
 /// rotation records its own id there instead.
 const AUTHOR: &str = "sync";
 
+/// The situation in which a secret is cleaned up. It determines which version the services should use.
+#[derive(Clone, Copy)]
+pub(super) enum Situation<'a> {
+    /// The services should use `current`, which has the content of `file`.
+    FileWritten { current: &'a Version, file: &'a SyncedFile },
+    /// A rotation is moving the services to the version that is current in Docker.
+    Rotating,
+    /// The wardroom cluster provides no value for the secret, or the Swarm has refused that value.
+    NoFile,
+}
+
 impl SwarmSync {
-    /// Carries out the cleanup steps that are due for `secret`. Returns whether the Swarm has changed since it was
-    /// read, in which case the caller must read it again.
+    /// Takes outdated and revoked versions of `secret` out of the services, and deletes those that are no longer
+    /// needed. Returns whether the Swarm has changed since it was read, in which case the caller must read it again.
     ///
-    /// `current` is the version that the services should use, and `file` has its value. If both are given and Docker
-    /// has no secret under the plain name (`db` rather than `db_v2`), the value is stored under that name too.
-    pub(super) async fn tidy(
+    /// If the file has been written and Docker has no secret under the base name (`db` rather than `db_v2`), this also
+    /// stores the file's value under that name.
+    pub(super) async fn clean_up_versions(
         &mut self,
         docker: &EngineObjects,
         secret: &VersionedSecret,
-        current: Option<&Version>,
-        file: Option<&SyncedFile>,
+        situation: Situation<'_>,
     ) -> Result<bool, SecretError> {
+        let current = match situation {
+            Situation::FileWritten { current, .. } => Some(current),
+            Situation::Rotating => secret.current(),
+            Situation::NoFile => None,
+        };
         let mut deleted_names = Vec::new();
         let mut has_changed = false;
         let mut last_error = None;
@@ -50,21 +65,18 @@ impl SwarmSync {
             }
         }
 
-        // Stack files refer to the secret by its plain name, without a version suffix. Deploying them fails while that
-        // name is missing, so create it again right away.
+        // Stack files refer to the secret by its base name. Deploying them fails while that name is missing, so create
+        // it again right away.
         let base_name = display_name(&secret.name);
         let had_base_name = secret.stored_versions().any(|version| version.docker.spec.name == base_name);
         let lacks_base_name = !had_base_name || deleted_names.contains(&base_name);
-        if lacks_base_name
-            && let Some(file) = file
-            && let Some(current) = current
-        {
+        if lacks_base_name && let Situation::FileWritten { current, file } = situation {
             self.create_with_base_name(file, current.number, &current.docker.spec.templating).await?;
             has_changed = true;
         }
 
         for name in deleted_names {
-            self.swarm.audit("secret.destroy", name, "").await;
+            self.swarm.audit("secret.destroy", name).await;
         }
         // If anything has changed, the error need not be reported yet: the caller runs another round, which tries the
         // failed step again.
@@ -74,7 +86,8 @@ impl SwarmSync {
         }
     }
 
-    /// Carries out one chore. Returns whether the Swarm has changed since it was read.
+    /// Carries out one chore. Returns whether the Swarm has changed since it was read. That is false only if the chore
+    /// is skipped: if Docker rejects a write as outdated, the service has changed anyway.
     async fn do_chore(
         &mut self,
         docker: &EngineObjects,
@@ -92,8 +105,8 @@ impl SwarmSync {
                 self.move_forward(docker, service, from, to).await?;
             }
             Chore::Remove { service, from } => {
-                deployments::update_files(engine, service, AUTHOR, |_, version| {
-                    if from.contains(&version.id) { None } else { Some(version.clone()) }
+                deployments::update_files(engine, service, AUTHOR, |_file_name, version| {
+                    if from.contains(&version.id) { FileChange::Remove } else { FileChange::Keep }
                 })
                 .await?;
             }
@@ -116,7 +129,9 @@ impl SwarmSync {
         secret.stored_versions().any(|version| ids.contains(&version.docker.id) && self.copies.is_revoked(version))
     }
 
-    /// Replaces the versions with the ids `from` in the service by the version `to`, and records the move.
+    /// Replaces the versions with the ids `from` in the service by the version `to`. Remembers the move for the report
+    /// and for [`Self::was_move_rolled_back`], and adds it to the audit log. Does nothing if the service has changed
+    /// since it was read.
     async fn move_forward(
         &mut self,
         docker: &EngineObjects,
@@ -124,14 +139,16 @@ impl SwarmSync {
         from: &BTreeSet<String>,
         to: &VersionName,
     ) -> Result<(), EngineError> {
-        let was_updated = deployments::update_files(&self.swarm.engine, service, AUTHOR, |_, version| {
-            if from.contains(&version.id) { Some(to.clone()) } else { Some(version.clone()) }
+        let was_updated = deployments::update_files(&self.swarm.engine, service, AUTHOR, |_file_name, version| {
+            if from.contains(&version.id) { FileChange::SwitchTo(to.clone()) } else { FileChange::Keep }
         })
         .await?;
         if was_updated {
             self.specs_before_move.insert((service.id.clone(), to.id.clone()), service.spec.raw.clone());
             self.copies.record_move_forward(&service.spec.name, &to.id, docker.now_ms);
-            self.swarm.audit("service.update", &service.spec.name, &format!("moved forward to {}", to.name)).await;
+            self.swarm
+                .audit_with_detail("service.update", &service.spec.name, &format!("moved forward to {}", to.name))
+                .await;
         }
         Ok(())
     }
