@@ -98,7 +98,8 @@ pub(crate) async fn read(
 ) -> Result<SecretBytes, SourceError> {
     let service = AwsService::for_source(request.definition);
     let is_parameter_store = request.definition.kind == Kind::AwsSsm;
-    let name = if path.is_empty() { MISSING_NAME } else { path };
+    let is_test = path.is_empty();
+    let name = if is_test { MISSING_NAME } else { path };
     let name = if is_parameter_store { parameter_name(name) } else { name.to_owned() };
     let mut query = serde_json::json!({ service.name_parameter: &name });
     if is_parameter_store {
@@ -111,7 +112,7 @@ pub(crate) async fn read(
     }
 
     let error = ErrorResponse::parse(&response);
-    let has_passed_test = path.is_empty() && ERRORS_AFTER_AUTHENTICATION.contains(&error.kind.as_str());
+    let has_passed_test = is_test && ERRORS_AFTER_AUTHENTICATION.contains(&error.kind.as_str());
     if has_passed_test {
         return Ok(SecretBytes::default());
     }
@@ -274,6 +275,7 @@ impl ErrorResponse {
             "UnrecognizedClientException" | "InvalidSignatureException" | "InvalidClientTokenId" => {
                 SourceError::denied(format!("the credentials were rejected: {message}"))
             }
+            // The kind is empty if the body is not in the format of AWS.
             "" if status == 403 => SourceError::denied("the credentials were rejected".to_owned()),
             "" => not_aws_error(status, definition),
             kind => format!("{}: {message}", sanitize(kind)).into(),
@@ -298,7 +300,7 @@ impl Signer<'_> {
         let body_digest = hex(&Sha256::digest(body));
         let canonical_request = format!("{method}\n/\n\n{header_lines}\n{header_names}\n{body_digest}");
 
-        let date = &self.time[..8];
+        let date = &self.time[.."YYYYMMDD".len()];
         let scope = format!("{date}/{}/{}/aws4_request", self.region, self.service);
         let request_digest = hex(&Sha256::digest(canonical_request.as_bytes()));
         let string_to_sign = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{request_digest}", self.time);

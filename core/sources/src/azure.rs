@@ -137,6 +137,7 @@ pub(crate) async fn read(
 async fn test_credentials(request: &SourceRequest<'_>, endpoint: &str) -> Result<(), SourceError> {
     let response = get(request, &secret_url(endpoint, MISSING_NAME)).await?;
     match (response.status, VaultError::parse(&response).inner_code()) {
+        // The vault has refused the request because of where it came from, so no read would succeed.
         (403, "ForbiddenByFirewall" | "ForbiddenByConnection") => Err(describe_error(&response, "the vault")),
         // Any other 403 counts as success. The token was accepted, and may simply be allowed to read only certain
         // secrets.
@@ -248,7 +249,8 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
 
     let cloud = find_cloud(request.definition.require(Key::Endpoint)?);
     let resource = format!("https://{}", cloud.vault_domain);
-    let response = if request.definition.get(Key::Role).is_some() {
+    let uses_managed_identity = request.definition.get(Key::Role).is_some();
+    let response = if uses_managed_identity {
         instance_role::request_azure_token(request, &percent_encode(&resource)).await?
     } else {
         request_application_token(request, &resource, cloud.authority).await?
@@ -257,7 +259,7 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     let Ok(token) = serde_json::from_slice::<TokenResponse>(response.body.expose()) else {
         return Err(describe_token_error(&response));
     };
-    request.token_cache.insert(request.definition, &token.access_token, token.lifetime(), None);
+    request.token_cache.insert(request.definition, &token.access_token, token.lifetime());
     Ok(token.access_token)
 }
 
@@ -286,7 +288,7 @@ fn percent_encode(text: &str) -> String {
     percent_encode_path(text).replace('/', "%2F")
 }
 
-/// The error for a request for a token that has not returned one.
+/// The error for a login whose response contains no token.
 fn describe_token_error(response: &HttpResponse) -> SourceError {
     let body: TokenErrorResponse = serde_json::from_slice(response.body.expose()).unwrap_or_default();
     let reason = sanitize(body.error_description.lines().next().unwrap_or_default());

@@ -54,9 +54,15 @@ impl HttpClient {
         Self::with_root_store(store, client_certificate)
     }
 
+    pub(crate) fn with_system_roots() -> Result<Self, SourceError> {
+        let client_certificate = None;
+        Self::with_root_store(system_root_store(), client_certificate)
+    }
+
     /// Creates a client that trusts the CAs in this PEM text in addition to this machine's CAs.
     pub(crate) fn with_extra_roots(pem: &str) -> Result<Self, SourceError> {
-        Self::with_root_store(add_roots(system_root_store(), pem)?, None)
+        let client_certificate = None;
+        Self::with_root_store(add_roots(system_root_store(), pem)?, client_certificate)
     }
 
     fn with_root_store(roots: RootCertStore, client_certificate: Option<&str>) -> Result<Self, SourceError> {
@@ -118,12 +124,14 @@ impl HttpClient {
         let port = port_of(&uri, if is_https { 443 } else { 80 })?;
         let proxy = proxy::find(&uri, &|name| std::env::var(name).ok())?;
 
+        // For HTTPS, the proxy only provides a tunnel to the server. For HTTP, it reads the request and forwards it.
         if is_https {
             let stream = match &proxy {
                 Some(proxy) => proxy::tunnel(proxy, &uri).await?,
                 None => connect(&host, port).await?,
             };
-            exchange(self.start_tls(&host, stream).await?, request, None).await
+            let forwarding_proxy = None;
+            exchange(self.start_tls(&host, stream).await?, request, forwarding_proxy).await
         } else {
             let stream = match &proxy {
                 Some(proxy) => proxy::connect(proxy.uri()).await?,

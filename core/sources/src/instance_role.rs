@@ -62,7 +62,7 @@ pub(crate) async fn aws_credentials(request: &SourceRequest<'_>, role: &str) -> 
     };
     let json = body_text(&response)?;
     let credentials = AwsCredentials::parse(&json)?;
-    request.token_cache.insert(request.definition, &json, credentials.remaining_lifetime()?, None);
+    request.token_cache.insert(request.definition, &json, credentials.remaining_lifetime()?);
     Ok(credentials)
 }
 
@@ -140,8 +140,8 @@ async fn send(
         http_request = http_request.header(*name, *value);
     }
 
-    let response = tokio::time::timeout(TIMEOUT, request.http.send(http_request.body(Bytes::new()))).await;
-    let response = response.map_err(|_elapsed| {
+    let result = tokio::time::timeout(TIMEOUT, request.http.send(http_request.body(Bytes::new()))).await;
+    let response = result.map_err(|_elapsed| {
         "the credentials service for this manager's role is not responding; if the manager runs in a container on an \
          instance, set the instance's hop limit to 2"
     })??;

@@ -105,7 +105,7 @@ pub fn request_job_token<'a>(
         let (Some(url), Some(request_token)) = (url, request_token) else { return Ok(None) };
         let request = Request::get(format!("{url}&audience={}", percent_encode_path(audience)))
             .header("authorization", format!("bearer {}", request_token.as_str()));
-        let response = HttpClient::new(None, None)?.send(request.body(Bytes::new())).await?;
+        let response = HttpClient::with_system_roots()?.send(request.body(Bytes::new())).await?;
         if response.status != 200 {
             return Err(SourceError::from_status(response.status));
         }
@@ -160,7 +160,7 @@ impl Issuers {
 }
 
 /// Returns the cached keys of an issuer if they are recent and include `key_id`. Otherwise fetches the keys again, but
-/// at most once in [`FETCH_INTERVAL_MIN`].
+/// at most once in [`FETCH_INTERVAL_MIN`]. Within that interval, returns the result of the last attempt.
 async fn cached_or_fetched_keys(
     cache: SharedKeyCache,
     issuer: Issuer,
@@ -320,9 +320,9 @@ fn verify(
     }
 
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 need fewer than 53 bits")]
-    let issuer_time = (now_seconds - CLOCK_SKEW_SECONDS) as f64..(now_seconds + CLOCK_SKEW_SECONDS) as f64;
-    let has_expired = standard.exp < issuer_time.start;
-    let is_not_yet_valid = standard.nbf > issuer_time.end;
+    let possible_issuer_times = (now_seconds - CLOCK_SKEW_SECONDS) as f64..(now_seconds + CLOCK_SKEW_SECONDS) as f64;
+    let has_expired = standard.exp < possible_issuer_times.start;
+    let is_not_yet_valid = standard.nbf > possible_issuer_times.end;
     if has_expired || is_not_yet_valid {
         return Err(TokenError::NotValidNow);
     }

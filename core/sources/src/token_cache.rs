@@ -57,7 +57,13 @@ impl TokenCache {
     }
 
     /// Caches a token for three quarters of its lifetime, so that it is replaced or renewed before it expires.
-    pub(crate) fn insert(
+    pub(crate) fn insert(&self, definition: &Definition, token: &Token, lifetime: Duration) {
+        let expires_at = None;
+        self.insert_with_expiry(definition, token, lifetime, expires_at);
+    }
+
+    /// Like [`Self::insert`], but also records when the token will expire even if it keeps being renewed.
+    pub(crate) fn insert_with_expiry(
         &self,
         definition: &Definition,
         token: &Token,

@@ -18,8 +18,8 @@ use crate::http_client::{HttpResponse, percent_encode_path};
 use crate::token_cache::Token;
 use crate::{Key, LISTED_MAX, SourceError, SourceRequest, sanitize};
 
-/// How often a Vault token from the source's definition is checked and renewed, at the least. Renewing it only when a
-/// value is read would let it expire, because the next read may come a day later.
+/// The longest time between two checks and renewals of a Vault token from the source's definition. Renewing the token
+/// only when a value is read would let it expire, because the next read may come a day later.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// The longest time that a token stays cached after Vault has denied it access to a path.
 ///
@@ -145,6 +145,8 @@ struct TokenLifetime {
 }
 
 /// Reads the secret at `path`, or one field of it. For a test, only checks that the source can log in.
+///
+/// If Vault denies access to a cached token that may no longer be valid, this logs in again and repeats the read once.
 pub(crate) async fn read(
     request: &SourceRequest<'_>,
     path: &str,
@@ -204,6 +206,7 @@ pub(crate) async fn renew(request: &SourceRequest<'_>) -> Result<Option<Duration
     if request.definition.get(Key::Token).is_none() {
         return Ok(None);
     }
+    // `log_in` renews the stored token whenever it has dropped out of the cache.
     log_in(request).await?;
     Ok(request.token_cache.time_left(request.definition))
 }
@@ -218,7 +221,7 @@ async fn read_value(
     let store = find_store(request, token, path).await?;
     let api_path = store.api_path(path, "data");
 
-    let response = call_api(request, Some(token), Method::GET, &api_path, None).await?;
+    let response = call_api(request, Credentials::Token(token), Method::GET, &api_path).await?;
     match response.status {
         200 if store.is_versioned() => {
             let secret: VersionedSecret = parse_data(&response)?;
@@ -229,6 +232,7 @@ async fn read_value(
             let value: Box<RawValue> = parse_data(&response)?;
             pick_field(value.get(), field)
         }
+        // A 404 has the secret's metadata if its latest version was deleted, and has none if there is no such secret.
         404 => match parse_data::<VersionedSecret>(&response) {
             Ok(secret) => Err(deleted_error(&api_path, &secret.metadata)),
             Err(_) => Err(SourceError::missing(format!(
@@ -284,7 +288,7 @@ async fn list_directory(
     }
 
     let method = Method::from_bytes(b"LIST").unwrap_or(Method::GET);
-    let response = call_api(request, Some(token), method, api_path, None).await?;
+    let response = call_api(request, Credentials::Token(token), method, api_path).await?;
     match response.status {
         200 => Ok(parse_data::<Directory>(&response)?.keys),
         404 => Ok(Vec::new()),
@@ -322,7 +326,7 @@ async fn find_store<'p>(request: &SourceRequest<'_>, token: &Token, path: &'p st
 /// Asks Vault which secrets engine serves a path. Returns `None` if the request fails for any reason.
 async fn look_up_mount(request: &SourceRequest<'_>, token: &Token, path: &str) -> Option<Mount> {
     let api_path = format!("sys/internal/ui/mounts/{path}");
-    let response = call_api(request, Some(token), Method::GET, &api_path, None).await.ok()?;
+    let response = call_api(request, Credentials::Token(token), Method::GET, &api_path).await.ok()?;
     parse_data(&response).ok()
 }
 
@@ -359,13 +363,13 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     } else {
         return use_stored_token(request).await;
     };
-    let response = call_api(request, None, Method::POST, api_path, Some(body)).await?;
+    let response = call_api(request, Credentials::LoginBody(body), Method::POST, api_path).await?;
     if response.status != 200 {
         return Err(describe_login_error(request, &response));
     }
 
     let AuthResponse { auth } = parse(&response)?;
-    request.token_cache.insert(definition, &auth.client_token, Duration::from_secs(auth.lease_duration), None);
+    request.token_cache.insert(definition, &auth.client_token, Duration::from_secs(auth.lease_duration));
     Ok(auth.client_token)
 }
 
@@ -390,14 +394,14 @@ fn describe_login_error(request: &SourceRequest<'_>, response: &HttpResponse) ->
 /// Whether the token can look up its own details in Vault, which proves that it is still valid. False does not prove
 /// the opposite, since a valid token may lack that permission.
 async fn can_look_up_itself(request: &SourceRequest<'_>, token: &Token) -> bool {
-    let response = call_api(request, Some(token), Method::GET, "auth/token/lookup-self", None).await;
+    let response = call_api(request, Credentials::Token(token), Method::GET, "auth/token/lookup-self").await;
     response.is_ok_and(|response| response.status == 200)
 }
 
 /// Checks the token that is stored in the source, renews it if Vault allows that, and caches it until the next check.
 async fn use_stored_token(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     let token = Zeroizing::new(request.definition.require(Key::Token)?.to_owned());
-    let response = call_api(request, Some(&token), Method::GET, "auth/token/lookup-self", None).await?;
+    let response = call_api(request, Credentials::Token(&token), Method::GET, "auth/token/lookup-self").await?;
 
     let lifetime = if let Ok(info) = parse_data::<TokenInfo>(&response) {
         renew_if_allowed(request, &token, &info).await?
@@ -413,7 +417,7 @@ async fn use_stored_token(request: &SourceRequest<'_>) -> Result<Token, SourceEr
     let never_expires = lifetime.remaining.is_zero();
     let cache_lifetime =
         if never_expires { TOKEN_CHECK_INTERVAL } else { lifetime.remaining.min(TOKEN_CHECK_INTERVAL) };
-    request.token_cache.insert(request.definition, &token, cache_lifetime, lifetime.expires_at);
+    request.token_cache.insert_with_expiry(request.definition, &token, cache_lifetime, lifetime.expires_at);
     Ok(token)
 }
 
@@ -426,7 +430,7 @@ async fn renew_if_allowed(
     let mut remaining = Duration::from_secs(info.ttl);
     let mut will_expire = info.ttl != 0;
     if info.renewable {
-        let response = call_api(request, Some(token), Method::POST, "auth/token/renew-self", None).await?;
+        let response = call_api(request, Credentials::Token(token), Method::POST, "auth/token/renew-self").await?;
         if let Ok(AuthResponse { auth }) = parse(&response) {
             remaining = Duration::from_secs(auth.lease_duration);
             // Near the end of a token's maximum lifetime, a renewal still succeeds but grants less time than at first.
@@ -439,10 +443,10 @@ async fn renew_if_allowed(
     Ok(TokenLifetime { remaining, expires_at })
 }
 
-/// Fails if the reason why Vault has refused to look up a token is that the token is invalid.
+/// Fails if Vault has refused to look up a token because the token is invalid.
 ///
-/// If the reason cannot be determined, this fails only while the source is being tested. Otherwise the token is given a
-/// chance, because it may still be able to read values.
+/// If the reason for the refusal cannot be determined, this fails only while the source is being tested. At other times
+/// the token is used anyway, because it may still be able to read values.
 async fn reject_invalid_token(
     request: &SourceRequest<'_>,
     token: &Token,
@@ -470,7 +474,7 @@ async fn is_token_valid(
     }
     // Unlike Vault, OpenBao gives the same error for an invalid token as for a missing permission. To tell them apart,
     // request the list of mounts, which any valid token may read.
-    let response = call_api(request, Some(token), Method::GET, "sys/internal/ui/mounts", None).await?;
+    let response = call_api(request, Credentials::Token(token), Method::GET, "sys/internal/ui/mounts").await?;
     match response.status {
         200 => Ok(true),
         // Only a 403 in Vault's own format shows that the token is invalid. Any other 403 may come from a proxy that
@@ -480,13 +484,19 @@ async fn is_token_valid(
     }
 }
 
+/// What identifies the source in a request to Vault.
+enum Credentials<'a> {
+    Token(&'a Token),
+    /// The JSON body of a login, which is the only request that has a body and no token.
+    LoginBody(String),
+}
+
 /// Sends a request to a path below `/v1/` of the source's server. The caller checks the status of the response.
 async fn call_api(
     request: &SourceRequest<'_>,
-    token: Option<&Token>,
+    credentials: Credentials<'_>,
     method: Method,
     api_path: &str,
-    body: Option<String>,
 ) -> Result<HttpResponse, SourceError> {
     let endpoint = request.definition.require(Key::Endpoint)?.trim_end_matches('/');
     let mut builder = Request::builder()
@@ -494,13 +504,15 @@ async fn call_api(
         .uri(format!("{endpoint}/v1/{}", percent_encode_path(api_path)))
         // Vault can be configured to refuse requests without this header.
         .header("X-Vault-Request", "true");
-    if let Some(token) = token {
-        builder = builder.header("X-Vault-Token", token.as_str());
+    let mut body = String::new();
+    match credentials {
+        Credentials::Token(token) => builder = builder.header("X-Vault-Token", token.as_str()),
+        Credentials::LoginBody(json) => body = json,
     }
     if let Some(namespace) = request.definition.get(Key::Namespace) {
         builder = builder.header("X-Vault-Namespace", namespace);
     }
-    request.http.send(builder.body(Bytes::from(body.unwrap_or_default()))).await
+    request.http.send(builder.body(Bytes::from(body))).await
 }
 
 fn parse<T: DeserializeOwned>(response: &HttpResponse) -> Result<T, SourceError> {
@@ -522,6 +534,7 @@ fn parse_error_message(response: &HttpResponse) -> Result<String, SourceError> {
 
 /// Describes an error response by the meaning of its status and by Vault's own message, as far as they are known.
 fn describe_error(response: &HttpResponse) -> SourceError {
+    // `generic_error` provides the kind of the result, and also its text if nothing more specific is known.
     let (vault_message, generic_error) = match parse_error_message(response) {
         Ok(message) => (message, SourceError::from_status(response.status)),
         Err(format_error) => (String::new(), format_error),

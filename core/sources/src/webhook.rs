@@ -31,16 +31,16 @@ const KEY_BASE64: GeneralPurpose = GeneralPurpose::new(
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(900);
 /// The longest response body that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 200;
-/// How many consecutive bytes of a secret count as a leak. If a receiver's response contains this many bytes of the
-/// webhook's URL path or credentials, the response is not quoted in the error message.
+/// If a receiver's response contains this many consecutive bytes of the webhook's URL path or credentials, the response
+/// is not quoted in the error message.
 const REPEATED_BYTES_MIN: usize = 5;
 
 pub struct Webhook {
     http: HttpClient,
     /// The receiver's URL, without credentials.
     url: Zeroizing<String>,
-    /// The value of the `authorization` header, if the original URL contained credentials.
-    authorization: Option<Zeroizing<String>>,
+    /// `USER:PASSWORD` in base64, if the original URL contained credentials.
+    encoded_credentials: Option<Zeroizing<String>>,
     /// Every message carries one signature for each of these keys.
     signing_keys: Vec<SecretBytes>,
 }
@@ -65,8 +65,9 @@ impl Webhook {
             Some(key) => parse_signing_keys(key)?,
             None => Vec::new(),
         };
-        let (url, authorization) = split_credentials(url);
-        Ok(Self { http: HttpClient::new(roots, None)?, url, authorization, signing_keys })
+        let (url, encoded_credentials) = split_credentials(url);
+        let client_certificate = None;
+        Ok(Self { http: HttpClient::new(roots, client_certificate)?, url, encoded_credentials, signing_keys })
     }
 
     /// Posts one JSON message. The receiver can use `id` to recognize a message that is sent again.
@@ -91,7 +92,8 @@ impl Webhook {
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", &timestamp);
-        if let Some(authorization) = &self.authorization {
+        if let Some(credentials) = &self.encoded_credentials {
+            let authorization = Zeroizing::new(["Basic ", credentials].concat());
             request = request.header("authorization", authorization.as_str());
         }
         if !self.signing_keys.is_empty() {
@@ -120,8 +122,8 @@ impl Webhook {
     fn repeats_secret(&self, body: &[u8]) -> bool {
         // The path follows the third slash of `https://host/path`.
         let path = self.url.splitn(4, '/').nth(3).unwrap_or_default();
-        let encoded_credentials = match &self.authorization {
-            Some(header) => header.strip_prefix("Basic ").unwrap_or_default(),
+        let encoded_credentials = match &self.encoded_credentials {
+            Some(credentials) => credentials.as_str(),
             None => "",
         };
         let plain_credentials = Zeroizing::new(STANDARD.decode(encoded_credentials).unwrap_or_default());
@@ -177,7 +179,7 @@ fn parse_retry_after(headers: &HeaderMap) -> Option<Duration> {
     Some(delay.min(RETRY_AFTER_MAX))
 }
 
-/// Removes `USER:PASSWORD@` from a URL. Returns the remaining URL, and the credentials as an `authorization` header.
+/// Removes `USER:PASSWORD@` from a URL. Returns the remaining URL, and the credentials in base64.
 fn split_credentials(url: &str) -> (Zeroizing<String>, Option<Zeroizing<String>>) {
     let (scheme, after_scheme) = url.split_once("://").unwrap_or_default();
     let authority = after_scheme.split(['/', '?']).next().unwrap_or_default();
@@ -185,10 +187,9 @@ fn split_credentials(url: &str) -> (Zeroizing<String>, Option<Zeroizing<String>>
 
     let plain_credentials: Zeroizing<Vec<u8>> = Zeroizing::new(percent_decode_str(credentials).collect());
     let encoded_credentials = Zeroizing::new(STANDARD.encode(&*plain_credentials));
-    let authorization = Zeroizing::new(["Basic ", &encoded_credentials].concat());
 
-    let host_and_path = &after_scheme[credentials.len() + 1..];
-    (Zeroizing::new([scheme, "://", host_and_path].concat()), Some(authorization))
+    let host_and_path = &after_scheme[credentials.len() + "@".len()..];
+    (Zeroizing::new([scheme, "://", host_and_path].concat()), Some(encoded_credentials))
 }
 
 /// Signs a message with one key, and returns the entry for the `webhook-signature` header.

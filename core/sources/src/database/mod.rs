@@ -174,6 +174,7 @@ pub(crate) async fn create_credentials(
     account.check_is_available(role_path.role)?;
 
     let password = generate_password(value_request.random_bytes);
+    // The password stays valid for twice the secret's maximum age, which leaves time for a rotation that is late.
     let lifetime = if accounts_expire(request) {
         Some(value_request.max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX))
     } else {
@@ -199,8 +200,8 @@ pub(crate) async fn create_credentials(
 
 /// Chooses the account for a secret that has no value yet. Fails if programs may already be using one of the accounts.
 ///
-/// Normally this is the first account. It is the second if that one has created MariaDB triggers or routines that would
-/// not work for the first.
+/// Normally this is the first account. The second account is chosen if it has created MariaDB triggers or routines that
+/// would not work for the first.
 async fn choose_initial_account<'a>(
     request: &SourceRequest<'_>,
     role_path: &RolePath<'_>,
@@ -213,7 +214,8 @@ async fn choose_initial_account<'a>(
     Ok(if needs_second { second } else { first })
 }
 
-/// Chooses the account that programs do not use, based on the account in the secret's current value.
+/// Chooses the account that programs do not use, based on the account in the secret's current value. Fails if that
+/// value names neither account.
 fn choose_unused_account<'a>(
     role: &str,
     accounts: &'a [Account; 2],
@@ -268,8 +270,8 @@ fn check_is_unused(definition: &Definition, account: &Account) -> Result<(), Sou
 
 /// Disables one of wardroom's accounts, and confirms that it can no longer log in.
 ///
-/// An account that is not marked as wardroom's is left alone. If it is enabled and may once have had the mark, this
-/// fails, because only an admin can tell whether it should be disabled.
+/// An account that is not marked as wardroom's is left alone. If such an account is enabled and may once have had the
+/// mark, the result is an error, because only an admin can tell whether the account should be disabled.
 pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str) -> Result<(), SourceError> {
     let role_path = RolePath::parse(request.definition, path)?;
     let account = look_up_account(request, &role_path, name).await?;

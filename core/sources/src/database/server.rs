@@ -25,6 +25,7 @@ pub(super) enum Tls {
 impl<'a> Server<'a> {
     pub(super) fn for_source(request: &SourceRequest<'a>) -> Result<Self, SourceError> {
         let definition = request.definition;
+        // A MariaDB session needs no database, whereas a PostgreSQL session always connects to one.
         let (default_port, default_database) = match definition.kind {
             Kind::Mariadb => (3306, ""),
             _ => (5432, "postgres"),
@@ -33,6 +34,7 @@ impl<'a> Server<'a> {
         let (host, port) = split_port(endpoint).unwrap_or((endpoint, default_port));
         let database = definition.get(Key::Database).unwrap_or(default_database);
 
+        // An operator who has specified CAs expects TLS, even at a local address.
         let tls = if definition.get(Key::Plain).is_some() {
             Tls::Never
         } else if is_local(host) && definition.get(Key::Roots).is_none() {

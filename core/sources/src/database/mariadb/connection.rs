@@ -62,8 +62,7 @@ impl Connection {
     }
 
     pub(super) async fn run(&mut self, statement: &str) -> Result<(), SourceError> {
-        self.try_run(statement, &[]).await?;
-        Ok(())
+        self.0.query_drop(statement).await.map_err(|error| describe_error(&error))
     }
 
     /// Runs a statement. Returns true if it succeeds, and false if it fails with one of the server error codes in

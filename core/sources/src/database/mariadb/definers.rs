@@ -152,15 +152,16 @@ impl<'a> Definers<'a> {
         Ok(warnings)
     }
 
-    /// Warns if an account has created objects, but does not have all of the role's privileges directly.
+    /// Warns if an account has created objects, but does not have all of the role's privileges directly. `ungrantable`
+    /// are the missing privileges that wardroom's own database user is not allowed to grant.
     fn failing_objects_warning(
         &self,
         account: &Account,
         direct_grants: &Grants,
         ungrantable: &[Privilege],
     ) -> Option<String> {
-        // While programs still use this account, its triggers and routines work for them. Only its views and events are
-        // affected then.
+        // While programs still use this account, its triggers and routines work for them, and only its views and events
+        // are affected. Once the account is disabled, objects of all kinds (`None`) are affected.
         let affected_kind = if account.is_enabled { Some(ObjectKind::ViewOrEvent) } else { None };
         let objects = self.describe_objects(account, affected_kind)?;
         if self.role_grants.missing_from(direct_grants).is_empty() {

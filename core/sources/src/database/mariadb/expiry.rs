@@ -21,6 +21,7 @@ pub(super) async fn check_events_can_run(
 ) -> Result<(), SourceError> {
     let mut missing_privileges =
         vec![Privilege::new("CREATE USER", EVERYWHERE), Privilege::new("EVENT", SYSTEM_TABLES)];
+    // An event runs without the privileges of its creator's roles, so only direct grants count.
     missing_privileges.retain(|privilege| !source_user.direct_grants.allow(privilege));
     let mut statements = source_user.grant_sql(&missing_privileges);
 
@@ -40,7 +41,8 @@ pub(super) async fn check_events_can_run(
     .into())
 }
 
-/// Creates or replaces the event that locks an account after `lifetime`. Returns that time in Unix milliseconds.
+/// Creates or replaces the event that locks an account after `lifetime`. Returns when the event will run, in Unix
+/// milliseconds.
 pub(super) async fn schedule_lock(
     connection: &mut Connection,
     account: &str,

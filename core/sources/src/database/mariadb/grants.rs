@@ -71,7 +71,8 @@ impl Grants {
         Ok(Self::parse(&lines, |grantee| !grantee.starts_with("PUBLIC")))
     }
 
-    /// Parses the result of `SHOW GRANTS`. Only the lines whose grantee satisfies `includes_grantee` count.
+    /// Parses the result of `SHOW GRANTS`. Only the lines whose grantee satisfies `includes_grantee` count. `PROXY`
+    /// grants are skipped, because they apply to another user rather than to a database object.
     fn parse(lines: &[[String; 1]], includes_grantee: impl Fn(&str) -> bool) -> Self {
         let mut privileges = BTreeSet::new();
         for [line] in lines {
@@ -94,6 +95,7 @@ impl Grants {
         }
 
         let mut covering_names = vec![name.as_str()];
+        // `SELECT` covers `SELECT (price)`, and `ALL PRIVILEGES` covers everything except `GRANT OPTION`.
         if let Some((name_without_column, _)) = name.split_once(" (") {
             covering_names.push(name_without_column);
         }
@@ -136,7 +138,7 @@ impl SourceUser {
         let lines = connection.rows("SHOW GRANTS").await?;
         Ok(Self {
             quoted_name: format!("{}@{}", literal(user), literal(host)),
-            grants: Grants::parse(&lines, |_| true),
+            grants: Grants::parse(&lines, |_any_grantee| true),
             // Keep only the grants to the user itself, not those to its roles. A user is written as `user@host`, and a
             // role has no `@`.
             direct_grants: Grants::parse(&lines, |grantee| split_once_unquoted(grantee, "@").is_some()),

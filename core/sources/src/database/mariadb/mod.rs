@@ -47,7 +47,9 @@ pub(super) async fn look_up_accounts(
     Ok([first, second])
 }
 
-/// Reads the state of an account from the server's catalog, and determines who has created it.
+/// Reads the state of an account from the server's catalog, and determines who has created it. The account is
+/// wardroom's if its [`MARK`] field or its default role is `role`. Mere membership in the role leaves the owner
+/// unknown.
 async fn query_account(connection: &mut Connection, role: &str, name: &str) -> Result<Account, SourceError> {
     let query = format!(
         "SELECT JSON_VALUE(Priv, '$.{MARK}'), JSON_VALUE(Priv, '$.default_role'), \
@@ -187,6 +189,9 @@ pub(super) async fn objects_depend_on(
 
 /// Creates or updates an account, unlocks it with the new password, and tests that password. Returns when the server
 /// will lock the account again, in Unix milliseconds, if the password has a lifetime.
+///
+/// This also adjusts the direct privileges of both accounts, so that the triggers, routines, views and events that they
+/// have created keep working. It fails before any change if the rotation would break a trigger or routine.
 pub(super) async fn set_credentials(
     request: &SourceRequest<'_>,
     credentials: &NewCredentials<'_>,
@@ -304,7 +309,7 @@ pub(super) fn disable_sql(account: &str) -> String {
     format!("ALTER USER {} {NO_PASSWORD} ACCOUNT LOCK", quote_account(account))
 }
 
-/// Locks an account, and removes its password.
+/// Locks an account, removes its password, and cancels its scheduled expiry.
 pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<(), SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
     // Mark the account as wardroom's first. So far it may be recognizable only by its default role, and a session that

@@ -57,7 +57,8 @@ fn may_not_end_sessions_error(source_user: &SourceUser) -> SourceError {
     }
 }
 
-/// Ends the sessions of a locked account, and returns how many there were.
+/// Ends the sessions of a locked account, and returns how many there were. If the account is wardroom's, its password
+/// is then removed again.
 ///
 /// Without the `PROCESS` privilege, wardroom cannot see other accounts' sessions. It can then be sure that none is left
 /// only if its own connection is the server's only one, and fails otherwise.
@@ -186,6 +187,7 @@ async fn list_sessions(connection: &mut Connection, account: &str) -> Result<Ses
         let is_host_pattern = host.is_empty() || host.contains('%');
         let may_be_definer = is_host_pattern || possible_definers.contains(&[format!("{user}@{host}")]);
         let runs_statement = matches!(command.as_str(), "Query" | "Execute" | "Bulk_execute" | "Killed");
+        // `system user` is the name of the server's own threads, such as those for replication.
         let may_run_stored_program = runs_statement && may_be_definer && user != "system user";
         let is_logging_in = user == "unauthenticated user";
 

@@ -88,6 +88,7 @@ pub(super) async fn check(
     query_connection_limit(&connection, role).await?;
     check_privileges(request, &connection, role).await?;
 
+    // Compare the settings only for accounts that a rotation may create or change.
     for account in accounts.iter().filter(|account| matches!(account.owner, Owner::Nobody | Owner::Wardroom)) {
         let differences = Differences::load(&connection, source_user, role, &account.name).await?;
         differences.check_can_copy_essential_settings()?;
@@ -120,7 +121,8 @@ async fn query_connection_limit(connection: &Connection, role: &str) -> Result<O
 /// Fails if a user can log in without a password. Its account would then never expire, because the server applies
 /// `VALID UNTIL` only when it checks a password.
 async fn check_needs_password(request: &SourceRequest<'_>, user: &str) -> Result<(), SourceError> {
-    if Connection::log_in(request, user, None).await.is_err() {
+    let no_password = None;
+    if Connection::log_in(request, user, no_password).await.is_err() {
         return Ok(());
     }
     Err(format!(
@@ -221,8 +223,8 @@ async fn query_expiry(connection: &Connection, lifetime: Option<Duration>) -> Re
     Ok(Expiry { valid_until, unix_ms: unix_ms.parse().ok() })
 }
 
-/// Creates or updates an account, enables it with the new password, and tests that password. Returns when the password
-/// expires, in Unix milliseconds, if it has a lifetime.
+/// Creates or updates an account, gives it the role's settings and connection limit, enables it with the new password,
+/// and tests that password. Returns when the password expires, in Unix milliseconds, if it has a lifetime.
 pub(super) async fn set_credentials(
     request: &SourceRequest<'_>,
     credentials: &NewCredentials<'_>,

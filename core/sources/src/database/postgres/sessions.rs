@@ -42,6 +42,7 @@ pub(super) async fn missing_privilege_warning(
     // Membership in `pg_signal_backend` helps only if the user inherits that role's privileges. If the user does not
     // inherit by default, the suggested fix has to turn that on too.
     if !connection.is_true("(SELECT rolinherit FROM pg_roles WHERE rolname = current_user)").await? {
+        // Since PostgreSQL 16, inheritance can be turned on for a single grant.
         if connection.is_true("current_setting('server_version_num')::int >= 160000").await? {
             fix.push_str(" WITH INHERIT TRUE");
         } else {
@@ -51,7 +52,8 @@ pub(super) async fn missing_privilege_warning(
     Ok(Some(format!("{user} may not end the sessions of a disabled account; as a superuser, run: {fix}")))
 }
 
-/// Ends the sessions of a disabled account, and returns how many there were.
+/// Ends the sessions of a disabled account, and returns how many there were. If the account is wardroom's, its password
+/// is then removed again.
 pub(in crate::database) async fn end_sessions(
     request: &SourceRequest<'_>,
     role: &str,
@@ -83,9 +85,13 @@ async fn terminate_sessions_and_wait(
     loop {
         // Read the starting sessions before the established ones. In the other order, a session that finishes starting
         // between the two queries would be in neither list.
-        let locking_pids = connection.column(SELECT_STARTING_PIDS).await?;
+        let now_starting_pids = connection.column(SELECT_STARTING_PIDS).await?;
         let sessions = list_sessions(connection).await?;
-        starting_pids.retain(|pid| locking_pids.contains(pid) && !sessions.iter().any(|session| session.pid == *pid));
+        starting_pids.retain(|pid| {
+            let is_established = sessions.iter().any(|session| session.pid == *pid);
+            now_starting_pids.contains(pid) && !is_established
+        });
+        // The sessions of a dropped account show no name. If this account does not exist, they may be its sessions.
         if account.owner == Owner::Nobody && sessions.iter().any(|session| session.account.is_empty()) {
             return Err(dropped_account_error(name));
         }
@@ -153,6 +159,7 @@ async fn remove_password_if_disabled(
     connection.run("BEGIN").await?;
     if let Err(error) = connection.run(&format!("ALTER ROLE \"{account}\" PASSWORD NULL")).await {
         connection.run("ROLLBACK").await?;
+        // If missing privileges are the cause, report those instead, together with their fix.
         super::check_privileges(request, connection, role).await?;
         return Err(error);
     }
@@ -163,7 +170,7 @@ async fn remove_password_if_disabled(
     connection.run("COMMIT").await
 }
 
-/// Ends the sessions of an account that hold locks on the catalog of roles, from a transaction that is still open.
+/// Ends those sessions of an account whose open transaction holds a lock on the catalog of roles.
 ///
 /// A session that changes its own password and never commits would block every other change to its account. wardroom
 /// could then never disable the account.

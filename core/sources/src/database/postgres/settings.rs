@@ -217,6 +217,7 @@ async fn may_change_setting(
     };
     let anybody_may_change =
         format!("EXISTS (SELECT FROM pg_settings WHERE lower(name) = {name} AND context = 'user')");
+    // `role` is not listed in `pg_settings`, so it needs a condition of its own.
     connection.is_true(&format!("{name} = 'role' OR {anybody_may_change} OR {is_privileged}")).await
 }
 
