@@ -27,8 +27,8 @@ const BYTES_PER_ROW_BYTE: usize = 16;
 
 const TOO_MANY_STEPS: &str = "it takes more than 1,000,000 steps; use fewer loops and template calls";
 const TOO_MANY_BYTES: &str = "it processes more than 64 MiB of text in total; build shorter strings";
-const RESERVE_IS_EMPTY: &str = "it needs more than 10,000 steps or 4 MiB, and this worker has temporarily used up its \
-                                budget for such templates; simplify the template";
+const SMALL_BUDGET_USED_UP: &str = "it needs more than 10,000 steps or 4 MiB, and this worker has temporarily used up \
+                                    its budget for such templates; simplify the template";
 
 /// The steps and bytes that templates may still use. Clones share one balance, so that the limits apply to all
 /// templates of a task or a command together.
@@ -76,8 +76,8 @@ impl Budget {
     /// Tops up the budget before `--format` expands a template for one row of a list, so that a list of any length can
     /// be formatted.
     ///
-    /// The amount is proportional to the row's size. The budget does not grow beyond its initial size, unless this
-    /// single row needs more bytes than that.
+    /// Each byte of the row adds one step and `BYTES_PER_ROW_BYTE` bytes. The budget does not grow beyond the default
+    /// size, unless this single row needs more bytes than that.
     pub fn add_for_row(&self, row: &Value) {
         let row_size = value_size(row);
         let added_bytes = row_size * BYTES_PER_ROW_BYTE;
@@ -124,7 +124,7 @@ impl Budget {
 impl Balance {
     /// The error for an exhausted budget. A small budget has its own message, because its limits are only temporary.
     fn exhausted_error(&self, full_budget_message: &str) -> TemplateError {
-        let message = if self.is_small { RESERVE_IS_EMPTY } else { full_budget_message };
+        let message = if self.is_small { SMALL_BUDGET_USED_UP } else { full_budget_message };
         TemplateError::Exec(message.to_owned())
     }
 }

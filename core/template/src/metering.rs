@@ -13,15 +13,29 @@ use gotmpl::{Template, TemplateError, Value};
 use super::binary::is_binary;
 use super::budget::{Budget, value_size};
 
-/// The name of the inserted function that subtracts a number of steps from the budget.
+/// The name of the template function that subtracts a number of steps from the budget.
 const CHARGE_STEPS: &str = "#steps";
-/// The name of the inserted function that subtracts the size of a value from the budget, and returns the value.
-const CHARGE_BYTES: &str = "#bytes";
-/// The name of the inserted function that works like `CHARGE_BYTES`, but fails if the value is a binary string.
-const CHARGE_TEXT: &str = "#text";
-/// The name of the inserted function that works like [`CHARGE_TEXT`] for a string. Any other value is passed through
-/// and costs nothing.
-const CHARGE_IF_TEXT: &str = "#if text";
+
+/// The template functions that subtract the size of a value from the budget, and return the value.
+#[derive(Clone, Copy, PartialEq)]
+enum ValueCharge {
+    /// Charges for any value.
+    Bytes,
+    /// Charges for any value, and fails if it is a binary string.
+    Text,
+    /// Works like `Text` for a string. Any other value costs nothing.
+    IfText,
+}
+
+impl ValueCharge {
+    fn function_name(self) -> &'static str {
+        match self {
+            Self::Bytes => "#bytes",
+            Self::Text => "#text",
+            Self::IfText => "#if text",
+        }
+    }
+}
 
 /// How many steps are charged for entering a list of nodes, such as the body of a loop, and for calling a function.
 const CALL_STEPS: usize = 4;
@@ -36,15 +50,15 @@ const BINARY_SAFE_FUNCTIONS: [&str; 10] =
 pub(super) fn register_charge_functions(mut template: Template, budget: &Budget) -> Template {
     let step_budget = budget.clone();
     template = template.func(CHARGE_STEPS, move |args| charge_steps(&step_budget, args));
-    for function in [CHARGE_BYTES, CHARGE_TEXT, CHARGE_IF_TEXT] {
+    for charge in [ValueCharge::Bytes, ValueCharge::Text, ValueCharge::IfText] {
         let byte_budget = budget.clone();
-        template = template.func(function, move |args| charge_value(&byte_budget, function, args));
+        template = template.func(charge.function_name(), move |args| charge_value(&byte_budget, charge, args));
     }
     template
 }
 
-/// Implements the inserted function `#steps`: subtracts its argument from the budget's steps. If the argument is not a
-/// valid number, the whole budget is used up.
+/// Implements the template function `#steps`: subtracts its argument from the budget's steps. If the argument is not a
+/// valid number, all remaining steps are used up.
 fn charge_steps(budget: &Budget, args: &[Value]) -> Result<Value, TemplateError> {
     let steps = match args.first().and_then(Value::as_int) {
         Some(steps) => usize::try_from(steps).unwrap_or(usize::MAX),
@@ -54,17 +68,16 @@ fn charge_steps(budget: &Budget, args: &[Value]) -> Result<Value, TemplateError>
     Ok(Value::Nil)
 }
 
-/// Implements the inserted functions that subtract the size of their argument from the budget, and return the argument.
-///
-/// `function` says which of them was called: [`CHARGE_BYTES`], [`CHARGE_TEXT`] or [`CHARGE_IF_TEXT`].
-fn charge_value(budget: &Budget, function: &str, args: &[Value]) -> Result<Value, TemplateError> {
+/// Implements the template function for `charge`: subtracts the size of its argument from the budget, and returns the
+/// argument.
+fn charge_value(budget: &Budget, charge: ValueCharge, args: &[Value]) -> Result<Value, TemplateError> {
     let value = args.first().cloned().unwrap_or(Value::Nil);
-    let is_free = function == CHARGE_IF_TEXT && value.as_str().is_none();
+    let is_free = charge == ValueCharge::IfText && value.as_str().is_none();
     if !is_free {
         budget.charge_bytes(value_size(&value))?;
     }
 
-    let accepts_binary = function == CHARGE_BYTES;
+    let accepts_binary = charge == ValueCharge::Bytes;
     if !accepts_binary && value.as_str().is_some_and(is_binary) {
         return Err(not_text_error());
     }
@@ -129,7 +142,8 @@ fn charge_steps_action(steps: usize, pos: Pos) -> Node {
     Node::Action(ActionNode { pos, pipe })
 }
 
-/// Makes a pipeline charge the bytes of the arguments and results of its functions. Returns the steps of the pipeline.
+/// Inserts calls into a pipeline that subtract the size of its functions' arguments and results from the budget.
+/// Returns how many steps it costs to evaluate the pipeline.
 fn meter_pipe(pipe: &mut PipeNode) -> usize {
     let mut steps = total_name_steps(&pipe.decl);
     for mut command in std::mem::take(&mut pipe.commands) {
@@ -145,13 +159,14 @@ fn meter_pipe(pipe: &mut PipeNode) -> usize {
         if !pipe.commands.is_empty() {
             // In `a | f`, the result of `a` becomes the last argument of `f`. Insert a call between the two that
             // charges for that argument too.
-            let piped_position = command.args.len() - 1;
-            pipe.commands.push(function_call(charge_function_for(&function, piped_position), pos, []));
+            let explicit_argument_count = command.args.len() - 1; // The first element is the function itself.
+            let charge = argument_charge(&function, explicit_argument_count);
+            pipe.commands.push(function_call(charge.function_name(), pos, []));
         }
         pipe.commands.push(command);
         // The result of `index` is free, because it is only a part of a value that exists already.
         if function != "index" {
-            pipe.commands.push(function_call(CHARGE_BYTES, pos, []));
+            pipe.commands.push(function_call(ValueCharge::Bytes.function_name(), pos, []));
         }
     }
     steps
@@ -163,7 +178,7 @@ fn charge_arguments(command: &mut CommandNode, function: &str) {
     // The first element of `args` is the function itself.
     for (position, argument) in command.args.iter_mut().skip(1).enumerate() {
         let original = std::mem::replace(argument, Expr::Nil(pos));
-        let charge = function_call(charge_function_for(function, position), pos, [original]);
+        let charge = function_call(argument_charge(function, position).function_name(), pos, [original]);
         *argument = Expr::Pipe(pos, pipe_of(charge));
     }
 }
@@ -203,15 +218,15 @@ fn metered_function(command: &CommandNode) -> Option<SmolStr> {
     if is_free { None } else { Some(name.clone()) }
 }
 
-/// Returns the name of the counting function to wrap around the argument at `position` in a call of `function`.
-fn charge_function_for(function: &str, position: usize) -> &'static str {
+/// Chooses how to charge for the argument at `position`, counted from 0, in a call of `function`.
+fn argument_charge(function: &str, position: usize) -> ValueCharge {
     if position == 0 && matches!(function, "len" | "index") {
         // `len` and `index` do not read a whole list or map, so their first argument is charged only if it is a string.
-        CHARGE_IF_TEXT
+        ValueCharge::IfText
     } else if BINARY_SAFE_FUNCTIONS.contains(&function) {
-        CHARGE_BYTES
+        ValueCharge::Bytes
     } else {
-        CHARGE_TEXT
+        ValueCharge::Text
     }
 }
 

@@ -60,6 +60,7 @@ fn check_and_charge(format: &str, values: &[Value], budget: &Budget) -> Result<(
         budget.charge_bytes(verb_count.saturating_mul(format.len()))?;
         budget.check_can_afford(verb_count, GROWTH_MAX * largest_size)
     } else {
+        // Without indexes, each value is printed at most once.
         budget.check_can_afford(GROWTH_MAX, values.iter().map(value_size).sum())
     }
 }
