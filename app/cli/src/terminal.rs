@@ -126,8 +126,8 @@ impl Terminal {
             output.table(&listing.table)?;
         } else if self.only_plans {
             output.text(&plan::to_text(&plan.effects, &text))?;
-            if !plan.is_checked && plan.effects.runnable && text.verdict != Plan::UNCHECKED {
-                output.note(&format!("this plan is {}", Plan::UNCHECKED));
+            if let Some(note) = plan.unchecked_note(&text) {
+                output.note(&note);
             }
         } else {
             output.flush()?;

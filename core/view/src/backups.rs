@@ -1,6 +1,7 @@
 //! Describes the recorded backups and their schedule, and finds the backups that contain a value.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::ops::Range;
 use std::path::Path;
 
@@ -17,7 +18,26 @@ pub fn destination(backup: &BackupRecord) -> &str {
 
 /// Describes where a backup is, such as `/var/backups/a.age on ember`.
 pub fn location(backup: &BackupRecord) -> String {
-    format!("{} on {}", destination(backup), backup.hostname)
+    Location::of(backup).to_string()
+}
+
+/// Where a backup was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Location {
+    destination: String,
+    hostname: String,
+}
+
+impl Location {
+    fn of(backup: &BackupRecord) -> Self {
+        Self { destination: destination(backup).to_owned(), hostname: backup.hostname.clone() }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} on {}", self.destination, self.hostname)
+    }
 }
 
 /// Describes a backup schedule, such as `every day into /var/backups/wardroom, 7 kept`.
@@ -48,8 +68,8 @@ pub fn surplus<'a>(
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupWithValue {
     pub at_ms: i64,
-    /// Where the backup is, such as `/var/backups/a.age on ember`. Empty if that was not recorded.
-    pub location: String,
+    /// `None` if the location was not recorded.
+    pub location: Option<Location>,
     /// The actor who created the backup.
     pub created_by: String,
     pub is_scheduled: bool,
@@ -63,10 +83,10 @@ impl BackupWithValue {
     /// Describes the backup by its time and location, such as `3 Nov 09:12 (/var/backups/a.age on ember)`.
     pub fn text(&self) -> String {
         let created_at = time::day_and_minute(self.at_ms);
-        match self.location.as_str() {
-            "" => created_at,
-            location if self.is_removed => format!("{created_at} ({location}, since removed)"),
-            location => format!("{created_at} ({location})"),
+        match &self.location {
+            None => created_at,
+            Some(location) if self.is_removed => format!("{created_at} ({location}, since removed)"),
+            Some(location) => format!("{created_at} ({location})"),
         }
     }
 
@@ -197,7 +217,7 @@ fn recorded_backups(view: &ClusterView, records: &[&AuditRecord]) -> Vec<BackupW
         for backup in &monitoring.backups {
             let listed_backup = BackupWithValue {
                 at_ms: backup.at_ms,
-                location: location(backup),
+                location: Some(Location::of(backup)),
                 created_by: backup.by.clone(),
                 is_scheduled: backup.scheduled,
                 is_removed: false,
@@ -223,7 +243,7 @@ fn backup_from_audit_record(record: &AuditRecord) -> Option<BackupWithValue> {
     match record.event() {
         Some(Event::BackupWritten { path, hostname, .. }) => Some(BackupWithValue {
             at_ms: record.at_ms,
-            location: format!("{path} on {hostname}"),
+            location: Some(Location { destination: path.to_owned(), hostname: hostname.to_owned() }),
             created_by: record.actor.clone(),
             is_scheduled: true,
             is_removed: true,
@@ -231,7 +251,7 @@ fn backup_from_audit_record(record: &AuditRecord) -> Option<BackupWithValue> {
         }),
         _ if record.action == "backup.read" => Some(BackupWithValue {
             at_ms: record.at_ms,
-            location: String::new(),
+            location: None,
             created_by: record.actor.clone(),
             is_scheduled: false,
             is_removed: false,
@@ -253,5 +273,5 @@ fn find_same_backup<'a>(
     // The audit record of a manual backup has no location, but is written just before the state is captured.
     let earlier = backups.iter_mut().filter(|backup| !backup.is_scheduled && backup.index <= listed_backup.index);
     let latest = earlier.max_by_key(|backup| backup.index)?;
-    if latest.location.is_empty() && latest.created_by == listed_backup.created_by { Some(latest) } else { None }
+    if latest.location.is_none() && latest.created_by == listed_backup.created_by { Some(latest) } else { None }
 }

@@ -14,7 +14,8 @@ use crate::files_read::FilesRead;
 pub struct Plan {
     /// The heading, for example `Remove the stack shop`.
     pub title: String,
-    /// The action that the prompt asks the user to confirm, for example `remove it`.
+    /// The action that the prompt asks the user to confirm, for example `remove it`. If it ends with ` it`, then
+    /// [`Self::joined`] puts a count in place of that word to form a title, such as `Remove 12 secrets`.
     pub verb: &'static str,
     /// The name that the user must type to confirm a destructive change.
     pub name: String,
@@ -103,8 +104,6 @@ fn outdated_error(subject: &str) -> Report {
 }
 
 impl Plan {
-    pub const UNCHECKED: &str = "not fully checked, so the command may still fail";
-
     pub fn new(title: impl Into<String>, verb: &'static str, name: &str) -> Self {
         Self {
             title: title.into(),

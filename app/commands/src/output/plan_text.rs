@@ -11,6 +11,7 @@ use super::Plan;
 
 /// With at least this many objects, a text gives their number instead of their names.
 const COUNT_THRESHOLD: usize = 4;
+const UNCHECKED: &str = "not fully checked, so the command may still fail";
 
 /// A plan as the console draws it.
 #[derive(Debug)]
@@ -63,10 +64,20 @@ impl Plan {
     fn format_effects(&self, effects: &v1::Plan, view: &ClusterView, now_ms: i64) -> PlanText {
         let mut text = PlanText::new(effects, self.rotated.as_ref(), view, now_ms);
         if text.level == CheckLevel::Ok && !self.is_checked {
-            let caveat = if self.lacks_value { "the value is checked when the command runs" } else { Self::UNCHECKED };
+            let caveat = if self.lacks_value { "the value is checked when the command runs" } else { UNCHECKED };
             caveat.clone_into(&mut text.verdict);
         }
         text
+    }
+
+    /// Returns a note that the managers haven't checked this runnable plan, unless the verdict of `text`, the formatted
+    /// plan, already says so.
+    pub fn unchecked_note(&self, text: &PlanText) -> Option<String> {
+        let verdict_says_so = text.level == CheckLevel::Ok && !self.lacks_value;
+        if self.is_checked || !self.effects.runnable || verdict_says_so {
+            return None;
+        }
+        Some(format!("this plan is {UNCHECKED}"))
     }
 
     /// Returns the title. If the plan gives a single secret a new value, appends the new version number, such as

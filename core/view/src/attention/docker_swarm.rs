@@ -98,8 +98,8 @@ fn report_unwanted_stored_versions(view: &ClusterView, secret: &Secret, findings
         .command(command);
 }
 
-/// Whether a rotation replaced this version but could not remove it from Docker. We detect that by the rotation's
-/// message, which is otherwise empty once the rotation is done.
+/// Whether a rotation replaced this version but could not remove it from Docker. The API has no field for that, so this
+/// function derives it from the rotation's message, which is otherwise empty once the rotation is done.
 fn removal_failed(view: &ClusterView, secret: &Secret, version: u32) -> bool {
     view.rotations.owned_by(&secret.id).any(|rotation| {
         rotation.from == version && rotation.phase() == RotationPhase::Done && !rotation.message.is_empty()

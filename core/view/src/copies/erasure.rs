@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Rotation, Secret};
 
-use super::Copies;
+use super::{Copies, is_machine_removed, locations};
 use crate::secrets::{self, ALL_VERSIONS};
 
 /// What remains of a value that should be erased.
@@ -100,31 +100,31 @@ impl ErasureStatus {
         self.add_copies(view, &copies, number, implied_version);
     }
 
-    /// Adds the locations of the copies of version `number`. Each location gets a suffix such as ` (v2)`, unless
-    /// `number` is the `implied_version`, which the caller's message is about anyway.
+    /// Adds the locations of the copies of version `number`. The location of a file gets a suffix such as ` (v2)`,
+    /// unless `number` is the `implied_version`, which the caller's message is about anyway.
     fn add_copies(&mut self, view: &ClusterView, copies: &Copies<'_>, number: u32, implied_version: u32) {
         if copies.is_empty() {
             return;
         }
         self.remaining_versions.insert(number);
 
-        for location in copies.pending_locations(view) {
-            self.pending_locations.insert(with_version_suffix(location, copies, number, implied_version));
+        let suffix = if number == implied_version { String::new() } else { format!(" (v{number})") };
+        for location in copies.pending_file_locations(view) {
+            self.pending_locations.insert(location + &suffix);
         }
-        for location in copies.lost_locations(view) {
-            self.lost_locations.insert(with_version_suffix(location, copies, number, implied_version));
+        for location in locations(view, copies.lost.iter().copied()) {
+            self.lost_locations.insert(location + &suffix);
+        }
+        // A machine that is only suspected of having copies gets no suffix. It would otherwise be listed once per
+        // version.
+        for machine in &copies.suspect_machines {
+            if is_machine_removed(view, machine) {
+                self.lost_locations.insert(machine.location.clone());
+            } else {
+                self.pending_locations.insert(machine.location.clone());
+            }
         }
     }
-}
-
-/// Appends the version to the location of a copy, as in `web.1 on worker-1 (v2)`, unless it is the `implied_version`.
-///
-/// A machine that is only suspected of having copies gets no suffix. It would otherwise be listed once per version.
-fn with_version_suffix(location: String, copies: &Copies<'_>, number: u32, implied_version: u32) -> String {
-    if number == implied_version || copies.suspect_machines.iter().any(|machine| machine.location == location) {
-        return location;
-    }
-    format!("{location} (v{number})")
 }
 
 /// The versions whose value was replaced by `rotation`, or by an earlier rotation that should have erased it.

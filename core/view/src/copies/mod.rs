@@ -131,14 +131,20 @@ impl<'a> Copies<'a> {
 
     /// Describes the locations of the copies whose erasure can still be confirmed.
     pub fn pending_locations(&self, view: &ClusterView) -> Vec<String> {
+        let mut locations = self.pending_file_locations(view);
+        let machines_in_cluster = self.suspect_machines.iter().filter(|machine| !is_machine_removed(view, machine));
+        locations.extend(machines_in_cluster.map(|machine| machine.location.clone()));
+        locations
+    }
+
+    /// Like [`Self::pending_locations`], but without the machines that are only suspected of having a copy.
+    fn pending_file_locations(&self, view: &ClusterView) -> Vec<String> {
         let mut locations = locations(view, self.pending.iter().copied());
         for template in &self.old_templates {
             let target = &template.target;
             locations
                 .push(format!("the template {target} of {}, until that node is upgraded", location(view, template)));
         }
-        let machines_in_cluster = self.suspect_machines.iter().filter(|machine| !is_machine_removed(view, machine));
-        locations.extend(machines_in_cluster.map(|machine| machine.location.clone()));
         locations
     }
 

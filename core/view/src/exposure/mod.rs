@@ -332,7 +332,8 @@ fn find_suspect_machines(
     machines
 }
 
-/// Whether the audit log shows that an admin wrote off this version for the machine.
+/// Whether the audit log shows that an admin wrote off this version for the machine. The stored record has no node id,
+/// and identifies the machine only by its location text.
 fn has_write_off(records: &[&AuditRecord], machine: &SuspectMachine, secret: &Secret, version: &Version) -> bool {
     records.iter().any(|record| {
         let Some(Event::WrittenOff { versions, location, .. }) = record.event() else { return false };

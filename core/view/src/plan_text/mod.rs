@@ -5,6 +5,7 @@ pub mod grants;
 mod line;
 pub mod revocation;
 mod rotation;
+mod subject;
 pub mod summary;
 
 use wardroom_api::v1::{CheckLevel, Plan};
@@ -42,6 +43,12 @@ impl PlanText {
 
         let (level, verdict) = choose_verdict(erasure_delay, &lines);
         Self { level, verdict, lines }
+    }
+
+    /// The lines about the whole change, such as warnings, except those that would repeat the verdict. Several checks
+    /// can have the verdict's text, for example if the same refusal applies to several objects.
+    pub fn checks_besides_verdict(&self) -> impl Iterator<Item = &PlanLine> {
+        self.lines.iter().filter(|line| line.subject.is_empty() && line.text != self.verdict)
     }
 }
 

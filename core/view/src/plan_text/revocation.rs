@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Plan, PlanAction, Role, Secret};
+use wardroom_api::v1::{Plan, PlanAction, PlanStep, Role, Secret};
 
+use super::subject::StepSubject;
 use super::{PlanLine, Verb};
 use crate::copies::swarm;
 use crate::secrets::{ALL_VERSIONS, matches_version};
@@ -55,18 +56,17 @@ pub fn condense(plan: &mut Plan, revocations: &[PlannedRevocation], view: &Clust
         }
     }
 
-    let credential_subjects = credential_step_subjects(&targets);
     for step in plan.steps.extract_if(.., |step| step.action() == PlanAction::Cut) {
-        let verb = if credential_subjects.contains(&step.subject) { Verb::Disables } else { Verb::TakesFrom };
+        let disables_credential = targets.iter().any(|target| is_about_credential(&step, target.secret));
+        let verb = if disables_credential { Verb::Disables } else { Verb::TakesFrom };
         lines.push(PlanLine::new(verb, step.subject, step.detail));
     }
     lines
 }
 
-/// Removes the steps that have this action and one of these subjects. Returns the subjects of the removed steps.
-fn remove_steps(plan: &mut Plan, action: PlanAction, subjects: &BTreeSet<String>) -> BTreeSet<String> {
-    let removed_steps = plan.steps.extract_if(.., |step| step.action() == action && subjects.contains(&step.subject));
-    removed_steps.map(|step| step.subject).collect()
+/// Removes and returns the steps that have this action and one of these subjects.
+fn remove_steps(plan: &mut Plan, action: PlanAction, subjects: &BTreeSet<StepSubject<'_>>) -> Vec<PlanStep> {
+    plan.steps.extract_if(.., |step| step.action() == action && subjects.contains(&StepSubject::of(step))).collect()
 }
 
 /// Removes the steps that destroy versions, and returns one line for them. Returns `None` if the plan has none.
@@ -79,7 +79,7 @@ fn condense_destroyed_versions(plan: &mut Plan, targets: &[Target<'_>], view: &C
             }
         }
     }
-    let subjects = numbers.iter().map(|number| format!("version {number}")).collect();
+    let subjects = numbers.iter().copied().map(StepSubject::Version).collect();
     if remove_steps(plan, PlanAction::Destroy, &subjects).is_empty() {
         return None;
     }
@@ -100,8 +100,13 @@ fn condense_destroyed_versions(plan: &mut Plan, targets: &[Target<'_>], view: &C
 /// Removes the steps that erase files on connected workers, and returns one line for them. Returns `None` if the plan
 /// has none.
 fn condense_erased_files(plan: &mut Plan, targets: &[Target<'_>], view: &ClusterView) -> Option<PlanLine> {
-    let connected_hostnames = plan.leaves.iter().cloned().collect();
-    let hostnames = remove_steps(plan, PlanAction::Erase, &connected_hostnames);
+    // The subject of a step that erases a worker's files is the worker's hostname.
+    let connected_hostnames: BTreeSet<&String> = plan.leaves.iter().collect();
+    let hostnames: BTreeSet<String> = plan
+        .steps
+        .extract_if(.., |step| step.action() == PlanAction::Erase && connected_hostnames.contains(&step.subject))
+        .map(|step| step.subject)
+        .collect();
     if hostnames.is_empty() {
         return None;
     }
@@ -133,9 +138,10 @@ fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &Cl
         .filter(|service| !swarm::is_sync_service(service))
         .map(format::service_name)
         .collect();
-    let subjects = names.iter().map(|name| format!("service {name}")).collect();
-    let removed_subjects = remove_steps(plan, PlanAction::Cut, &subjects);
-    names.retain(|name| removed_subjects.contains(&format!("service {name}")));
+    let subjects = names.iter().copied().map(StepSubject::Service).collect();
+    let removed_steps = remove_steps(plan, PlanAction::Cut, &subjects);
+    let removed_subjects: BTreeSet<StepSubject<'_>> = removed_steps.iter().map(StepSubject::of).collect();
+    names.retain(|name| removed_subjects.contains(&StepSubject::Service(name)));
 
     let removes_grants = targets.iter().all(|target| target.version == ALL_VERSIONS);
     let text = match names.len() {
@@ -148,20 +154,14 @@ fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &Cl
     Some(PlanLine::for_names(Verb::TakesFrom, names.into_iter().map(str::to_owned).collect(), "service", text))
 }
 
-/// The subjects under which a plan lists the steps for these secrets' database accounts and retire hooks, such as
-/// `account app_1`. The caller uses them to recognize those steps.
-fn credential_step_subjects(targets: &[Target<'_>]) -> BTreeSet<String> {
-    let mut subjects = BTreeSet::new();
-    for Target { secret, .. } in targets {
-        if let Some(follow) = sources::follow_settings(secret) {
-            subjects.insert(follow.from.clone());
+/// Whether the step is about the secret's database accounts, its retire hook, or the path in a source that it follows.
+fn is_about_credential(step: &PlanStep, secret: &Secret) -> bool {
+    match StepSubject::of(step) {
+        StepSubject::Accounts(names) => {
+            secret.credentials.iter().any(|credential| credential.accounts.join(" and ") == names)
         }
-        if let Some(hook) = &secret.retire_hook {
-            subjects.insert(format!("hook {}", hook.name));
-        }
-        for credential in &secret.credentials {
-            subjects.insert(format!("account {}", credential.accounts.join(" and ")));
-        }
+        StepSubject::RetireHook(name) => secret.retire_hook.as_ref().is_some_and(|hook| hook.name == name),
+        StepSubject::Other(path) => sources::follow_settings(secret).is_some_and(|follow| follow.from == path),
+        StepSubject::Version(_) | StepSubject::Service(_) => false,
     }
-    subjects
 }

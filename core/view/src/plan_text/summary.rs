@@ -39,7 +39,7 @@ impl SummarizedSteps {
     /// Adds one line that summarizes `steps`, which have the same verb and affect the objects in `names`.
     fn add_summary(&mut self, steps: &[&PlanLine], names: Vec<String>) {
         let common_text = common_trailing_clauses(steps);
-        self.details.extend(detail_lines(steps, common_prefix(&names), common_text.as_deref()));
+        self.details.extend(detail_lines(steps, CommonPrefix::of(&names), common_text.as_deref()));
         self.lines.push(PlanLine {
             subject: counting_subject(&names),
             amount: String::new(),
@@ -78,8 +78,8 @@ pub fn summarize(steps: &[&PlanLine], exceeds_screen: bool) -> SummarizedSteps {
 ///
 /// The lines do not repeat what the summary says. They omit `common_text`, and they omit the names' `prefix` if it is a
 /// noun such as `service `.
-fn detail_lines(steps: &[&PlanLine], prefix: &str, common_text: Option<&str>) -> Vec<PlanLine> {
-    let noun_len = if prefix.ends_with(' ') { prefix.len() } else { 0 };
+fn detail_lines(steps: &[&PlanLine], prefix: CommonPrefix<'_>, common_text: Option<&str>) -> Vec<PlanLine> {
+    let noun_len = if matches!(prefix, CommonPrefix::Noun(_)) { prefix.len() } else { 0 };
     let mut lines = Vec::new();
     for step in steps {
         let mut text = text_per_object(step);
@@ -107,48 +107,69 @@ fn object_names(step: &PlanLine) -> &[String] {
 /// Copies a step. If it was merged from objects with a common prefix, a subject such as `service a and 24 more` is
 /// replaced with one such as `25 services`.
 fn with_counting_subject(step: &PlanLine) -> PlanLine {
-    if step.text_before_merge.is_some() && !common_prefix(&step.names).is_empty() {
+    if step.text_before_merge.is_some() && CommonPrefix::of(&step.names) != CommonPrefix::None {
         return PlanLine { subject: counting_subject(&step.names), ..step.clone() };
     }
     step.clone()
 }
 
-/// The noun or the prefix that all names begin with, such as `service ` or `shop_`. `names` must not be empty.
-fn common_prefix(names: &[String]) -> &str {
-    let prefix = &names[0][..format::common_prefix_len(names.iter().map(String::as_str))];
-    match prefix.find(' ') {
-        Some(space) => &prefix[..=space],
-        None => prefix,
+/// What the names of several objects all begin with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CommonPrefix<'a> {
+    None,
+    /// The kind of the objects, such as `service` in `service web`.
+    Noun(&'a str),
+    /// The first part of each name, such as `shop_`.
+    NamePart(&'a str),
+}
+
+impl<'a> CommonPrefix<'a> {
+    /// The API has no field for the kind of a step's object, only a text such as `service web`. This function finds the
+    /// kind in such texts. `names` must not be empty.
+    fn of(names: &'a [String]) -> Self {
+        let prefix = &names[0][..format::common_prefix_len(names.iter().map(String::as_str))];
+        match prefix.split_once(' ') {
+            Some((noun, _)) => Self::Noun(noun),
+            None if prefix.is_empty() => Self::None,
+            None => Self::NamePart(prefix),
+        }
+    }
+
+    /// The length in bytes, including the space after a noun.
+    fn len(self) -> usize {
+        match self {
+            Self::None => 0,
+            Self::Noun(noun) => noun.len() + 1,
+            Self::NamePart(part) => part.len(),
+        }
     }
 }
 
 /// A subject that counts the names: `25 services`, `200 × shop_…`, or `9 in all` if they have no common prefix.
 fn counting_subject(names: &[String]) -> String {
-    let prefix = common_prefix(names);
-    if let Some(noun) = prefix.strip_suffix(' ') {
-        format::count(names.len(), noun)
-    } else if prefix.is_empty() {
-        format!("{} in all", format::number(names.len()))
-    } else {
-        format!("{} × {prefix}…", format::number(names.len()))
+    match CommonPrefix::of(names) {
+        CommonPrefix::Noun(noun) => format::count(names.len(), noun),
+        CommonPrefix::NamePart(part) => format!("{} × {part}…", format::number(names.len())),
+        CommonPrefix::None => format!("{} in all", format::number(names.len())),
     }
 }
 
-/// The names of the step's objects, without their common prefix if the step's subject already shows it.
+/// The names of the objects that one of the [`SummarizedSteps::counting_lines`] counts. For a merged line, their common
+/// prefix is left out, because the line's subject shows it.
 pub fn short_names(step: &PlanLine) -> Vec<&str> {
-    let prefix_len = if step.subject == counting_subject(&step.names) { common_prefix(&step.names).len() } else { 0 };
+    let prefix_len = if step.text_before_merge.is_some() { CommonPrefix::of(&step.names).len() } else { 0 };
     step.names.iter().map(|name| &name[prefix_len..]).collect()
 }
 
 /// Lists the first names without their common prefix, and counts the others: `a, b and 7 more`.
 fn example_names(names: &[String]) -> String {
-    let prefix_len = common_prefix(names).len();
+    let prefix_len = CommonPrefix::of(names).len();
     let examples: Vec<&str> = names.iter().take(EXAMPLE_NAMES).map(|name| &name[prefix_len..]).collect();
     format!("{} and {} more", examples.join(", "), format::number(names.len() - examples.len()))
 }
 
 /// The ending that the texts of all steps share, in whole comma-separated clauses, such as `1 at a time`. Returns
-/// `None` if they share none.
+/// `None` if they share none. We split the texts because the API describes each step in a single sentence.
 fn common_trailing_clauses(steps: &[&PlanLine]) -> Option<String> {
     // The clauses are compared from the end, so this list is in reverse order.
     let mut common_clauses: Vec<&str> = text_per_object(steps[0]).rsplit(", ").collect();

@@ -266,6 +266,7 @@ fn update_failure(context: &ServiceContext<'_>, summary: &str, update: &UpdateSt
 fn task_that_stopped_update<'a>(tasks: &[&'a Task], update: &UpdateStatus) -> Option<&'a Task> {
     // A task to which a file could not be delivered has an error, but keeps running.
     let mut tasks_with_problem = tasks.iter().copied().filter(|task| has_failed(task) || !task.error.is_empty());
+    // The API has no field for the task, so its id must be found in the message.
     if let Some(task) = tasks_with_problem.find(|task| update.message.contains(&task.id)) {
         return Some(task);
     }

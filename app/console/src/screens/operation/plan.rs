@@ -136,8 +136,7 @@ fn change_parts(
     width: usize,
     height: usize,
 ) -> Vec<Part> {
-    let text = &overview.text;
-    let checks = text.lines.iter().filter(|line| line.subject.is_empty() && line.text != text.verdict);
+    let checks = overview.text.checks_besides_verdict();
     let mut parts = vec![checks.flat_map(|check| check_lines(check, width)).collect()];
     if let Some(change) = page.plan.as_ref().and_then(|plan| plan.versions.as_ref()) {
         parts.push(versions::lines(change, width));
