@@ -40,7 +40,7 @@ fn is_common(binding: &Binding) -> bool {
 /// Whether the action only navigates, filters or marks. Such actions are listed in the help, but not in the menu.
 fn is_navigation(binding: &Binding) -> bool {
     use Action::{Filter, Help, Mark, Menu, Next, NextTab, SortByColumn};
-    binding.label == "open" || matches!(binding.action, Filter | Help | Mark | Menu | Next | NextTab | SortByColumn)
+    binding.is_obvious || matches!(binding.action, Filter | Help | Mark | Menu | Next | NextTab | SortByColumn)
 }
 
 /// Returns the menu entries for the selected row. Actions that change something come first.

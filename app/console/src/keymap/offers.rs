@@ -92,9 +92,9 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
     }
 }
 
-/// Returns the entries of the key bar at the bottom of the screen: a key, its action and its label. While a text field
-/// has the focus, keys that would type a character are left out.
-pub fn key_bar_entries(model: &Model) -> Vec<(Key, Action, &'static str)> {
+/// Returns the entries of the key bar at the bottom of the screen: a key, its binding and its current label. While a
+/// text field has the focus, keys that would type a character are left out.
+pub fn key_bar_entries(model: &Model) -> Vec<(Key, &'static Binding, &'static str)> {
     let context = current_context(model);
     let is_typing = takes_text(model);
     let row = selection::current(model);
@@ -105,7 +105,7 @@ pub fn key_bar_entries(model: &Model) -> Vec<(Key, Action, &'static str)> {
         // Check the label first. This runs for every frame, and `is_offered` can be slow for the actions that appear
         // only in the menu, which have no label here.
         if !label.is_empty() && is_offered(model, context, &row, binding) {
-            entries.push((*key, binding.action, label));
+            entries.push((*key, binding, label));
         }
     }
     entries

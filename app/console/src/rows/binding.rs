@@ -129,6 +129,8 @@ pub struct Binding {
     pub help: &'static str,
     /// Whether the action leads to a change of the cluster.
     pub writes: bool,
+    /// Whether users try the key without being told. The menu leaves it out, and a narrow key bar drops it first.
+    pub is_obvious: bool,
     /// Decides for which rows the action is offered. With `None`, the console's default rule for the action decides.
     pub condition: Option<Condition>,
 }
@@ -137,7 +139,22 @@ impl Binding {
     /// Creates a binding for an action that does not change the cluster. It has no label yet, so it appears in the help
     /// but not in the key bar or the menu.
     pub(crate) const fn new(name: &'static str, keys: &'static [Key], action: Action) -> Self {
-        Self { name, keys, action, label: "", is_on_bar: false, help: "", writes: false, condition: None }
+        Self {
+            name,
+            keys,
+            action,
+            label: "",
+            is_on_bar: false,
+            help: "",
+            writes: false,
+            is_obvious: false,
+            condition: None,
+        }
+    }
+
+    /// Creates the usual binding for Enter, which opens whatever is selected.
+    pub(crate) const fn open() -> Self {
+        Self { is_obvious: true, ..Self::new("open", ENTER, Action::Open).bar("open") }
     }
 
     /// Creates a binding that opens the page of an operation.

@@ -10,6 +10,7 @@ use wardroom_view::order::natural_order;
 use super::{Cell, SortKey};
 use crate::model::filter::matches_pattern;
 use crate::model::{Fields, Sort, SortOrder, group_name};
+use crate::widgets::text::Hint;
 use crate::widgets::{Column, Text};
 
 /// One row of a list, reduced to the data that sorting and filtering need. Its cells are built separately, when they
@@ -125,7 +126,7 @@ pub struct Table<'a> {
     /// Builds a single cell. Very long lists have this, so that sorting by one column does not build all cells.
     cell: Option<SingleCellFn<'a>>,
     /// The message that is shown if there are no rows.
-    pub empty_message: &'static str,
+    pub empty_message: Hint,
     pub fold: Fold,
     /// Whether a horizontal line is drawn from each cell to the next, so that a row reads as a sequence of steps.
     pub is_linked: bool,
@@ -149,7 +150,7 @@ impl<'a> Table<'a> {
             // An object that was removed since the rows were built leaves an empty row for one frame.
             cells: Box::new(move |key| cells(key).unwrap_or_default().into_iter().map(Into::into).collect()),
             cell: None,
-            empty_message: "none",
+            empty_message: Hint::new("none"),
             fold: Fold::default(),
             is_linked: false,
             group: None,
@@ -197,8 +198,13 @@ impl<'a> Table<'a> {
     }
 
     /// Sets the message that is shown if there are no rows.
-    pub fn with_empty_message(self, empty: &'static str) -> Self {
-        Self { empty_message: empty, ..self }
+    pub fn with_empty_message(self, message: &'static str) -> Self {
+        Self { empty_message: Hint::new(message), ..self }
+    }
+
+    /// Like [`Self::with_empty_message`], for a message that suggests a key: `SITUATION: press KEY PURPOSE`.
+    pub fn with_empty_hint(self, situation: &'static str, key: char, purpose: &'static str) -> Self {
+        Self { empty_message: Hint::with_key(situation, key, purpose), ..self }
     }
 
     /// Makes the order of the names the table's default order.

@@ -147,7 +147,8 @@ fn available_keys(model: &Model, lesson_state: &LessonState) -> Vec<(String, &'s
     };
     let mut keys: Vec<_> = stage_keys.into_iter().map(|(name, label)| (name.to_owned(), label)).collect();
 
-    let slow_motion = keymap::key_bar_entries(model).into_iter().find(|(_, action, _)| *action == Action::SlowMotion);
+    let slow_motion =
+        keymap::key_bar_entries(model).into_iter().find(|(_, binding, _)| binding.action == Action::SlowMotion);
     if let Some((slow_motion_key, ..)) = slow_motion
         && lesson_state.stage == LessonStage::Running
     {

@@ -115,7 +115,7 @@ fn draw_first_rows(canvas: &mut Canvas<'_>, area: Rect, title: &str, table: &Tab
     let note = if rows.len() < total { format!("{} of {}", rows.len(), format::number(total)) } else { String::new() };
     let inner = canvas.section(area, title, dim(note), false);
     if rows.is_empty() {
-        canvas.lines(inner, [dim(table.empty_message)]);
+        canvas.lines(inner, [table.empty_message.styled().dimmed()]);
     } else {
         table::draw(canvas, inner, &table.columns, &rows);
     }

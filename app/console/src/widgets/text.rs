@@ -21,16 +21,28 @@ macro_rules! tones {
 tones!(plain Plain, strong Strong, dim Dim, heading Heading, line Line, accent Accent, key Key, good Good,
        warning Warning, bad Bad);
 
-/// Styles a hint such as `no secrets yet: press n to create one`. The text is dimmed, and the key to press, if the hint
-/// names one in this form, is highlighted.
-pub fn hint(text: &str) -> Text {
-    if let Some((situation, advice)) = text.split_once(": press ")
-        && let Some((key_name, purpose)) = advice.split_once(' ')
-        && key_name.len() == 1
-    {
-        return dim(format!("{situation}: press ")) + key(key_name) + dim(format!(" {purpose}"));
+/// Says why there is nothing to show, and may suggest a key, as in `no secrets yet: press n to create one`.
+#[derive(Clone, Copy, Debug)]
+pub struct Hint {
+    situation: &'static str,
+    /// The key to press and its purpose, such as `to create one`.
+    advice: Option<(char, &'static str)>,
+}
+
+impl Hint {
+    pub fn new(situation: &'static str) -> Self {
+        Self { situation, advice: None }
     }
-    dim(text)
+
+    pub fn with_key(situation: &'static str, key: char, purpose: &'static str) -> Self {
+        Self { situation, advice: Some((key, purpose)) }
+    }
+
+    /// Returns the hint as dimmed text, with the key highlighted.
+    pub fn styled(self) -> Text {
+        let Some((letter, purpose)) = self.advice else { return dim(self.situation) };
+        dim(format!("{}: press ", self.situation)) + key(letter.to_string()) + dim(format!(" {purpose}"))
+    }
 }
 
 impl Text {

@@ -1,11 +1,11 @@
 //! Binds the keys that every list has.
 
 use crate::input::{Code, char_key, ctrl, key};
-use crate::rows::binding::{Action, Binding, ENTER, ESC};
+use crate::rows::binding::{Action, Binding, ESC};
 use crate::rows::lists::actions;
 
 pub static BINDINGS: &[Binding] = &[
-    Binding::new("open", ENTER, Action::Open).bar("open").help("show more about the selected row"),
+    Binding::open().help("show more about the selected row"),
     Binding::new("next", &[key(Code::Tab)], Action::Next).bar("next pane").help("on this screen"),
     Binding::new("previous", &[key(Code::BackTab)], Action::Previous).help("previous pane"),
     Binding::new("next-tab", &[char_key(']')], Action::NextTab).bar("next tab").help("on this screen"),

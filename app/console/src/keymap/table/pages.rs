@@ -32,7 +32,7 @@ pub static TEXT: &[Binding] = &[
         .bar("next link")
         .help("go to the next link or selectable row"),
     Binding::new("previous", &[key(Code::BackTab)], Action::Previous).help("previous link"),
-    Binding::new("open", ENTER, Action::Open).bar("open").help("follow the link"),
+    Binding::open().help("follow the link"),
     Binding::new("down", &[char_key('j'), key(Code::Down)], Action::Down).help("next line"),
     Binding::new("up", &[char_key('k'), key(Code::Up)], Action::Up).help("previous line"),
     Binding::new("page-down", &[key(Code::PageDown), ctrl('f'), char_key(' ')], Action::PageDown).help("page down"),

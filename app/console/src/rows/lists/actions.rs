@@ -2,10 +2,9 @@
 
 use crate::input::{Code, char_key, ctrl, key};
 use crate::operations::OperationId;
-use crate::rows::binding::{Action, Binding, ENTER, NO_KEY};
+use crate::rows::binding::{Action, Binding, NO_KEY};
 
-pub const OPEN: Binding =
-    Binding::new("open", ENTER, Action::Open).bar("open").help("show the selected row on its own screen");
+pub const OPEN: Binding = Binding::open().help("show the selected row on its own screen");
 
 // Actions on secrets
 pub const CREATE_SECRET: Binding =

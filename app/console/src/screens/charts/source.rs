@@ -20,7 +20,7 @@ use crate::screens::parts::layout::{BLANK_LINE, BORDER, table_height};
 use crate::screens::parts::{details, list};
 use crate::screens::{Canvas, map};
 use crate::theme::{Tone, symbol};
-use crate::widgets::text::{Track, hint};
+use crate::widgets::text::{Hint, Track};
 use crate::widgets::{Border, Column, Text, accent, below, dim, good, plain, table, warning};
 
 const MAX_FILE_DOTS: usize = 8;
@@ -47,7 +47,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
         free_area = canvas.paragraph(free_area, problem, Tone::Warning);
     }
     if synced_secrets.is_empty() {
-        canvas.lines(free_area, [hint("no secret uses this source yet: press i to import secrets")]);
+        canvas.lines(free_area, [Hint::with_key("no secret uses this source yet", 'i', "to import secrets").styled()]);
         return;
     }
 

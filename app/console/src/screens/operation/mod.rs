@@ -336,7 +336,7 @@ fn run_button(model: &Model, page: &OperationPage) -> Option<Text> {
         return None;
     }
     let (run_key, _, label) =
-        keymap::key_bar_entries(model).into_iter().find(|(_, action, _)| *action == Action::Run)?;
+        keymap::key_bar_entries(model).into_iter().find(|(_, binding, _)| binding.action == Action::Run)?;
     Some(key(run_key.name()) + strong(format!(" {label}")))
 }
 

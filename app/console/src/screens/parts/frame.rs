@@ -13,7 +13,7 @@ use super::text::join_texts;
 use super::tips;
 use crate::input::Key;
 use crate::keymap;
-use crate::keymap::Action;
+use crate::keymap::{Action, Binding};
 use crate::model::navigation::Tab;
 use crate::model::operation::Changed;
 use crate::model::overlay::{Command, Overlay, TextPage};
@@ -338,11 +338,11 @@ enum Priority {
     Low,
 }
 
-fn key_priority(action: Action, label: &str, terminal_width: u16) -> Priority {
-    match action {
+fn key_priority(binding: &Binding, terminal_width: u16) -> Priority {
+    match binding.action {
         Action::Menu | Action::Help => Priority::Always,
         Action::Leak | Action::NextTab => Priority::High,
-        Action::Open if label == "open" && terminal_width < WIDE => Priority::Low,
+        _ if binding.is_obvious && terminal_width < WIDE => Priority::Low,
         _ => Priority::Normal,
     }
 }
@@ -350,9 +350,10 @@ fn key_priority(action: Action, label: &str, terminal_width: u16) -> Priority {
 /// Lays out the key bar from left to right, without the keys that do not fit.
 fn key_labels(model: &Model, terminal_width: u16) -> Vec<KeyLabel> {
     let mut labels = Vec::new();
-    for (bound_key, action, description) in keymap::key_bar_entries(model) {
+    for (bound_key, binding, description) in keymap::key_bar_entries(model) {
         let text = key(bound_key.name()) + plain(format!(" {description}"));
-        let priority = key_priority(action, description, terminal_width);
+        let action = binding.action;
+        let priority = key_priority(binding, terminal_width);
         labels.push(KeyLabel { key: bound_key, action, priority, x: 0, width: to_u16(text.width()), text });
     }
     // The key for the next tab goes to the end, followed only by the keys that are always shown.

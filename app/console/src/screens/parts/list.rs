@@ -16,7 +16,7 @@ use crate::rows::lists::secrets::search;
 use crate::rows::{Fold, Table, Tree};
 use crate::screens::Canvas;
 use crate::theme::symbol;
-use crate::widgets::text::hint;
+use crate::widgets::text::Hint;
 use crate::widgets::{Column, Text, accent, below, dim, line, strong, table, to_u16, warning};
 
 /// [`draw_static`] normally limits a table to half of its area, but always allows it this many lines.
@@ -145,7 +145,7 @@ pub fn draw_spaced(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListI
 pub fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, table: &Table<'_>) {
     let Some(list) = model.list(id) else { return };
     if list.keys.is_empty() {
-        canvas.lines(area, [hint(empty_list_message(model, id, list, table))]);
+        canvas.lines(area, [empty_list_message(model, id, list, table).styled()]);
         return;
     }
 
@@ -177,13 +177,13 @@ pub fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId,
     highlight_selected(canvas, rows_area, id, list, is_focused(model, id));
 }
 
-fn empty_list_message(model: &Model, id: ListId, list: &List, table: &Table<'_>) -> &'static str {
+fn empty_list_message(model: &Model, id: ListId, list: &List, table: &Table<'_>) -> Hint {
     if is_loading(model, id) {
-        "loading secrets"
+        Hint::new("loading secrets")
     } else if !list.filter.is_empty() {
-        "no row matches the filter; esc clears it"
+        Hint::new("no row matches the filter; esc clears it")
     } else if model.problems_only {
-        "no problems; ! shows all rows"
+        Hint::new("no problems; ! shows all rows")
     } else {
         table.empty_message
     }
@@ -339,8 +339,8 @@ fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> S
     // If all rows are past events, such as stopped tasks, the list is effectively empty. Start with its message for
     // that case, such as `no running task`.
     let has_only_past_rows = is_past && list.keys.first().is_some_and(|key| key == OLDER_ROWS_KEY);
-    let empty_message = if has_only_past_rows { table.empty_message } else { "" };
-    let separator = if empty_message.is_empty() { "" } else { "; " };
+    let empty_message = if has_only_past_rows { table.empty_message.styled().to_plain_string() } else { String::new() };
+    let separator = if has_only_past_rows { "; " } else { "" };
 
     let count = format::count(folded.count, noun);
     let latest = match folded.newest_ms {
@@ -376,7 +376,7 @@ pub fn draw_static_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, not
     let section = first_lines(area, to_u16(keys.len().max(1)).saturating_add(header_height));
     let inner = canvas.section(section, title, note, false);
     if keys.is_empty() {
-        canvas.lines(inner, [hint(table.empty_message)]);
+        canvas.lines(inner, [table.empty_message.styled()]);
     } else {
         let visible_count = usize::from(inner.height.saturating_sub(headings_height));
         let rows: Vec<Vec<Text>> = keys.iter().take(visible_count).map(|key| table.cells(key)).collect();

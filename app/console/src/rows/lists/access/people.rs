@@ -305,8 +305,11 @@ pub fn table(model: &Model) -> Table<'_> {
         Column::new("EXPIRES"),
     ]);
 
-    let table = Table::new(columns, || rows(model), |key| row_cells(model, key))
-        .with_empty_message("nobody has a role yet: press n to add a person or a runner");
+    let table = Table::new(columns, || rows(model), |key| row_cells(model, key)).with_empty_hint(
+        "nobody has a role yet",
+        'n',
+        "to add a person or a runner",
+    );
     if teams.is_empty() {
         return table;
     }

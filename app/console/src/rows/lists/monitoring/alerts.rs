@@ -89,8 +89,11 @@ fn table(model: &Model) -> Table<'_> {
         Column::new(STATE.heading),
         Column::new(HEARTBEAT.heading).optional(2),
     ];
-    Table::new(columns, || rows(model), |key| row_cells(model, key))
-        .with_empty_message("no receivers yet: press n to add one")
+    Table::new(columns, || rows(model), |key| row_cells(model, key)).with_empty_hint(
+        "no receivers yet",
+        'n',
+        "to add one",
+    )
 }
 
 /// Lists the receivers by name, followed by the forwarders.

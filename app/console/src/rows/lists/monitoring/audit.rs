@@ -96,6 +96,7 @@ pub fn record_row(record: &AuditRecord) -> Row<'_> {
 /// Describes what an audit record says was done, without saying who did it. For example, `rotated db_password to v8`.
 pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
     let sentence = history::describe_record(&model.cluster, record);
+    // The suffix may quote the record's stored detail, in which a change is written as `BEFORE -> AFTER`.
     plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.suffix.replace("->", symbol::TO))
 }
 

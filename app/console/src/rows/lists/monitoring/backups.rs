@@ -12,7 +12,7 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, date_and_age};
 use crate::rows::{Columns, Description, Row, Table};
 use crate::theme::symbol;
-use crate::widgets::text::hint;
+use crate::widgets::text::Hint;
 use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
 
 pub static BACKUPS: Description = Description {
@@ -121,8 +121,11 @@ fn table(model: &Model) -> Table<'_> {
         .with(Column::new("VERIFIED"), |backup| verified_text(model, backup).by_time(backup.verified_at_ms))
         .with(Column::new("REVOKED VALUES"), |backup| revoked_values_text(model, backup, abbreviate_names))
         .split();
-    Table::new(columns, || rows(model), move |key| find_backup(model, key).map(&cells))
-        .with_empty_message("without a backup, a lost cluster cannot be restored: press n to create one")
+    Table::new(columns, || rows(model), move |key| find_backup(model, key).map(&cells)).with_empty_hint(
+        "without a backup, a lost cluster cannot be restored",
+        'n',
+        "to create one",
+    )
 }
 
 /// Returns the lines below the table: the backup schedule, the next backup and the last failure.
@@ -130,7 +133,7 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let schedule = model.cluster.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let mut remarks: Vec<Text> = vec![match schedule {
         Some(schedule) => accent(symbol::RENEWED) + plain(format!(" {}", backups::describe_schedule(schedule))),
-        None => hint("no backups are scheduled: press e to set a schedule"),
+        None => Hint::with_key("no backups are scheduled", 'e', "to set a schedule").styled(),
     }];
     if let Some(due) = due::next_backup(&model.cluster)
         && due.at_ms > model.now_ms

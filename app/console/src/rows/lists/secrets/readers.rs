@@ -131,12 +131,12 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
         return summary_table(model, secret, &readers);
     }
 
-    let empty_message = if secret.is_some_and(|secret| secret.current > 0) {
-        "no service may read this secret: press a to grant access"
+    let table = tree_table(model, &readers);
+    if secret.is_some_and(|secret| secret.current > 0) {
+        table.with_empty_hint("no service may read this secret", 'a', "to grant access")
     } else {
-        "this secret has no value: press r to set one"
-    };
-    tree_table(model, &readers).with_empty_message(empty_message)
+        table.with_empty_hint("this secret has no value", 'r', "to set one")
+    }
 }
 
 /// Builds a table with one row for each reader, in which the tasks branch off their file.

@@ -148,14 +148,14 @@ impl SecretColumn {
 }
 
 pub fn table(model: &Model) -> Table<'_> {
-    build_table(model, &SecretColumn::ALL).with_empty_message("no secrets yet: press n to create one")
+    build_table(model, &SecretColumn::ALL).with_empty_hint("no secrets yet", 'n', "to create one")
 }
 
 pub fn configs_table(model: &Model) -> Table<'_> {
     use SecretColumn::{Age, InMemory, Labels, Name, Size, State, UsedBy, Version};
     let mut table = build_table(model, &[Name, Version, State, InMemory, UsedBy, Age, Size, Labels]);
     table.columns[0] = Column::new("CONFIG");
-    table.with_empty_message("no configs yet: press n to create one")
+    table.with_empty_hint("no configs yet", 'n', "to create one")
 }
 
 /// Says where the secret's next value comes from: an external source, a hook program, wardroom's generator, or a

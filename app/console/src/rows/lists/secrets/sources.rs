@@ -162,8 +162,11 @@ fn table(model: &Model) -> Table<'_> {
             None => dim("no credentials").into(),
         })
         .split();
-    Table::from_objects(columns, Source::all(&model.cluster), source_row, cells)
-        .with_empty_message("no sources yet: press n to add Vault, AWS, Azure, a database or a CA")
+    Table::from_objects(columns, Source::all(&model.cluster), source_row, cells).with_empty_hint(
+        "no sources yet",
+        'n',
+        "to add Vault, AWS, Azure, a database or a CA",
+    )
 }
 
 /// Draws a small bar chart of the source's recent checks, oldest first, followed by their totals. A bar is low if the

@@ -13,7 +13,7 @@ use crate::input::{Code, char_key, key};
 use crate::model::screen_cache::{Environments, Presence, ScreenCache};
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::operations::OperationId;
-use crate::rows::binding::{Action, Binding, ENTER};
+use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, Properties};
 use crate::rows::{Description, Destination, Row, Selection, Table};
 use crate::theme::symbol;
@@ -32,10 +32,7 @@ pub static VARIABLES: Description = Description {
     audit_name: |_, row| Some(row.secret?.name.clone()),
     actions: &[
         Binding::new("right", &[key(Code::Right)], Action::Right).help("select the next environment"),
-        Binding::new("open", ENTER, Action::Open)
-            .bar("open")
-            .help("show the secret in the selected cell")
-            .only_if(|_, row| row.secret.is_some()),
+        Binding::open().help("show the secret in the selected cell").only_if(|_, row| row.secret.is_some()),
         Binding::change("rotate", &[char_key('r')], OperationId::RotateSecret)
             .bar("rotate")
             .help("set a new value in this environment only")
@@ -207,7 +204,7 @@ fn table(model: &Model) -> Table<'_> {
     columns.push(Column::new(USED_BY));
     Table::new(columns, || variable_rows(environments), |variable| Some(variable_cells(model, variable)))
         .sorted_by_name()
-        .with_empty_message("no environments yet: press i to import a .env file")
+        .with_empty_hint("no environments yet", 'i', "to import a .env file")
 }
 
 fn variable_rows(environments: &Environments) -> Vec<Row<'_>> {

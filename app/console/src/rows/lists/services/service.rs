@@ -265,7 +265,7 @@ pub fn table(model: &Model) -> Table<'_> {
     Table::new(columns, || rows(model), cells)
         .grouped(|key| group_heading(model, key))
         .with_tree("STACK", |key| tree_parent(model, key))
-        .with_empty_message("no services yet: press n to create one, or + to deploy a stack file")
+        .with_empty_hint("no services yet", 'n', "to create one, or + to deploy a stack file")
 }
 
 /// Returns the heading that separates the services without a stack from the stacks above them.
@@ -447,7 +447,7 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
         .with(Column::new("MODE").optional(2), |(_, grant)| dim(readers::permissions(grant)))
         .split();
     Table::new(columns, move || grant_rows(model, service), move |key| Some(cells(&find_grant(model, key)?)))
-        .with_empty_message("this service has no secrets: press a to grant one")
+        .with_empty_hint("this service has no secrets", 'a', "to grant one")
 }
 
 fn grant_rows<'a>(model: &Model, service: Option<&'a Service>) -> Vec<Row<'a>> {

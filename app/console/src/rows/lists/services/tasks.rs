@@ -339,7 +339,7 @@ pub fn rotations_table(model: &Model) -> Table<'_> {
         })
         .split();
     Table::new(columns, || rotation_rows(model), move |id| model.cluster.rotations.get(id).map(&cells))
-        .with_empty_message("no recent rotations: press r on a secret to start one")
+        .with_empty_hint("no recent rotations", 'r', "on a secret to start one")
         .folded(Fold { noun: "earlier rotation", is_past: true })
 }
 
