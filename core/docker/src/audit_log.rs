@@ -85,7 +85,7 @@ async fn write_record(engine: &Engine, record: &AuditRecord) -> Result<(), Engin
         let mut labels = json::read::<AnySpec>(spec).labels;
         append(&mut labels, record.clone());
         spec["Labels"] = json!(labels);
-        true
+        true // The spec has changed.
     });
     edit.await?;
     Ok(())
@@ -122,7 +122,7 @@ fn digest(record: &AuditRecord) -> String {
         &record.previous,
     ] {
         digest.update(part);
-        digest.update([0]);
+        digest.update([0]); // A separator, so that moving text from one field to the next changes the hash.
     }
     hex(&digest.finalize())
 }
@@ -133,6 +133,7 @@ pub(crate) fn read_records(labels: &BTreeMap<String, String>) -> Vec<AuditRecord
     labels.iter().filter_map(|(name, value)| parse_record(name, value)).collect()
 }
 
+/// Parses one label. The record's hash is computed again and not read, so that an altered record breaks the hash chain.
 fn parse_record(label_name: &str, label_value: &str) -> Option<AuditRecord> {
     let stored_record: StoredRecord = json::read(&serde_json::from_str(label_value).ok()?);
     let mut record = AuditRecord {

@@ -324,7 +324,7 @@ async fn write_if_unchanged(
     let path = format!("services/{}", service.id);
     let edit = engine.edit_version(&path, Some(service.version.index), |spec| {
         change(spec);
-        true
+        true // Write the spec even if `change` has left it as it was.
     });
     match edit.await {
         Err(error) if error.is_not_found() || error.mentions(OUTDATED) => Ok(false),

@@ -61,6 +61,7 @@ pub fn restored_version(secret: &Secret, plan: &Plan) -> Option<u32> {
     {
         return Some(version);
     }
+    // On a Docker Swarm, the plan itself says whether the matching version is older than the last deployment.
     value_checks(plan).find_map(|check| match check {
         ValueCheck::DeployedBefore { version } => Some(version),
         _ => None,

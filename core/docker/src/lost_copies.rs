@@ -92,7 +92,7 @@ pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), Engi
             let label_value = json!(copy).to_string();
             spec["Labels"][copy.label()] = label_value.into();
         }
-        true
+        true // The spec has changed.
     });
     edit.await?;
     Ok(())

@@ -120,7 +120,8 @@ async fn remove_stale_services(engine: &Engine) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Waits for the container of the temporary service, and reads the file of each secret from it.
+/// Waits for the container of the temporary service, and reads the file of each secret from it. Each item of `secrets`
+/// is an id and a name, and its file is named after its position in the list.
 async fn read_from_service(
     engine: &Engine,
     service_id: &str,

@@ -21,7 +21,8 @@ const LABELS_BYTES: usize = 64 * 1024;
 type Parts = BTreeMap<String, Value>;
 
 /// Saves whatever was lost or changed when the client's JSON, `sent`, was converted to `spec`. The lost parts go into a
-/// label of `spec`, so that they can be restored when a client reads the service.
+/// label of `spec`, so that they can be restored when a client reads the service. Nothing is saved if that label would
+/// make the service's labels too large for the managers.
 pub(super) fn store_differences(spec: &mut ServiceSpec, sent: &Value) {
     spec.labels.remove(AS_SENT_LABEL);
     let converted = to_docker_without_defaults(spec);

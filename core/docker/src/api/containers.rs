@@ -221,6 +221,9 @@ async fn list(request: &ApiRequest, client: &Client, engine: &Engine) -> ApiResu
 }
 
 /// Sends the request with this body to the engine, and streams the engine's response back to the client.
+///
+/// `upgrade` is set if the client asks for a two-way stream, as `docker exec` does. If the engine agrees, a background
+/// task relays the bytes in both directions.
 async fn forward(request: &ApiRequest, body: Vec<u8>, upgrade: Option<OnUpgrade>, engine: &Engine) -> ApiResult {
     let headers = if upgrade.is_some() { wardroom_engine::upgrade_headers() } else { Vec::new() };
     let mut engine_response = engine.send_raw(request.method.clone(), &request.uri, headers, body).await?;

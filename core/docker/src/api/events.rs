@@ -20,12 +20,11 @@ use super::routes::ApiResult;
 use super::{ApiRequest, ErrorResponse, secrets};
 use crate::names::{CONFIG_PREFIX, display_name, id_from_name};
 
-/// The types of objects for which events are sent. A client can also use each type as a filter, as in `service=web`.
-const TYPES: [&str; 5] = ["service", "secret", "config", "node", NETWORK];
-const NETWORK: &str = "network";
-/// The names of the other filters that Docker accepts.
-const OTHER_FILTERS: [&str; 9] =
-    ["container", "daemon", "event", "image", "label", "plugin", "scope", "type", "volume"];
+/// The filters that select an object by its name or id, as in `service=web`.
+const OBJECT_FILTERS: [&str; 10] =
+    ["service", "secret", "config", "node", "network", "container", "daemon", "image", "plugin", "volume"];
+/// The other filters that Docker accepts.
+const OTHER_FILTERS: [&str; 4] = ["event", "label", "scope", "type"];
 
 /// Handles `GET /events`. The response streams one line of JSON for each event, until the time in the `until` parameter
 /// or, without one, until the client disconnects.
@@ -58,7 +57,7 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client) -> ApiResult {
 }
 
 fn parse_filters(query: &str) -> Result<Filters, ErrorResponse> {
-    let supported_names: Vec<&str> = TYPES.into_iter().chain(OTHER_FILTERS).collect();
+    let supported_names: Vec<&str> = OBJECT_FILTERS.into_iter().chain(OTHER_FILTERS).collect();
     Filters::parse(query, &supported_names)
 }
 
@@ -106,10 +105,32 @@ impl EventStream {
     }
 }
 
+/// The types of objects for which events are sent.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum ActorKind {
+    Service,
+    Secret,
+    Config,
+    Node,
+    Network,
+}
+
+impl ActorKind {
+    fn docker_name(self) -> &'static str {
+        match self {
+            Self::Service => "service",
+            Self::Secret => "secret",
+            Self::Config => "config",
+            Self::Node => "node",
+            Self::Network => "network",
+        }
+    }
+}
+
 /// The properties of an object that events report. Docker calls the object of an event its actor.
 #[derive(Clone, Debug, PartialEq)]
 struct Actor {
-    kind: &'static str,
+    kind: ActorKind,
     name: String,
     version: u64,
     /// The settings whose old and new values are listed in an `update` event.
@@ -125,7 +146,9 @@ fn actors_of(object: &Object) -> BTreeMap<String, Actor> {
     match &object.kind {
         Some(object::Kind::Cluster(cluster)) => {
             for network in &cluster.networks {
-                let actor = Actor { kind: NETWORK, name: network.name.clone(), version: 0, settings: BTreeMap::new() };
+                // The version is constant, so a network never causes an `update` event.
+                let name = network.name.clone();
+                let actor = Actor { kind: ActorKind::Network, name, version: 0, settings: BTreeMap::new() };
                 actors.insert(id_from_name(&network.name), actor);
             }
         }
@@ -161,11 +184,11 @@ fn service_actor(service: &Service) -> Option<Actor> {
     if let Some(status) = &service.update_status {
         settings.insert("updatestate", status.state().label().to_owned());
     }
-    Some(Actor { kind: "service", name: spec.name.clone(), version: service.version_index, settings })
+    Some(Actor { kind: ActorKind::Service, name: spec.name.clone(), version: service.version_index, settings })
 }
 
 fn secret_actor(secret: &Secret) -> Actor {
-    let kind = if secret.name.starts_with(CONFIG_PREFIX) { "config" } else { "secret" };
+    let kind = if secret.name.starts_with(CONFIG_PREFIX) { ActorKind::Config } else { ActorKind::Secret };
     Actor {
         kind,
         name: display_name(&secret.name).to_owned(),
@@ -180,7 +203,7 @@ fn node_actor(node: &Node) -> Actor {
         ("role", node.role().label().to_owned()),
         ("state", node.state().label().to_owned()),
     ]);
-    Actor { kind: "node", name: node.hostname.clone(), version: node.version_index, settings }
+    Actor { kind: ActorKind::Node, name: node.hostname.clone(), version: node.version_index, settings }
 }
 
 /// The last known state of the services, secrets, nodes and networks. Each update from the cluster is compared with
@@ -219,7 +242,7 @@ impl Objects {
                 if key.kind() == Kind::Cluster {
                     // Networks are not separate objects, but a list in the cluster object. So a new cluster object
                     // replaces all known networks.
-                    self.replace(|_, actor| actor.kind == NETWORK, actors_of(&object))
+                    self.replace(|_, actor| actor.kind == ActorKind::Network, actors_of(&object))
                 } else {
                     self.replace(|id, _| id == key.id, actors_of(&object))
                 }
@@ -228,8 +251,8 @@ impl Objects {
         }
     }
 
-    /// Removes the known actors for whose id and value `is_replaced` is true, and adds `new_actors`. Returns an event
-    /// for each difference between the removed and the added actors.
+    /// Removes each known object (an "actor") for which `is_replaced(id, actor)` is true, and adds `new_actors`.
+    /// Compares the removed objects with the added ones by id, and returns an event for each difference.
     fn replace(
         &mut self,
         is_replaced: impl Fn(&str, &Actor) -> bool,
@@ -250,7 +273,7 @@ impl Objects {
 
 #[derive(Debug, PartialEq)]
 struct Event {
-    kind: &'static str,
+    kind: ActorKind,
     action: &'static str,
     id: String,
     attributes: BTreeMap<String, String>,
@@ -293,11 +316,11 @@ impl Event {
         let name = &self.attributes["name"];
         // In Docker, a filter such as `service=web` is compared with the name and id of every event's object, even if
         // that object is not a service. The same is done here.
-        let mut object_filters = TYPES.into_iter().chain(["container", "daemon", "image", "plugin", "volume"]);
-        let is_selected_object = object_filters
+        let is_selected_object = OBJECT_FILTERS
+            .into_iter()
             .all(|filter| filters.passes(filter, |prefix| self.id.starts_with(prefix) || name.starts_with(prefix)));
         is_selected_object
-            && filters.passes("type", |kind| kind == self.kind)
+            && filters.passes("type", |kind| kind == self.kind.docker_name())
             && filters.passes("event", |action| action == self.action)
             && filters.passes("scope", |scope| scope == "swarm")
             && filters.passes_labels("label", &self.attributes)
@@ -305,7 +328,8 @@ impl Event {
 
     fn to_json(&self, now: Timestamp) -> Value {
         json!({
-            "Type": self.kind, "Action": self.action, "Actor": { "ID": self.id, "Attributes": self.attributes },
+            "Type": self.kind.docker_name(), "Action": self.action,
+            "Actor": { "ID": self.id, "Attributes": self.attributes },
             "scope": "swarm", "time": now.as_second(),
             "timeNano": i64::try_from(now.as_nanosecond()).unwrap_or(i64::MAX),
         })
@@ -342,7 +366,10 @@ mod tests {
     }
 
     fn summaries(events: &[Event]) -> Vec<String> {
-        events.iter().map(|event| format!("{} {} {:?}", event.kind, event.action, event.attributes)).collect()
+        events
+            .iter()
+            .map(|event| format!("{} {} {:?}", event.kind.docker_name(), event.action, event.attributes))
+            .collect()
     }
 
     #[test]

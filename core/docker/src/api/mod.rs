@@ -164,6 +164,7 @@ impl ApiRequest {
     ) -> Result<(), ErrorResponse> {
         match self.query("version").parse::<u64>() {
             Ok(version) if current_versions.contains(&version) => Ok(()),
+            // The conflict needs no text, because the conversion gives it Docker's wording.
             Ok(_) => Err(CallError::Conflict(String::new()).into()),
             Err(_) => Err(ErrorResponse::bad_request(format!("invalid {noun} version: a number is expected"))),
         }

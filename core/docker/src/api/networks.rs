@@ -122,7 +122,8 @@ fn list(request: &ApiRequest, networks: &Networks) -> ApiResult {
         if !passes_filters(name, network.as_ref(), &filters) {
             continue;
         }
-        if network.is_some() {
+        let is_defined_by_cluster = network.is_some();
+        if is_defined_by_cluster {
             listed_ids().insert(id_from_name(name));
         }
         objects.push(network_json(name, network.as_ref()));
@@ -194,6 +195,7 @@ fn scope(network: Option<&ClusterNetwork>) -> &'static str {
     if network.is_some() { "swarm" } else { "local" }
 }
 
+/// Whether a network passes the client's filters. `network` is `None` if the cluster does not define the network.
 fn passes_filters(name: &str, network: Option<&ClusterNetwork>, filters: &Filters) -> bool {
     let kind = if PREDEFINED.contains(&name) { "builtin" } else { "custom" };
     let settings = network.and_then(|network| network.network.as_ref());
@@ -205,7 +207,8 @@ fn passes_filters(name: &str, network: Option<&ClusterNetwork>, filters: &Filter
         && filters.passes_labels("label", &settings.map(|settings| settings.labels.clone()).unwrap_or_default())
 }
 
-/// Parses the body of a request that creates a network.
+/// Parses the body of a request that creates a network. The result has two drivers: `driver` is the one that the client
+/// has named, and `network.driver` is the one that workers use.
 fn parse_network(body: &Value) -> ClusterNetwork {
     let CreateRequest { name, driver, attachable, ipam } = json::read(body);
     let mut network = v1::Network::default();
@@ -269,7 +272,7 @@ pub(super) async fn set_networks(
         };
         run.networks.push(name.clone());
 
-        // The options that Docker's API cannot express are kept from the service's old spec.
+        // Start from the service's old options, and replace only those that Docker's API can express.
         let old_use = old_uses.iter().find(|old_use| old_use.name == *name).cloned();
         let mut network_use = NetworkUse { name: name.clone(), ..old_use.unwrap_or_default() };
         settings::clear(NETWORK_USE, &mut network_use);

@@ -33,6 +33,7 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option
     }
 
     let response = routes::handle(request, client, engine).await?;
+    // The JSON path of the task spec, which is the part of each object that gets redacted.
     let template_path = match path[0] {
         "services" => "/Spec/TaskTemplate",
         "tasks" => "/Spec",

@@ -31,7 +31,7 @@ pub(super) fn host_of(address: &str) -> &str {
 }
 
 /// Returns the values of `Version.Index` that a client may send with a change of the service.
-pub(super) fn service_versions(service: &Service) -> RangeInclusive<u64> {
+pub(super) fn service_version_indexes(service: &Service) -> RangeInclusive<u64> {
     // Include the previous spec in the comparison. If somebody changes the service and then changes it back, the
     // current spec looks the same as before, but the previous spec reveals the change.
     let specs = [service.spec.as_ref().map(spec_as_sent), service.previous_spec.as_ref().map(spec_as_sent)];
@@ -39,7 +39,7 @@ pub(super) fn service_versions(service: &Service) -> RangeInclusive<u64> {
 }
 
 /// Returns the values of `Version.Index` that a client may send with a change of the secret.
-pub(super) fn secret_versions(secret: &Secret) -> RangeInclusive<u64> {
+pub(super) fn secret_version_indexes(secret: &Secret) -> RangeInclusive<u64> {
     // A client can change both the labels and the value, so a change to either must cause a conflict. The value is not
     // available here, so its version number stands in for it.
     spec_version::accepted_indexes(&secret.id, &json!([visible_labels(secret), secret.current]), secret.version_index)
@@ -74,7 +74,7 @@ pub(super) fn secret(secret: &Secret, data: Option<&str>) -> Value {
     if !secret.template_driver.is_empty() {
         spec["Templating"] = json!({ "Name": secret.template_driver });
     }
-    let metadata = metadata(secret.created_at_ms, secret.updated_at_ms, *secret_versions(secret).start());
+    let metadata = metadata(secret.created_at_ms, secret.updated_at_ms, *secret_version_indexes(secret).start());
     merge(metadata, json!({ "ID": secret.id, "Spec": spec }))
 }
 
@@ -126,7 +126,7 @@ pub(super) struct TaskCounts {
 
 /// Returns Docker's JSON for a service. `insert_defaults` fills in the policies that the client has omitted.
 pub(super) fn service(service: &Service, insert_defaults: bool, task_counts: Option<TaskCounts>) -> Value {
-    let metadata = metadata(service.created_at_ms, service.updated_at_ms, *service_versions(service).start());
+    let metadata = metadata(service.created_at_ms, service.updated_at_ms, *service_version_indexes(service).start());
     let spec_json = if insert_defaults { spec_with_defaults } else { spec_as_sent };
     let spec = service.spec.as_ref().map(spec_json).unwrap_or_default();
     let endpoint = spec["EndpointSpec"].clone();

@@ -66,6 +66,7 @@ pub(super) fn is_visible(secret: &v1::Secret) -> bool {
     !secret.name.starts_with(SOURCE) && secret.current > 0
 }
 
+/// Finds a secret or config by its id, its name or a prefix of its id. For a change, a very short prefix is refused.
 fn find_secret(
     request: &ApiRequest,
     secrets: Vec<v1::Secret>,
@@ -101,8 +102,9 @@ async fn list(request: &ApiRequest, mut secrets: Vec<v1::Secret>, is_config: boo
 /// Replaces the labels of a secret or config, and deploys the value if the client has sent one.
 async fn update(request: &ApiRequest, secret: &v1::Secret, noun: &str, client: &Client) -> ApiResult {
     let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
+    // A separate connection keeps the value out of the buffers of the shared one.
     let client = &client.with_own_connection();
-    request.check_version(noun, &response::secret_versions(secret))?;
+    request.check_version(noun, &response::secret_version_indexes(secret))?;
 
     let old_labels = response::visible_labels(secret);
     if spec.labels != old_labels {
@@ -201,13 +203,15 @@ fn refuse_earlier_value(secret: &v1::Secret, plan: &v1::Plan) -> Result<(), Erro
 /// Creates a secret or config. If its labels say that it is a version of an existing secret, rotates that instead.
 async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiResult {
     let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
+    // A separate connection keeps the value out of the buffers of the shared one.
     let client = &client.with_own_connection();
     let SentSpec { name, labels, data, templating } = spec;
     let prefix = if is_config { CONFIG_PREFIX } else { "" };
     let value = Some(v1::Value::from_bytes(decode_base64(&data)?));
 
-    if let Some(label) = labels.get(SECRET_LABEL) {
-        let secret_name = format!("{prefix}{label}");
+    if let Some(base_name) = labels.get(SECRET_LABEL) {
+        // Only a secret that has a current version is rotated. For any other, the request counts as a creation.
+        let secret_name = format!("{prefix}{base_name}");
         let secrets = list_all::<v1::Secret>(client).await?;
         if let Some(secret) = secrets.into_iter().find(|secret| secret.name == secret_name && secret.current > 0) {
             let message = v1::RotateSecretRequest { reference: secret.id.clone(), value, ..Default::default() };

@@ -46,7 +46,7 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
             ok(&Value::Null)
         }
         ("POST", ["update"]) if request.query("rollback") == "previous" => {
-            request.check_version("service", &response::service_versions(&service))?;
+            request.check_version("service", &response::service_version_indexes(&service))?;
             client.call(v1::RollbackServiceRequest { reference: service.id, ..Default::default() }).await?;
             ok(&json!({ "Warnings": null }))
         }
@@ -87,7 +87,7 @@ async fn update(
 ) -> ApiResult {
     let mut attempts = 1;
     loop {
-        request.check_version("service", &response::service_versions(&service))?;
+        request.check_version("service", &response::service_version_indexes(&service))?;
         let message = v1::UpdateServiceRequest {
             reference: service.id.clone(),
             spec: Some(requested_spec(request, service.spec.as_ref(), client).await?),

@@ -201,7 +201,7 @@ pub(crate) async fn advance(
         move_services(engine, rotation, new_version, &mut journal.services, timers).await
     };
 
-    // Every outcome except `Unfinished` changes the journal.
+    // A phase that has finished or failed counts as a change, so that the caller starts the next round at once.
     let mut round = Round::Changed;
     match (outcome, old_phase) {
         (PhaseOutcome::Unfinished(unfinished_round), _) => round = unfinished_round,
@@ -402,8 +402,8 @@ async fn move_service(
     }
 
     if !journal.is_rollback() {
-        // If Docker stopped an earlier attempt and this one only repeats it, the service may be failing because of that
-        // attempt. So keep what was recorded about the service before the first attempt.
+        // With no files left to move, this update only repeats an earlier attempt that Docker has stopped. The service
+        // may be failing because of that attempt, so keep what was recorded about the service before it.
         let is_retry = entry.updates > 0 && files_to_move.is_empty();
         if !is_retry {
             entry.was_failing = deployments::is_failing(rotation.docker, service);
@@ -454,6 +454,7 @@ async fn erase_old_version(
     let path = format!("/{}/{}", journal.collection(), old_version.id);
     match engine.delete(&path).await {
         Ok(()) => {}
+        // Docker refuses the deletion, for example because a service still uses the version.
         Err(refusal) if refusal.status() == Some(400) => give_up_erasing(journal, &refusal.to_string()),
         Err(error) if error.is_not_found() => {}
         Err(error) => return Err(error),

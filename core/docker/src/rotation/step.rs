@@ -69,7 +69,8 @@ impl<'a> Rotation<'a> {
             if let Some(entry) = self.journal.services.iter().find(|entry| entry.id == service.id) {
                 services.push((service, entry.clone()));
             } else if self.needs_update(&service.spec) || self.may_be_undone(service) {
-                services.push((service, RotatedService::new(service, BTreeMap::new())));
+                let moved_files = BTreeMap::new(); // The files are recorded when the service is updated.
+                services.push((service, RotatedService::new(service, moved_files)));
             }
         }
         services
@@ -128,6 +129,7 @@ impl<'a> Rotation<'a> {
     /// Decides the next step for a service while the rotation is being rolled back.
     fn step_back(self, service: &Service, entry: &RotatedService) -> Step {
         if service.spec.has_version(self.new_id) {
+            // The rollback may interrupt the rotation's own update, but has to wait for anybody else's.
             if self.is_own_update(service) {
                 return move_or_wait(deployments::obstacle_to_undo(self.docker, service));
             }
@@ -204,6 +206,7 @@ impl<'a> Rotation<'a> {
 
     /// Counts the service's tasks that run stably, and finds a reason to show if the update is slow.
     fn update_progress(self, service: &Service) -> UpdateProgress {
+        // A rollback may give each file a different earlier version, so it counts tasks with any version.
         let required_version = if self.journal.is_rollback() { None } else { Some(self.new_id) };
         let counts = self.docker.task_counts_with_version(&service.id, required_version);
 

@@ -159,7 +159,7 @@ fn convert_service(docker: &objects::Service, index: &VersionIndex<'_>) -> Servi
             completed_at_ms: status.completed_at.unix_ms,
             message: status.message.clone(),
         }),
-        generation: 1,
+        generation: 1, // Docker has no generations. `convert_tasks` gives outdated tasks generation 0.
     }
 }
 
@@ -326,6 +326,7 @@ fn convert_secret(secret: &VersionedSecret) -> Secret {
 }
 
 fn convert_version(version: &versions::Version, current_number: u32) -> Version {
+    // A version whose rotation journal cannot be read is unusable too, and is also shown as revoked.
     let state = if version.is_unusable {
         VersionState::Revoked
     } else if version.number == current_number {

@@ -122,6 +122,7 @@ impl EngineObjects {
                 return replicas;
             }
         }
+        // The service has no number of replicas, for example because it is a job or has been removed.
         count(tasks.filter(|task| task.should_run()))
     }
 

@@ -68,6 +68,7 @@ impl Poller {
                 Err(_) => RETRY_DELAY,
             };
             let _ = tokio::time::timeout(wait, self.wake_up.notified()).await;
+            // Events often come in quick succession. Wait a little longer, so that one read covers them all.
             tokio::time::sleep(EVENT_DELAY).await;
         }
     }
@@ -161,6 +162,7 @@ impl Poller {
     /// Streams all objects first, and then their changes. Ends with the engine's error if a read fails.
     pub(crate) fn watch(&self, request: &WatchRequest) -> BoxStream<'static, Result<WatchMessage, Status>> {
         let mut snapshots = self.latest.subscribe();
+        // Let the new watcher start with the latest snapshot, and wake up the polling loop in case it was idle.
         snapshots.mark_changed();
         self.wake_up.notify_one();
 

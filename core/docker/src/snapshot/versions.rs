@@ -239,7 +239,7 @@ pub(crate) fn group(objects: &[Secret], prefix: &str) -> BTreeMap<String, Versio
 
     for secret in secrets.values_mut() {
         // A secret that a wardroom cluster syncs can have its current version twice, for example as both `db_v3` and
-        // `db`. The copy named `db` has no journal, so it is sorted first.
+        // `db`. The copy named `db` has no journal. Sort it first, so that the copy with the journal counts as latest.
         secret.versions.sort_by_key(|version| (version.number, version.journal.is_some()));
     }
     secrets

@@ -305,7 +305,7 @@ impl Swarm {
             if let Some(lifetime_ms) = request.certificate_lifetime_ms {
                 ca_config["NodeCertExpiry"] = json!(lifetime_ms * NANOS_PER_MS);
             }
-            true
+            true // The spec has changed.
         });
         edit.await?;
         self.audit("root.rotate", "the swarm").await;
@@ -355,6 +355,7 @@ impl Swarm {
         let key = if unlock_key.is_empty() {
             None
         } else {
+            // The key is read as a whole, as opposed to in shares.
             self.audit("unlock-key.read", "whole").await;
             Some(v1::Confidential::new(unlock_key.expose().to_vec()))
         };

@@ -24,7 +24,10 @@ pub(crate) async fn is_current(engine: &Engine, secret: &VersionedSecret, value:
     }
 }
 
-/// Whether the version has this value. For a secret, this sends the value to Docker in an update that changes nothing.
+/// Whether the version has this value.
+///
+/// Docker never returns a secret's value, so this sends the value in an update of the secret. Docker accepts that
+/// update if the value is the same, and refuses it otherwise. Neither case changes the value.
 async fn has_value(
     engine: &Engine,
     secret: &VersionedSecret,
@@ -39,7 +42,7 @@ async fn has_value(
     let path = format!("secrets/{}", version.docker.id);
     let edit = engine.edit(&path, |spec| {
         spec["Data"] = json!(*data);
-        true
+        true // Always send the update.
     });
     match edit.await {
         Ok(_) => Ok(true),
@@ -97,8 +100,9 @@ pub(super) async fn reuse_warning(
         changed_back_warning = Some(warning(ValueCheck::DeployedBefore { version: version.number }));
     }
 
+    let has_deployed_version = deployed_number > 0;
     let is_deployed_version_deleted =
-        deployed_number > 0 && !secret.stored_versions().any(|version| version.number == deployed_number);
+        has_deployed_version && !secret.stored_versions().any(|version| version.number == deployed_number);
     if is_deployed_version_deleted {
         return Ok(Some(warning(ValueCheck::NotComparable { version: deployed_number })));
     }

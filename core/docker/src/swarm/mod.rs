@@ -201,6 +201,7 @@ impl Swarm {
     fn spawn_rotation(&self, guard: ActiveRotation, new_version: VersionName, journal: Journal) {
         let swarm = self.clone();
         tokio::spawn(async move {
+            // If this run begins with a rollback, an operator has cancelled the rotation or resumed its rollback.
             let was_cancelled = journal.is_rollback();
             let result = swarm.run_rotation(&new_version, journal).await;
             if let Some(failure) = describe_failure(&new_version.name, result, was_cancelled) {

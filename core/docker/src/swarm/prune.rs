@@ -129,6 +129,7 @@ fn why_still_needed(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version:
     if let Some(service) = services_using(snapshot, std::slice::from_ref(id)).first() {
         return Some(format!("service {service} uses it"));
     }
+    // A revoked version is not kept for rollbacks, because no service may return to it.
     if !version.is_revoked()
         && let Some(service) = snapshot.docker.services.iter().find(|service| service.previous_spec_has_version(id))
     {

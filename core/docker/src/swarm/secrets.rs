@@ -135,6 +135,7 @@ impl Swarm {
         let snapshot = self.snapshot().await?;
         let secret = snapshot.secret(&request.reference)?;
         let mut change = plan_rotation(&snapshot, &secret, request.erase_old);
+        // A rollback names an earlier version instead of a value, so fetch that version's content.
         if let Some(value) = &request.value
             && let Some(value::Source::Earlier(number)) = &value.source
         {
@@ -277,7 +278,7 @@ impl Swarm {
             let path = secret.path_of(version);
             let edit = self.engine.edit(&path, |spec| {
                 spec["Labels"][REVOKED_LABEL] = json!(Timestamp::now().to_string());
-                true
+                true // The spec has changed.
             });
             edit.await?;
         }
@@ -320,6 +321,7 @@ impl Swarm {
         Ok(v1::RemoveSecretResponse { id: secret.id, index: self.read_index().await })
     }
 
+    /// Returns the content of one version of a config. Version 0 means the current version.
     pub(super) async fn read_config(&self, request: v1::ReadConfigRequest) -> CallResult<v1::ReadConfigResponse> {
         let config = self.snapshot().await?.secret(&request.reference)?;
         if !config.is_config() {
@@ -381,7 +383,8 @@ impl Swarm {
         let rotation_id = journal.id.clone();
         self.audit(audit_action, &new_version.name).await;
 
-        // `begin` returns `None` if this process is already running the rotation.
+        // `begin` returns `None` if this process is already running the rotation. There is nothing to resume then, and
+        // a rollback can start only after that run has stopped.
         if let Some(guard) = ActiveRotation::begin(&journal.id) {
             self.spawn_rotation(guard, new_version, journal);
         } else if journal.phase == Phase::Back {
@@ -427,7 +430,8 @@ impl Swarm {
 
     /// Starts the rollback of a cancelled rotation, once this process has stopped running the rotation itself.
     ///
-    /// The rotation stops when it sees the new phase in its journal. A background task waits for that.
+    /// The rotation stops when it sees the new phase in its journal. A background task waits for that, by retrying
+    /// `ActiveRotation::begin`, which fails as long as the rotation runs.
     fn spawn_rollback_when_stopped(&self, new_version: VersionName, journal: Journal) {
         let swarm = self.clone();
         tokio::spawn(async move {
@@ -438,6 +442,7 @@ impl Swarm {
                 }
             };
             swarm.spawn_rotation(guard, new_version, journal);
+            // Read the Swarm now, so that watching clients see at once that the rollback is running.
             swarm.read_index().await;
         });
     }

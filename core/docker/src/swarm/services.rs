@@ -54,6 +54,7 @@ impl Swarm {
 
         let path = format!("services/{id}");
         let edit = self.engine.edit_version(&path, request.expected, |spec| {
+            // No error is expected, because the same changes have succeeded on the copy above.
             let has_changed_settings = apply_spec_changes(spec, &before, &after).unwrap_or(false);
             let has_changed_grants = grant_changes.apply(spec, &snapshot);
             has_changed_settings || has_changed_grants
@@ -115,6 +116,7 @@ impl Swarm {
         plan.checks = check_rollback(&snapshot, service)?;
         if !request.plan_only {
             let path = format!("/services/{id}/update?version={}&rollback=previous", service.version.index);
+            // Every update needs a spec as its body, but for a rollback Docker applies the previous spec instead.
             self.engine.post(&path, &service.spec.raw).await?;
             self.audit("service.rollback", &name).await;
         }
@@ -125,8 +127,8 @@ impl Swarm {
 /// Checks that rolling the service back would not undo a rotation or a revocation.
 ///
 /// Docker's previous spec names fixed versions of secrets, so a rollback can bring old values back. This fails if such
-/// a version was deleted, revoked, or replaced by a rotation. For any other version that is not current, it returns a
-/// warning.
+/// a version was deleted or revoked, or if a rotation has replaced it and it is not a config. For any other version
+/// that is not current, it returns a warning.
 fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Result<Vec<v1::PlanCheck>, Status> {
     let name = &service.spec.name;
     let Some(previous_spec) = &service.previous_spec else {

@@ -125,7 +125,8 @@ impl Copies {
     }
 
     /// Updates what is known about the copies from a new read of the Swarm. The values in a Docker secret are taken
-    /// from its label, but only if that label names `owner`.
+    /// from its label, but only if that label names `owner`. A label without values marks a secret that was in the
+    /// Swarm before syncing began, which is not tracked.
     pub(super) fn observe(&mut self, docker: &EngineObjects, owner: &Owner) {
         for object in docker.versions() {
             if let Some(label) = OwnerLabel::from_labels(&object.spec.labels)
@@ -224,6 +225,7 @@ impl Copies {
     /// `pending_values` are still being synced. They are listed even if the Swarm has no copy yet, because they may be
     /// written before the next report.
     pub(super) fn report(&self, docker: &EngineObjects, pending_values: &[&ValueId]) -> v1::SwarmReport {
+        // For each value, the ids of the Docker secrets and configs that contain it.
         let mut ids_by_value: BTreeMap<&ValueId, Vec<String>> =
             pending_values.iter().map(|value| (*value, Vec::new())).collect();
         for (id, values) in &self.contents {
@@ -397,7 +399,8 @@ fn may_use(docker: &EngineObjects, service: &Service, version_id: &str) -> bool 
 }
 
 /// Explains why a service still has one of the revoked versions. `tasks` are its tasks that have one in a container.
-/// Returns `None` if Docker is already stopping all of those tasks.
+/// Returns `None` if the service can be changed and Docker is already stopping all of those tasks. The text is empty if
+/// no reason is known.
 fn why_not_removed(
     docker: &EngineObjects,
     service: &Service,

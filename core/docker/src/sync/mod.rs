@@ -246,6 +246,7 @@ impl SwarmSync {
                     tokio::time::sleep(RETRY_DELAY).await;
                     events = self.swarm.poller.events().await.map_err(SyncError::Read)?;
                 }
+                // No event has arrived, so poll less often.
                 Err(_elapsed) => idle_interval = idle_interval.mul_f32(1.25).min(IDLE_INTERVAL_MAX),
             }
         }

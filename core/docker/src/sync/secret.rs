@@ -73,6 +73,7 @@ impl SwarmSync {
     ) -> Result<SecretState, SecretError> {
         let running_rotation_id =
             secret.and_then(VersionedSecret::running_rotation).map(|(_, journal)| journal.id.clone());
+        // A rotation that is already running when the file's content is first seen counts as expected.
         let file_state = self.files.entry(file.name.clone()).or_insert_with(|| FileState {
             values: file.values.clone(),
             rotation_id: running_rotation_id.clone(),
