@@ -64,8 +64,8 @@ impl AwsService {
 /// are the role's temporary credentials. Otherwise they are the keys that are stored in the source's definition.
 async fn credentials(request: &SourceRequest<'_>) -> Result<AwsCredentials, SourceError> {
     let definition = request.definition;
-    if let Some(role) = definition.get(Key::Role) {
-        return instance_role::aws_credentials(request, role).await;
+    if let Some(role_holder) = definition.role_holder() {
+        return instance_role::aws_credentials(request, role_holder).await;
     }
     Ok(AwsCredentials {
         access_key_id: definition.require(Key::AccessKey)?.to_owned(),
@@ -216,8 +216,8 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
         if response.status != 200 {
             return Err(ErrorResponse::parse(&response).to_source_error(response.status, prefix, request.definition));
         }
-        let page: Page =
-            serde_json::from_slice(response.body.expose()).map_err(|_| not_aws_error(200, request.definition))?;
+        let page: Page = serde_json::from_slice(response.body.expose())
+            .map_err(|_| not_aws_error(response.status, request.definition))?;
         names.extend(page.secret_list.into_iter().map(|entry| entry.name));
         match page.next_token {
             Some(next_token) if names.len() <= LISTED_MAX => query["NextToken"] = next_token.into(),

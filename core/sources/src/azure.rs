@@ -124,6 +124,7 @@ pub(crate) async fn read(
         return Ok(SecretBytes::default());
     }
 
+    // The path becomes part of a URL. It may contain a slash, with which `NAME/VERSION` selects one version.
     let is_valid_name = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-/".contains(&byte));
     if !is_valid_name {
         let path = sanitize(path);
@@ -249,7 +250,7 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
 
     let cloud = find_cloud(request.definition.require(Key::Endpoint)?);
     let resource = format!("https://{}", cloud.vault_domain);
-    let uses_managed_identity = request.definition.get(Key::Role).is_some();
+    let uses_managed_identity = request.definition.role_holder().is_some();
     let response = if uses_managed_identity {
         instance_role::request_azure_token(request, &percent_encode(&resource)).await?
     } else {

@@ -93,6 +93,15 @@ pub struct Definition {
     with: BTreeMap<Key, Zeroizing<String>>,
 }
 
+/// Whose cloud role a source uses instead of stored credentials, as chosen with `--role`.
+#[derive(Clone, Copy)]
+pub(crate) enum RoleHolder {
+    /// The virtual machine on which the manager runs.
+    Instance,
+    /// The container in which the manager runs.
+    Container,
+}
+
 /// Why a stored definition cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DefinitionError {
@@ -124,6 +133,14 @@ impl Definition {
     /// Returns a setting that the source cannot work without, or an error if it is not set.
     pub fn require(&self, key: Key) -> Result<&str, DefinitionError> {
         self.get(key).ok_or(DefinitionError::Missing(key))
+    }
+
+    /// Parses the setting [`Key::Role`]. Returns `None` if the source uses no cloud role.
+    pub(crate) fn role_holder(&self) -> Option<RoleHolder> {
+        match self.get(Key::Role)? {
+            "container" => Some(RoleHolder::Container),
+            _ => Some(RoleHolder::Instance),
+        }
     }
 
     /// The parts of the source's credentials that must never be shown.

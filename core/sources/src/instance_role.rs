@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
+use crate::definition::RoleHolder;
 use crate::http_client::HttpResponse;
 use crate::token_cache::Token;
 use crate::{Key, SourceError, SourceRequest};
@@ -48,17 +49,18 @@ impl AwsCredentials {
     }
 }
 
-/// Returns the AWS credentials of the container if `role` is `container`, or else those of the instance. They are
-/// cached for most of their lifetime.
-pub(crate) async fn aws_credentials(request: &SourceRequest<'_>, role: &str) -> Result<AwsCredentials, SourceError> {
+/// Returns the AWS credentials of the manager's instance or container. They are cached for most of their lifetime.
+pub(crate) async fn aws_credentials(
+    request: &SourceRequest<'_>,
+    role_holder: RoleHolder,
+) -> Result<AwsCredentials, SourceError> {
     if let Some(cached_json) = request.token_cache.get(request.definition) {
         return AwsCredentials::parse(&cached_json);
     }
 
-    let response = if role == "container" {
-        request_container_credentials(request).await?
-    } else {
-        request_instance_credentials(request).await?
+    let response = match role_holder {
+        RoleHolder::Container => request_container_credentials(request).await?,
+        RoleHolder::Instance => request_instance_credentials(request).await?,
     };
     let json = body_text(&response)?;
     let credentials = AwsCredentials::parse(&json)?;

@@ -33,10 +33,11 @@ pub(crate) fn find(
         return Ok(None);
     }
 
+    let variable_name = variable_names[0]; // Errors always use the name in lower case.
     match Matcher::builder().all(escape_at_signs(&proxy_url)).build().intercept(address) {
         Some(proxy) if proxy.uri().scheme_str() == Some("http") => Ok(Some(proxy)),
-        Some(_) => Err(format!("{} is not an http:// proxy; no other kind is supported", variable_names[0]).into()),
-        None => Err(format!("{} is not the address of a proxy", variable_names[0]).into()),
+        Some(_) => Err(format!("{variable_name} is not an http:// proxy; no other kind is supported").into()),
+        None => Err(format!("{variable_name} is not the address of a proxy").into()),
     }
 }
 

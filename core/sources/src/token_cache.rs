@@ -62,7 +62,8 @@ impl TokenCache {
         self.insert_with_expiry(definition, token, lifetime, expires_at);
     }
 
-    /// Like [`Self::insert`], but also records when the token will expire even if it keeps being renewed.
+    /// Caches a token for three quarters of `lifetime`, like [`Self::insert`]. `expires_at` is the token's final
+    /// expiry, which no renewal can postpone.
     pub(crate) fn insert_with_expiry(
         &self,
         definition: &Definition,

@@ -146,7 +146,7 @@ struct TokenLifetime {
 
 /// Reads the secret at `path`, or one field of it. For a test, only checks that the source can log in.
 ///
-/// If Vault denies access to a cached token that may no longer be valid, this logs in again and repeats the read once.
+/// If the read is denied and used a cached token that may no longer be valid, this logs in again and reads once more.
 pub(crate) async fn read(
     request: &SourceRequest<'_>,
     path: &str,
@@ -317,6 +317,7 @@ async fn find_store<'p>(request: &SourceRequest<'_>, token: &Token, path: &'p st
     };
     check_has_stable_values(&mount, path)?;
 
+    // The mount's path is a prefix of `path`. Take it from there, so that the store can borrow it.
     let mount_length = mount.path.trim_end_matches('/').len();
     let mount_path = path.get(..mount_length).unwrap_or(first_segment);
     let kv_version = if configured_version.is_some() { configured_version } else { mount.kv_version() };
@@ -332,6 +333,7 @@ async fn look_up_mount(request: &SourceRequest<'_>, token: &Token, path: &str) -
 
 /// Refuses a path for which Vault may create a new value on every read, such as dynamic database credentials.
 fn check_has_stable_values(mount: &Mount, path: &str) -> Result<(), SourceError> {
+    // The kind is empty if Vault has not stated one.
     let is_kv_store = matches!(mount.kind.as_str(), "" | "kv" | "generic" | "cubbyhole");
     // The credentials of a static role stay the same until Vault rotates them.
     let is_static_role = path.split('/').any(|segment| matches!(segment, "static-creds" | "static-cred"));
@@ -428,7 +430,7 @@ async fn renew_if_allowed(
     info: &TokenInfo,
 ) -> Result<TokenLifetime, SourceError> {
     let mut remaining = Duration::from_secs(info.ttl);
-    let mut will_expire = info.ttl != 0;
+    let mut will_expire = info.ttl != 0; // A token that never expires has a TTL of 0.
     if info.renewable {
         let response = call_api(request, Credentials::Token(token), Method::POST, "auth/token/renew-self").await?;
         if let Ok(AuthResponse { auth }) = parse(&response) {
@@ -487,7 +489,7 @@ async fn is_token_valid(
 /// What identifies the source in a request to Vault.
 enum Credentials<'a> {
     Token(&'a Token),
-    /// The JSON body of a login, which is the only request that has a body and no token.
+    /// The JSON body of a login. A login has no token, and no other request has a body.
     LoginBody(String),
 }
 
@@ -541,6 +543,7 @@ fn describe_error(response: &HttpResponse) -> SourceError {
     };
     let status_meaning = match response.status {
         307 | 308 => Some("the server redirects to another node; use the address of the active node or of the cluster"),
+        // "Too many requests": keep the generic text even if Vault has sent a message.
         429 => Some(generic_error.text.as_str()),
         503 => Some("the server is sealed or in maintenance"),
         _ => None,

@@ -77,8 +77,11 @@ impl Webhook {
             let response = response.map_err(|cause| WebhookError { cause, retry_after: None })?;
             let kind = match response.status {
                 200..=299 => return Ok(()),
+                // The receiver will never accept this message.
                 400 | 413 | 422 => ErrorKind::InvalidData,
+                // The receiver may accept it later.
                 408 | 425 | 429 | 500.. => ErrorKind::NotConnected,
+                // The receiver refuses all messages until the URL or the key is corrected.
                 _ => ErrorKind::PermissionDenied,
             };
             let text = format!("the server responded with status {}{}", response.status, self.error_detail(&response));

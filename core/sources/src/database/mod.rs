@@ -174,7 +174,7 @@ pub(crate) async fn create_credentials(
     account.check_is_available(role_path.role)?;
 
     let password = generate_password(value_request.random_bytes);
-    // The password stays valid for twice the secret's maximum age, which leaves time for a rotation that is late.
+    // A lifetime of twice the secret's maximum age leaves time for a rotation that is late.
     let lifetime = if accounts_expire(request) {
         Some(value_request.max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX))
     } else {

@@ -43,6 +43,7 @@ impl Connection {
         let tls_login = async {
             match Conn::new(options.clone().ssl_opts(Some(tls))).await {
                 Ok(connection) => Ok(Some(Self(connection))),
+                // The server does not support TLS. `Server::log_in` decides whether to go on without it.
                 Err(Error::Driver(DriverError::NoClientSslFlagFromServer)) => Ok(None),
                 Err(error) => Err(describe_login_error(&server, &error)),
             }
@@ -67,7 +68,11 @@ impl Connection {
 
     /// Runs a statement. Returns true if it succeeds, and false if it fails with one of the server error codes in
     /// `tolerated_codes`. Any other failure is an error.
-    pub(super) async fn try_run(&mut self, statement: &str, tolerated_codes: &[u16]) -> Result<bool, SourceError> {
+    pub(super) async fn run_ignoring_errors(
+        &mut self,
+        statement: &str,
+        tolerated_codes: &[u16],
+    ) -> Result<bool, SourceError> {
         match self.0.query_drop(statement).await {
             Ok(()) => Ok(true),
             Err(error) if has_code(&error, tolerated_codes) => Ok(false),

@@ -76,7 +76,7 @@ impl<'a> Definers<'a> {
             // A session with the role sees every object that the role can create. It must be a separate session,
             // because `SET ROLE` replaces the role from which the source's user may have its own privileges.
             let mut role_session = Connection::log_in_as_source(request).await?;
-            let has_role = role_session.try_run(&format!("SET ROLE '{role}'"), &NOT_A_MEMBER).await?;
+            let has_role = role_session.run_ignoring_errors(&format!("SET ROLE '{role}'"), &NOT_A_MEMBER).await?;
             if has_role {
                 add_visible_triggers_and_views(&mut role_session, role, &mut objects).await?;
                 sees_all_objects = true;
@@ -114,6 +114,7 @@ impl<'a> Definers<'a> {
         connection: &mut Connection,
         account: &Account,
     ) -> Result<Option<SourceError>, SourceError> {
+        // Nothing breaks if wardroom can grant all of the role's privileges directly to the account.
         let ungrantable = self.ungrantable_privileges(connection, account).await?;
         if ungrantable.is_empty() {
             return Ok(None);
@@ -226,7 +227,9 @@ impl<'a> Definers<'a> {
         for privilege in direct_grants.missing_from(&self.role_grants) {
             if self.source_user.may_grant(&privilege) {
                 let Privilege { object, name } = privilege;
-                connection.try_run(&format!("REVOKE {name} ON {object} FROM {account}"), &NOT_GRANTED).await?;
+                connection
+                    .run_ignoring_errors(&format!("REVOKE {name} ON {object} FROM {account}"), &NOT_GRANTED)
+                    .await?;
             }
         }
         Ok(())
@@ -243,7 +246,9 @@ impl<'a> Definers<'a> {
         for privilege in self.role_grants.missing_from(&direct_grants) {
             if self.source_user.may_grant(&privilege) {
                 let Privilege { object, name } = privilege;
-                connection.try_run(&format!("GRANT {name} ON {object} TO {account}"), &NO_SUCH_OBJECT).await?;
+                connection
+                    .run_ignoring_errors(&format!("GRANT {name} ON {object} TO {account}"), &NO_SUCH_OBJECT)
+                    .await?;
             }
         }
         Ok(())
@@ -296,6 +301,7 @@ async fn add_routines_and_events(
     role: &str,
     objects: &mut BTreeSet<Object>,
 ) -> Result<(), SourceError> {
+    // `add_objects` completes each query with a condition on the definer.
     let routines = "SELECT LOWER(type), db, name, definer FROM mysql.proc WHERE security_type = 'DEFINER' AND";
     add_objects(connection, role, routines, ObjectKind::TriggerOrRoutine, objects).await?;
     let events = "SELECT 'event', db, name, definer FROM mysql.event WHERE";
@@ -309,6 +315,7 @@ async fn add_visible_triggers_and_views(
     role: &str,
     objects: &mut BTreeSet<Object>,
 ) -> Result<(), SourceError> {
+    // `add_objects` completes each query with a condition on the definer.
     let triggers = "SELECT 'trigger', trigger_schema, trigger_name, definer FROM information_schema.triggers WHERE";
     add_objects(connection, role, triggers, ObjectKind::TriggerOrRoutine, objects).await?;
     let views = "SELECT 'view', table_schema, table_name, definer FROM information_schema.views \

@@ -38,9 +38,10 @@ pub(super) async fn look_up_accounts(
     [first_name, second_name]: &[String; 2],
 ) -> Result<[Account; 2], SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
+    // Both queries need the same privileges, so only the first one's error gets a hint about them.
     let first = match query_account(&mut connection, role, first_name).await {
         Ok(account) => account,
-        Err(error) => return Err(add_missing_privileges(&mut connection, role, error).await),
+        Err(error) => return Err(add_privilege_hint(&mut connection, role, error).await),
     };
     let second = query_account(&mut connection, role, second_name).await?;
     connection.close().await;
@@ -95,6 +96,7 @@ pub(super) async fn check(
         check_privileges(&mut connection, &source_user, role, scope).await?;
 
         let definers = Definers::load(request, &mut connection, &source_user, role).await?;
+        // Programs may be using any enabled account, so check that they could be switched away from it.
         for account in accounts.iter().filter(|account| account.is_enabled) {
             if let Some(refusal) = definers.rotation_refusal(&mut connection, account).await? {
                 return Err(refusal);
@@ -161,7 +163,7 @@ async fn may_grant_role(connection: &mut Connection, role: &str) -> Result<bool,
 
 /// Adds a likely cause to the error of a failed statement. If wardroom's own database user lacks privileges to manage
 /// the role's accounts, the message says how to grant them. Otherwise the error is returned unchanged.
-async fn add_missing_privileges(connection: &mut Connection, role: &str, error: SourceError) -> SourceError {
+async fn add_privilege_hint(connection: &mut Connection, role: &str, error: SourceError) -> SourceError {
     let Ok(source_user) = SourceUser::load(connection).await else { return error };
     match check_privileges(connection, &source_user, role, Scope::CreateAccounts).await {
         Ok(()) => error,
@@ -217,7 +219,7 @@ pub(super) async fn set_credentials(
     }
 
     if let Err(error) = ensure_account_has_role(&mut connection, role, account).await {
-        return Err(add_missing_privileges(&mut connection, role, error).await);
+        return Err(add_privilege_hint(&mut connection, role, error).await);
     }
     definers.revoke_extra(&mut connection, name).await?;
     definers.grant_missing(&mut connection, name).await?;
@@ -245,7 +247,7 @@ async fn unlock_with_password(
     let statement = format!("ALTER USER {} IDENTIFIED BY PASSWORD '{hash}' ACCOUNT UNLOCK", quote_account(account));
     let Err(error) = connection.run(&statement).await else { return Ok(()) };
     let error = error.map_text(|cause| format!("{cause}; {VALIDATION_HINT}"));
-    Err(add_missing_privileges(connection, role, error).await)
+    Err(add_privilege_hint(connection, role, error).await)
 }
 
 /// Creates the account if it does not exist, marks it as wardroom's, and makes its sessions start with the role. A new
@@ -318,7 +320,7 @@ pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &s
 
     // The account is locked in a separate statement, because a validation plugin may refuse the change of the password.
     if let Err(error) = connection.run(&format!("ALTER USER {} ACCOUNT LOCK", quote_account(account))).await {
-        return Err(add_missing_privileges(&mut connection, role, error).await);
+        return Err(add_privilege_hint(&mut connection, role, error).await);
     }
     remove_password(&mut connection, account).await?;
 

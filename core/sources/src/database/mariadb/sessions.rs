@@ -135,7 +135,8 @@ async fn kill_sessions_and_wait(
 
 /// Kills one session. Also succeeds if the server refuses, but the session has ended by itself.
 async fn kill_session(connection: &mut Connection, source_user: &SourceUser, id: u64) -> Result<(), SourceError> {
-    let is_killed = connection.try_run(&format!("KILL CONNECTION {id}"), &[NO_SUCH_SESSION, MAY_NOT_KILL]).await?;
+    let is_killed =
+        connection.run_ignoring_errors(&format!("KILL CONNECTION {id}"), &[NO_SUCH_SESSION, MAY_NOT_KILL]).await?;
     if !is_killed && is_session_open(connection, id).await? {
         return Err(may_not_end_sessions_error(source_user));
     }

@@ -58,7 +58,8 @@ impl Connection {
             let mut stream = http_client::connect(server.host, server.port).await?;
             stream.write_all(&TLS_REQUEST).await.map_err(|error| connection_lost_error(server.host, error))?;
             let reply = stream.read_u8().await.map_err(|error| connection_lost_error(server.host, error))?;
-            if reply != b'S' {
+            let supports_tls = reply == b'S';
+            if !supports_tls {
                 return Ok(None);
             }
             let tls_stream = request.http.start_tls(server.host, stream).await?;
@@ -71,7 +72,8 @@ impl Connection {
         Box::pin(server.log_in(tls_login, plain_login)).await
     }
 
-    /// Logs in over an open stream, and starts the task that does the connection's I/O.
+    /// Logs in over an open stream, and starts the task that does the connection's I/O until the connection is dropped.
+    /// The driver adds no TLS, so the caller must encrypt the stream if that is wanted.
     async fn authenticate(
         config: &Config,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -195,6 +195,7 @@ async fn change_account(
 
     let Err(error) = result else { return Ok(()) };
     if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
+        // Prefer the error of this check, which lists the missing privileges.
         check_privileges(request, connection, role).await?;
     }
     Err(describe_error(&error))
@@ -256,6 +257,7 @@ pub(super) async fn set_credentials(
 
     try_login(request, name, password).await.map_err(|error| new_password_error(name, error))?;
     if lifetime.is_some() {
+        // The expiry has no effect if the server lets the account in without checking its password.
         check_needs_password(request, name).await?;
     }
 

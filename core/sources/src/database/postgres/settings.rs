@@ -81,7 +81,7 @@ pub(super) struct Differences<'a> {
     account: &'a str,
     entries: Vec<Difference>,
     /// Whether the server supports `GRANT SET ON PARAMETER`, which PostgreSQL 15 has introduced.
-    has_parameter_grants: bool,
+    supports_parameter_grants: bool,
 }
 
 impl<'a> Differences<'a> {
@@ -97,18 +97,19 @@ impl<'a> Differences<'a> {
         // sessions switch to the role at login.
         role_settings.entry(Setting { database: None, name: "role".to_owned() }).or_insert_with(|| literal(role));
         let account_settings = query_settings(connection, account).await?;
-        let has_parameter_grants = connection.is_true("current_setting('server_version_num')::int >= 150000").await?;
+        let supports_parameter_grants =
+            connection.is_true("current_setting('server_version_num')::int >= 150000").await?;
 
         let all_settings: BTreeSet<&Setting> = role_settings.keys().chain(account_settings.keys()).collect();
         let mut entries = Vec::new();
         for setting in all_settings {
             let role_value = role_settings.get(setting);
             if role_value != account_settings.get(setting) {
-                let may_change = may_change_setting(connection, &setting.name, has_parameter_grants).await?;
+                let may_change = may_change_setting(connection, &setting.name, supports_parameter_grants).await?;
                 entries.push(Difference { setting: setting.clone(), role_value: role_value.cloned(), may_change });
             }
         }
-        Ok(Self { source_user, role, account, entries, has_parameter_grants })
+        Ok(Self { source_user, role, account, entries, supports_parameter_grants })
     }
 
     /// Fails if one of the role's settings cannot be copied to the account, and could affect a program's privileges or
@@ -188,7 +189,7 @@ impl<'a> Differences<'a> {
     /// The advice on how to allow the source's user to change these settings.
     fn fix_for(&self, setting_names: &[&str]) -> String {
         let user = identifier(&sanitize(self.source_user));
-        if !self.has_parameter_grants {
+        if !self.supports_parameter_grants {
             return format!("upgrade to PostgreSQL 15, or as a superuser, run: ALTER ROLE {user} SUPERUSER");
         }
         let names: Vec<String> = setting_names.iter().map(|name| identifier(name)).collect();
@@ -207,10 +208,10 @@ fn is_harmless(setting_name: &str) -> bool {
 async fn may_change_setting(
     connection: &Connection,
     name: &str,
-    has_parameter_grants: bool,
+    supports_parameter_grants: bool,
 ) -> Result<bool, SourceError> {
     let name = literal(name);
-    let is_privileged = if has_parameter_grants {
+    let is_privileged = if supports_parameter_grants {
         format!("has_parameter_privilege({name}, 'SET')")
     } else {
         "current_setting('is_superuser')::bool".to_owned()
