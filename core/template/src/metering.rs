@@ -69,7 +69,7 @@ fn charge_steps(budget: &Budget, args: &[Value]) -> Result<Value, TemplateError>
 }
 
 /// Implements the template function for `charge`: subtracts the size of its argument from the budget, and returns the
-/// argument.
+/// argument. Fails if the argument is a binary string, unless `charge` is `Bytes`.
 fn charge_value(budget: &Budget, charge: ValueCharge, args: &[Value]) -> Result<Value, TemplateError> {
     let value = args.first().cloned().unwrap_or(Value::Nil);
     let is_free = charge == ValueCharge::IfText && value.as_str().is_none();
@@ -209,6 +209,7 @@ fn total_name_steps(names: &[SmolStr]) -> usize {
 /// arguments and result cost no bytes.
 fn metered_function(command: &CommandNode) -> Option<SmolStr> {
     let callee = match command.args.first()? {
+        // `f.Name` calls the function `f`, and then reads a field of its result.
         Expr::Chain(_, inner, _) => inner,
         expression => expression,
     };

@@ -60,8 +60,9 @@ fn check_and_charge(format: &str, values: &[Value], budget: &Budget) -> Result<(
         budget.charge_bytes(verb_count.saturating_mul(format.len()))?;
         budget.check_can_afford(verb_count, GROWTH_MAX * largest_size)
     } else {
-        // Without indexes, each value is printed at most once.
-        budget.check_can_afford(GROWTH_MAX, values.iter().map(value_size).sum())
+        // Without indexes, each value is printed at most once. Escaping can enlarge it by the factor `GROWTH_MAX`.
+        let total_size = values.iter().map(value_size).sum();
+        budget.check_can_afford(GROWTH_MAX, total_size)
     }
 }
 
@@ -74,6 +75,7 @@ fn largest_integer(values: &[Value]) -> usize {
 /// Returns an upper bound for the width and the precision of a verb. `verb` is the text after its `%`. A `*` takes its
 /// number from the values, so it counts as the largest integer among them.
 fn width_bound(verb: &str, largest_integer: usize) -> usize {
+    // The flags are everything before the verb's letter, such as `-8.3` in `%-8.3f`.
     let flags_end = verb.find(|character: char| !character.is_ascii_digit() && !"+-# .*[]".contains(character));
     let flags = &verb[..flags_end.unwrap_or(verb.len())];
 
