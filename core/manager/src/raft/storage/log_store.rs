@@ -33,6 +33,7 @@ use wardroom_log::{Log, LogError, LogReader, Purged, Record, Spawn, Writer};
 use crate::opaque::Opaque;
 use crate::raft::election::timing::AdaptiveTiming;
 use crate::raft::storage::disk_reserve::{DiskReserves, DiskSpace};
+use crate::raft::storage::early_entries::EarlyEntries;
 use crate::raft::storage::encode;
 use crate::raft::storage::snapshot_store::{Coverage, SnapshotStore};
 use crate::raft::types::{Entry, LogId, StorageError, StorageIoError, TypeConfig, Vote, index_after, index_or_zero};
@@ -87,52 +88,6 @@ impl Head {
         let vote = reader.vote().as_deref().map(encode::decode_vote).transpose()?;
         let committed = reader.committed().as_deref().map(encode::decode_log_id).transpose()?;
         Ok(Self { vote, committed, is_commit_mark_outdated: false, purged, last: purged })
-    }
-}
-
-/// Tracks the entries that a leader has reported to openraft as durable before they were really on disk. Reporting them
-/// "early" like this lets the followers write them at the same time.
-#[derive(Default)]
-struct EarlyEntries {
-    /// The last entry that was reported to openraft as durable before it was on disk.
-    last_reported: Option<LogId>,
-    /// The last entry that the disk has really written.
-    last_durable: Option<LogId>,
-    /// Since when entries have been waiting for the disk without any write finishing. It is used to detect a hanging
-    /// disk, and is `None` if no entry is waiting.
-    waiting_since: Option<Instant>,
-    /// The error of a failed write, after which the waiting entries will never be durable.
-    failure: Option<String>,
-}
-
-impl EarlyEntries {
-    fn check_no_failure(&self) -> Result<(), AnyError> {
-        match &self.failure {
-            Some(failure) => Err(AnyError::error(failure)),
-            None => Ok(()),
-        }
-    }
-
-    /// Records that the entries after `previous`, up to `last`, are being reported to openraft as durable although they
-    /// are not on disk yet.
-    fn note_reported(&mut self, previous: Option<LogId>, last: Option<LogId>) {
-        if self.waiting_since.is_none() {
-            // No earlier entry is still waiting for the disk, so everything up to `previous` is durable.
-            self.last_durable = previous;
-            self.waiting_since = Some(Instant::now());
-        }
-        if last.is_some() {
-            self.last_reported = last;
-        }
-    }
-
-    /// Records that the disk has written the entries up to `last`.
-    fn note_durable(&mut self, last: Option<LogId>) {
-        if last.is_some() {
-            self.last_durable = last;
-        }
-        let has_waiting_entries = self.last_durable < self.last_reported;
-        self.waiting_since = if has_waiting_entries { Some(Instant::now()) } else { None };
     }
 }
 
@@ -345,23 +300,19 @@ impl LogStore {
     /// Waits until the entries up to `id` are really on disk. This matters on a leader, which reports entries to
     /// openraft as durable before they are written.
     pub(crate) async fn wait_until_durable(&self, id: Option<LogId>) -> Result<(), AnyError> {
-        self.wait_for_disk(|early| {
-            let last_needed = id.min(early.last_reported);
-            last_needed <= early.last_durable || is_planted("raft.unsynced-leader")
-        })
-        .await
+        self.wait_for_disk(|early| early.are_durable_up_to(id) || is_planted("raft.unsynced-leader")).await
     }
 
     /// Returns at once unless the disk hangs, and otherwise waits until it recovers. The disk hangs if it has entries
     /// to write, but has finished no write for `limit`.
     pub(crate) async fn wait_until_responsive(&self, limit: Duration) -> Result<(), AnyError> {
-        self.wait_for_disk(|early| early.waiting_since.is_none_or(|since| since.elapsed() < limit)).await
+        self.wait_for_disk(|early| !early.is_disk_hanging(limit)).await
     }
 
     /// Waits until `is_done` returns `true`. An error means that the disk has failed, or that the log is closed.
     async fn wait_for_disk(&self, is_done: impl Fn(&EarlyEntries) -> bool) -> Result<(), AnyError> {
         let mut receiver = self.0.early_entries.subscribe();
-        let early_entries = receiver.wait_for(|early| early.failure.is_some() || is_done(early)).await;
+        let early_entries = receiver.wait_for(|early| early.has_failed() || is_done(early)).await;
         early_entries.expect("this store owns the sender").check_no_failure()
     }
 
@@ -426,7 +377,7 @@ impl LogStore {
         self.submit(records, move |result| {
             early_entries.send_modify(|early| match result {
                 Ok(()) => early.note_durable(last),
-                Err(error) => early.failure = Some(error.to_string()),
+                Err(error) => early.note_failure(&error),
             });
         });
     }

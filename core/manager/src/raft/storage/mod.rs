@@ -2,6 +2,7 @@
 
 pub(crate) mod compaction;
 pub(crate) mod disk_reserve;
+mod early_entries;
 pub(crate) mod encode;
 pub(crate) mod log_store;
 pub(crate) mod snapshot_store;
