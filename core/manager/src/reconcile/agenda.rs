@@ -59,6 +59,7 @@ impl Agenda {
         }
         debug_assert_eq!(missed_commands(state, now_ms, new_id), [], "the scope of a change was too small");
 
+        // The examined services get new wake-up times, so remove their old ones.
         for service in std::mem::take(&mut self.scope).services {
             self.wakeups.set(&service, None);
         }
@@ -69,7 +70,8 @@ impl Agenda {
             self.wakeups.set(&service, Some(existing_ms.min(at_ms)));
         }
 
-        if let Some(at_ms) = self.wakeups.next_after_ms(i64::MIN) {
+        let earliest_wakeup_ms = self.wakeups.next_after_ms(i64::MIN);
+        if let Some(at_ms) = earliest_wakeup_ms {
             decision.wake_at(at_ms);
         }
         decision

@@ -21,7 +21,7 @@ use crate::placement::Usage;
 use crate::reconcile::agenda::{Agenda, decide_all};
 use crate::reconcile::decision::Decision;
 use crate::replica::Changes;
-use crate::worklist::{Scope, wait_until};
+use crate::worklist::{Scope, time_until};
 
 /// How the tasks' programs read their files, and whether their workers see the reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -360,7 +360,7 @@ impl TestCluster {
         let mut new_id = || unreachable!("no task has to be created");
         let decision = decide_all(&self.state, self.now_ms, &mut new_id);
         assert_eq!(decision.commands, [], "no loop has anything to change");
-        Some(wait_until(decision.earliest_wakeup_ms()?, self.now_ms).as_millis())
+        Some(time_until(decision.earliest_wakeup_ms()?, self.now_ms).as_millis())
     }
 
     /// Runs rounds until the leader has nothing to do at this moment. The workers do nothing.

@@ -71,7 +71,7 @@ use crate::raft::ProposeError;
 use crate::reconcile::agenda::Agenda;
 use crate::reconcile::decision::Decision;
 use crate::replica::{Applied, Changes, ScanThrottle};
-use crate::worklist::{Scope, earliest, wait_until};
+use crate::worklist::{Scope, earliest, time_until};
 
 /// How long to pause after a proposal has failed. The cluster state is probably changing just then, so deciding again
 /// at once would be pointless.
@@ -90,15 +90,16 @@ const SLOW_MOTION_GRACE: Duration = Duration::from_secs(8);
 pub(crate) async fn lead(context: Context) {
     let context = &context;
     context.replica.read(|state| context.time.begin_term(state));
-    let _term = context.tables.sessions.begin_term(Instant::now());
+    // Workers can open sessions until this guard is dropped.
+    let _term_guard = context.tables.sessions.begin_term(Instant::now());
     let mut applied = context.replica.subscribe();
-    let mut corrections = context.time.corrections();
+    let mut time_corrections = context.time.corrections();
     let mut leader = Leader::default();
     let mut changes = Changes::everything();
     let mut throttle = ScanThrottle::default();
     let mut next_full_round = Instant::now() + FULL_ROUND_INTERVAL;
-    // Start with `true`. A leader that briefly loses its quorum restarts this function in the same term, and a proposal
-    // from the previous run may still be pending.
+    // A leader that briefly loses its quorum restarts this function in the same term. So even at the start, a proposal
+    // from the previous run may be pending.
     let mut may_have_pending_proposal = true;
 
     loop {
@@ -136,8 +137,8 @@ pub(crate) async fn lead(context: Context) {
 
         tokio::select! {
             biased;
-            is_open = changes.wait_for_any(&mut applied) => if !is_open { return },
-            Ok(()) = corrections.changed() => {}
+            is_running = changes.wait_for_any(&mut applied) => if !is_running { return },
+            Ok(()) = time_corrections.changed() => {}
             () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
         }
     }
@@ -190,7 +191,7 @@ impl Leader {
                 return Round { commands: decision.commands, wake_at: None, objects_examined };
             }
 
-            let loops_due_at = decision.wake_at_ms.map(|at_ms| now + wait_until(at_ms, now_ms));
+            let loops_due_at = decision.wake_at_ms.map(|at_ms| now + time_until(at_ms, now_ms));
             let wake_at = earliest(self.next_heartbeat_check, loops_due_at);
             Round { commands: Vec::new(), wake_at, objects_examined }
         })
@@ -209,6 +210,7 @@ impl Leader {
         first_seen.update(state, now);
 
         let commands = lost_workers::decide(state, &liveness, first_seen, now);
+        // The commands may be refused, so if there are any, the next round has to check again.
         self.next_heartbeat_check =
             if commands.is_empty() { lost_workers::next_deadline(state, &liveness, first_seen) } else { Some(now) };
         commands
@@ -237,8 +239,8 @@ fn run_loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &
     let mut commands = Vec::new();
     let mut progress_updates = Vec::new();
     let mut wakeups = Decision::default();
-    for decide in loops {
-        let mut decision = decide();
+    for run_loop in loops {
+        let mut decision = run_loop();
         // Commands that only update a rotation's progress do not end the round. The progress changes with every report
         // from a worker, so they would keep the later loops from running.
         let only_progress = decision.commands.extract_if(.., |command| rotation::only_updates_progress(state, command));

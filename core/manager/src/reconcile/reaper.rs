@@ -11,6 +11,7 @@ use wardroom_state::model::task::{Task, TaskState};
 
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::ATTEMPTS_COUNTED;
+use crate::reconcile::slots::GLOBAL_SLOT;
 use crate::worklist::Scope;
 
 /// How many ended tasks are kept as history for each replica of a service, if the cluster has no setting for that.
@@ -41,7 +42,7 @@ pub(crate) fn decide(state: &State, scope: &Scope) -> Decision {
         if task.desired == TaskState::Remove || !state.services().contains_key(&task.service) {
             obsolete_tasks.push(task);
         } else {
-            let node = if task.slot == 0 { task.node.as_ref() } else { None };
+            let node = if task.slot == GLOBAL_SLOT { task.node.as_ref() } else { None };
             ended_by_slot.entry(SlotKey { service: &task.service, slot: task.slot, node }).or_default().push(task);
         }
     }

@@ -37,8 +37,8 @@ impl RolloutQueue<'_> {
             return Restart::Now;
         };
 
-        let is_current = last_task.generation == service.generation;
-        if service.spec.one_off || (is_current && is_last_run(policy, last_task)) {
+        let ran_current_spec = last_task.generation == service.generation;
+        if service.spec.one_off || (ran_current_spec && is_last_run(policy, last_task)) {
             return Restart::Never;
         }
 
@@ -47,7 +47,7 @@ impl RolloutQueue<'_> {
         // was stopped.
         let failed_before_rollback = has_failed(last_task) && has_failed_version(self.state, last_task);
         let was_stopped = last_task.desired.is_final() || !ended_by_itself(last_task);
-        if !is_current || failed_before_rollback || was_stopped {
+        if !ran_current_spec || failed_before_rollback || was_stopped {
             return Restart::Now;
         }
 
@@ -83,7 +83,8 @@ fn ended_by_itself(task: &Task) -> bool {
     has_failed(task) || task.status.state == TaskState::Complete
 }
 
-/// The number of restarts that the policy allows, or `None` if it is unlimited.
+/// The number of restarts that the policy allows, or `None` if it is unlimited. Both 0 and values above
+/// [`ATTEMPTS_COUNTED`] mean unlimited.
 fn max_attempts(policy: &RestartPolicy) -> Option<usize> {
     match policy.max_attempts {
         limit @ 1..=ATTEMPTS_COUNTED => Some(usize::try_from(limit).unwrap_or(usize::MAX)),
@@ -100,7 +101,7 @@ fn has_used_up_attempts(policy: &RestartPolicy, ended_tasks: &[&Task]) -> bool {
     let Some(max_attempts) = max_attempts(policy) else { return false };
     let Some((newest, earlier_tasks)) = ended_tasks.split_first() else { return false };
     let window_ms = match policy.window_ms {
-        0 => i64::MAX,
+        0 => i64::MAX, // the policy has no window, so all restarts count
         window_ms => i64::try_from(window_ms).unwrap_or(i64::MAX),
     };
 

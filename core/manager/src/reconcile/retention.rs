@@ -27,8 +27,8 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
 /// Returns the command that destroys the secret's replaced values, for rotations that were told to erase the old value.
 /// Returns `None` if there is nothing to destroy.
 ///
-/// This waits until such a rotation has succeeded. It then also destroys the values that earlier rotations of that kind
-/// left behind, and every old version that has the same value as one of those.
+/// Nothing is destroyed until such a rotation has succeeded. The command then covers every old version that has a value
+/// replaced by that rotation or by an earlier erasing one, unless something still needs the version.
 fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> {
     let verified_version = erasing_rotations(state, secret)
         .filter(|rotation| rotation.phase == RotationPhase::Done)
@@ -69,9 +69,9 @@ fn destroy_expired_versions(state: &State, now_ms: i64, decision: &mut Decision)
     let mut expired_versions: BTreeMap<&SecretId, BTreeSet<u32>> = BTreeMap::new();
     // The versions are sorted by the end of their retention time, so the loop can stop at the first one that has not
     // expired.
-    for &ExpiringVersion { expires_at_ms: end_ms, ref secret, version } in state.expiring_versions() {
-        if end_ms > now_ms {
-            decision.wake_at(end_ms);
+    for &ExpiringVersion { expires_at_ms, ref secret, version } in state.expiring_versions() {
+        if expires_at_ms > now_ms {
+            decision.wake_at(expires_at_ms);
             break;
         }
         if state.reason_to_keep(secret, version).is_none() {

@@ -12,12 +12,12 @@ use crate::placement::Usage;
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
-use crate::reconcile::slots::{ServiceSlot, has_ended_early, has_failed_version, most_advanced};
+use crate::reconcile::slots::{GLOBAL_SLOT, ServiceSlot, has_ended_early, has_failed_version, most_advanced};
 use crate::stale_values::uses_failed_version;
 use crate::worklist::Scope;
 
-/// Takes the next step in rolling out changes to the tasks of each service in `scope`. The changes may come from a
-/// service update or from a secret's rotation. `new_id` generates the ids of new tasks.
+/// For each service in `scope`, replaces the tasks whose turn in an update or a rotation has come, or changes their
+/// files. `new_id` generates the ids of new tasks.
 pub(crate) fn decide(
     state: &State,
     scope: &Scope,
@@ -35,7 +35,8 @@ pub(crate) fn decide(
 
 impl<'a> TaskChanges<'a, '_> {
     /// Advances the rollout of one service. File changes that need no monitoring are made in all tasks at once. Other
-    /// changes are made only in the next few tasks.
+    /// changes are made only in the next few tasks. Requests a wakeup for when a program's time to read a new file
+    /// runs out.
     fn roll_out(&mut self, queue: &RolloutQueue<'a>) {
         let mut has_pending_steps = false;
         for task in queue.live_tasks() {
@@ -85,7 +86,8 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Whether a replica counts towards the limit of replicas that may be changed at the same time. It does while it is
-    /// being changed, and during the configured delay afterwards. Requests a wakeup for the end of that delay.
+    /// being changed, and during the configured delay afterwards. Requests a wakeup for the end of that delay. There is
+    /// no delay while the tasks return from a failed secret version.
     fn counts_against_parallelism(&mut self, progress: &SlotProgress<'_>, rollout: &Rollout) -> bool {
         let since_ms = match *progress {
             SlotProgress::InProgress => return true,
@@ -127,7 +129,7 @@ impl<'a> TaskChanges<'a, '_> {
     /// free.
     fn try_start_successor(&mut self, queue: &RolloutQueue<'a>, task: &Task) -> bool {
         let publishes_ports = queue.service.spec.run.ports.iter().any(|port| port.published != 0);
-        let is_global = task.slot == 0;
+        let is_global = task.slot == GLOBAL_SLOT;
         if is_global && publishes_ports {
             return false;
         }
@@ -296,9 +298,11 @@ fn progress_of_changed_task<'a>(
 
     // If the rollout does not wait for the monitoring period to end, the delay before the next change counts from the
     // start of that period.
-    let overlaps = rollout.overlaps_monitoring && task.created_at_ms >= rollout.started_at_ms;
+    let is_replacement = task.created_at_ms >= rollout.started_at_ms;
+    let moves_on_early = rollout.overlaps_monitoring && is_replacement;
+    let was_changed = settled_at_ms > 0;
     let since_ms = match i64::try_from(rollout.monitor_ms) {
-        Ok(monitor_ms) if overlaps && settled_at_ms > 0 => settled_at_ms.saturating_sub(monitor_ms),
+        Ok(monitor_ms) if moves_on_early && was_changed => settled_at_ms.saturating_sub(monitor_ms),
         _ => settled_at_ms,
     };
 
@@ -309,7 +313,7 @@ fn progress_of_changed_task<'a>(
         return SlotProgress::Failed;
     }
     decision.wake_at(settled_at_ms);
-    if overlaps { SlotProgress::Monitored { since_ms } } else { SlotProgress::InProgress }
+    if moves_on_early { SlotProgress::Monitored { since_ms } } else { SlotProgress::InProgress }
 }
 
 /// Returns the rollout's progress for a replica whose `task` still has to be changed.
@@ -348,6 +352,8 @@ fn has_rollout_failure(queue: &RolloutQueue<'_>, rollout: &Rollout, slot: &Servi
 /// version that was rolled back does not count, because that version explains its failure.
 fn failed_during_rollout(queue: &RolloutQueue<'_>, rollout: &Rollout, task: &Task) -> bool {
     let is_current = task.generation == queue.service.generation;
-    let ended_since_start = rollout.started_at_ms > 0 && task.status.since_ms >= rollout.started_at_ms;
+    // There is no start time while only a rotation is being rolled out. `super::rotation` looks for its failures.
+    let has_start_time = rollout.started_at_ms > 0;
+    let ended_since_start = has_start_time && task.status.since_ms >= rollout.started_at_ms;
     is_current && ended_since_start && has_ended_early(queue.service, task) && !has_failed_version(queue.state, task)
 }

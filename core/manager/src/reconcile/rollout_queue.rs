@@ -52,6 +52,7 @@ impl<'a> RolloutQueue<'a> {
             wait_reasons: BTreeMap::new(),
         };
 
+        // The rotation whose turn it is, among those that must not overlap.
         let mut active_rotation: Option<&Rotation> = None;
         for rotation in running_rotations(state, service) {
             if rotation.phase == RotationPhase::RollingBack {
@@ -82,7 +83,7 @@ impl<'a> RolloutQueue<'a> {
     }
 
     /// Makes `rotation` wait at this service, so that tasks keep getting the previous version of the secret. `reason`
-    /// is the explanation for operators.
+    /// is the explanation for operators, which a paused rotation does not need.
     ///
     /// If the previous version no longer has a value, only the reason is recorded, and tasks get the new version.
     fn hold_back(&mut self, rotation: &'a Rotation, reason: Option<String>) {
@@ -281,7 +282,8 @@ impl<'a> RolloutQueue<'a> {
             if restarts_on_change(desired) && !task.files.contains(desired) {
                 return true;
             }
-            if self.file_until_restart(task, desired.clone()).as_ref() != Some(desired) {
+            let is_held_by_template = self.file_until_restart(task, desired.clone()).as_ref() != Some(desired);
+            if is_held_by_template {
                 return true;
             }
         }
@@ -303,12 +305,12 @@ impl<'a> RolloutQueue<'a> {
 
     /// Returns the secret files that a task should have while it is waiting to be replaced.
     ///
-    /// The task mostly keeps its own set of files, because the files meant for its replacement may not suit its
-    /// program. It does get the new versions from `new_files` that need no restart.
+    /// `new_files` are meant for the replacement, and may not suit the running program. So the task keeps its own set
+    /// of files, and takes from `new_files` only the new versions that need no restart.
     fn files_until_replaced(&self, task: &Task, new_files: &[SecretFile]) -> Vec<SecretFile> {
-        let is_older = self.has_older_generation(task);
+        let runs_older_spec = self.has_older_generation(task);
         let mut files_by_target = BTreeMap::new();
-        if !is_older && self.service.spec.one_off {
+        if !runs_older_spec && self.service.spec.one_off {
             // A one-off task is never replaced, so give it newly granted files directly.
             for new in new_files.iter().filter(|new| !restarts_on_change(new)) {
                 files_by_target.insert(&new.target, new.clone());
@@ -323,9 +325,11 @@ impl<'a> RolloutQueue<'a> {
                 && !restarts_on_change(new)
                 && !restarts_on_change(file)
             {
+                // The file gets the new version, but keeps its owner and mode.
                 let updated_file = SecretFile { uid: file.uid, gid: file.gid, mode: file.mode, ..new.clone() };
                 files_by_target.insert(&file.target, updated_file);
-            } else if is_older || is_granted || restarts_on_change(file) {
+            } else if runs_older_spec || is_granted || restarts_on_change(file) {
+                // The file stays as it is. It is dropped only if its grant was removed, and that needs no restart.
                 files_by_target.insert(&file.target, file.clone());
             }
         }

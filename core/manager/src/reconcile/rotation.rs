@@ -81,7 +81,7 @@ fn count_progress(
 }
 
 /// Returns the phase and the status message that a rotation should have now, for a rotation that is not being rolled
-/// back.
+/// back. `progress` has the task counts of each service, in the order of `queues`.
 fn next_forward_phase(
     state: &State,
     rotation: &Rotation,
@@ -100,12 +100,12 @@ fn next_forward_phase(
     let mut is_verifying = false;
     let mut continued_failure = None;
     for (queue, counts) in queues.iter().zip(progress) {
-        let has_switched = all_tasks_switched_to(queue, rotation, rotation.to) && all_slots_filled(queue, rotation);
+        let has_switched = all_tasks_switched(queue, rotation) && all_slots_filled(queue, rotation);
         if has_switched && counts.verified == counts.tasks && counts.settled == counts.tasks {
             continue;
         }
-        // This service has not finished. If it was already failing before the rotation and still is, it may never
-        // finish, so do not wait for it. It makes the rotation fail once the other services are done.
+        // This service has not finished. A service that has been failing since before the rotation may never finish.
+        // So the rotation does not wait for such a service, and fails once the other services are done.
         match find_continued_failure(queue, rotation) {
             Some(failure) => continued_failure = Some(failure),
             None if has_switched => is_verifying = true,
@@ -149,9 +149,10 @@ fn explain_wait_for_swarm(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Opti
         return Some(RotationMessage::SwarmNotSynced { service: &spec.name }.to_string());
     };
 
-    let progress = queue.state.syncing(&task.id).and_then(|syncing| syncing.get(&rotation.secret));
-    let cause = match progress {
+    let sync_progress = queue.state.syncing(&task.id).and_then(|syncing| syncing.get(&rotation.secret));
+    let cause = match sync_progress {
         Some(progress) => progress.text.as_str(),
+        // The task has reported nothing about this secret in particular, so use its general status.
         None => match TaskActivity::parse(error_or_message(task)) {
             Some(TaskActivity::Syncing { waits_for }) => waits_for,
             _ => error_or_message(task),
@@ -160,7 +161,7 @@ fn explain_wait_for_swarm(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Opti
 
     if cause.is_empty() {
         Some("waits for the Docker Swarm".to_owned())
-    } else if progress.is_some_and(|progress| progress.needs_operator) {
+    } else if sync_progress.is_some_and(|progress| progress.needs_operator) {
         Some(RotationMessage::SwarmBlocked { cause }.to_string())
     } else {
         Some(RotationMessage::SwarmBusy { cause }.to_string())
@@ -250,10 +251,11 @@ fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
         return false;
     }
     // Until its reload hook has finished, a program may still use the failed version.
-    all_tasks_switched_to(queue, rollback, rollback.to) && !queue.live_tasks().any(is_reloading)
+    all_tasks_switched(queue, rollback) && !queue.live_tasks().any(is_reloading)
 }
 
-/// Whether the rollback of `rotation` still has to wait for a worker to erase a file with the failed version.
+/// Whether the rollback of `rotation` still has to wait for a worker to erase a file with the failed version. A file
+/// that the rollback leaves alone counts only if its erasure was requested for another reason.
 fn awaits_erasure(state: &State, rotation: &Rotation) -> bool {
     let mut file_records = state.file_records_of_version(&rotation.secret, rotation.to);
     file_records.any(|(key, record)| record.is_live() && (record.erasure_pending || !is_kept_by_rollback(state, key)))
@@ -276,12 +278,12 @@ fn delivery_failure(state: &State, task: &Task, rotation: &Rotation) -> Option<S
     Some(format!("task {}: file {}: {}", task.name, key.file_target(), record.message))
 }
 
-/// Whether every task was assigned `version` of the rotated secret, and no program may still use another version.
-fn all_tasks_switched_to(queue: &RolloutQueue<'_>, rotation: &Rotation, version: u32) -> bool {
+/// Whether every task was assigned the version `rotation.to`, and no program may still use another version.
+fn all_tasks_switched(queue: &RolloutQueue<'_>, rotation: &Rotation) -> bool {
     queue.unfinished_tasks().all(|task| {
         let is_assigned = queue.service.rotated_targets_of_task(task, rotation).all(|target| {
             let mut files = task.files.iter();
-            files.any(|file| file.target == target && file.secret == rotation.secret && file.version == version)
+            files.any(|file| file.target == target && file.secret == rotation.secret && file.version == rotation.to)
         });
         is_assigned && !may_use_old_version(queue, task, rotation)
     })

@@ -25,8 +25,8 @@ const HEARTBEATS_DOWN_MAX: u64 = 6;
 /// periods. After that the runner is removed anyway.
 const HEARTBEATS_ERASING_MAX: u64 = 60;
 
-/// Looks after the runners, the temporary workers that hold the secrets of one program. It removes those that have
-/// expired or are lost, and marks old values in their rendered files as erased once they have been overwritten.
+/// Removes the runners (temporary workers that hold the secrets of one program) that have expired or are lost. It also
+/// records the erasure of old values that a runner has overwritten in its rendered files.
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for node in state.runner_nodes() {
@@ -40,11 +40,11 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     decision
 }
 
-/// Takes the next step to remove a runner (the temporary worker for one program) whose access has expired, or that has
-/// been down for too long.
+/// Removes a runner (the temporary worker for one program) whose access has expired, or that has been down for too
+/// long. If it is too early for that, requests a wakeup instead.
 ///
-/// The runner's service is removed first, which makes the runner erase its secret files. Its node is removed once the
-/// erasure is confirmed, or when the leader gives up waiting.
+/// The removal takes two rounds. The first removes the runner's service, which makes the runner erase its secret files.
+/// The second removes its node, once the erasure is confirmed or the leader gives up waiting.
 fn remove_if_expired_or_lost(state: &State, node: &Node, now_ms: i64, decision: &mut Decision) {
     let expires_at_ms = state.runner_expires_at_ms(node);
     let erasure_deadline_ms = expires_at_ms.saturating_add_unsigned(heartbeats_ms(state, HEARTBEATS_ERASING_MAX));

@@ -84,6 +84,7 @@ pub(crate) fn needs_monitoring(state: &State, service: &Service, task: &Task, fi
     if has_health_check(service) {
         return true;
     }
+    // A template that includes the value changes with the file, so its `on-change` setting counts too.
     let copies = state.with_insertions(task, file);
     copies.iter().any(|copy| !matches!(copy.on_change, OnChange::Swap | OnChange::Auto))
 }
@@ -135,26 +136,26 @@ impl RolloutQueue<'_> {
             return None;
         }
         if self.has_no_program() || state.syncs_swarm(task) {
-            // Such a task itself watches what uses the secret: the program of `wardroom run`, or the services of the
-            // Docker Swarm. So the leader adds no monitoring period, and `Some(0)` says that the task has already
-            // settled.
+            // Here the worker watches the secret's users itself: the program of `wardroom run`, or the services of the
+            // Docker Swarm. So the leader adds no monitoring period. `Some(0)` means that the task has already settled.
             return if has_applied_secret(state, task, &rotation.secret) { Some(0) } else { None };
         }
 
         let monitor_ms = service.spec.update.monitor_ms;
         let settled_at_ms = self.settled_at_ms(task, rotation.started_at_ms, monitor_ms)?;
-        let mut copies = Vec::new();
+        // The files with the rotated secret, and the copies of its value in templates.
+        let mut rotated_files = Vec::new();
         for file in task.files.iter().filter(|file| file.secret == rotation.secret) {
             if may_use_old_value(state, service, task, file) {
                 return None;
             }
-            copies.extend(state.with_insertions(task, file));
+            rotated_files.extend(state.with_insertions(task, file));
         }
 
         // Even if the file was only replaced, without a restart or a signal, wait for the monitoring period after the
         // program reads it. If the program then crashes, the rotation must be rolled back.
         let file_records = state.file_records_of_task(&task.id);
-        let rotated_records = file_records.filter(|(key, _)| copies.iter().any(|copy| key.matches_file(copy)));
+        let rotated_records = file_records.filter(|(key, _)| rotated_files.iter().any(|file| key.matches_file(file)));
         match rotated_records.map(|(key, record)| self.last_file_event_ms(key, record)).max() {
             Some(last_event_ms) => Some(settled_at_ms.max(last_event_ms.saturating_add_unsigned(monitor_ms))),
             None => Some(settled_at_ms),

@@ -13,6 +13,9 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::placement::keeps_tasks;
 use crate::reconcile::rollout_queue::RolloutQueue;
 
+/// The slot number of every task of a global service. The slots of a replicated service are numbered from 1.
+pub(crate) const GLOBAL_SLOT: u32 = 0;
+
 /// The current and earlier tasks of one replica of a service. A replica is a numbered slot if the service is
 /// replicated, and a node if the service is global.
 #[derive(Default)]
@@ -101,10 +104,10 @@ impl<'a> RolloutQueue<'a> {
     }
 }
 
-/// Whether two tasks of a service belong to the same replica. All tasks of a global service have slot 0, so their nodes
-/// are compared instead.
+/// Whether two tasks of a service belong to the same replica. All tasks of a global service have the same slot number,
+/// so their nodes are compared instead.
 fn is_same_slot(task: &Task, other: &Task) -> bool {
-    task.slot == other.slot && (task.slot != 0 || task.node == other.node)
+    task.slot == other.slot && (task.slot != GLOBAL_SLOT || task.node == other.node)
 }
 
 /// Picks the task that is closest to running from a list of live tasks. If several are equally close, picks the newest.

@@ -14,7 +14,7 @@ use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::reconcile::settled::is_healthy;
-use crate::reconcile::slots::{ServiceSlot, most_advanced};
+use crate::reconcile::slots::{GLOBAL_SLOT, ServiceSlot, most_advanced};
 use crate::worklist::Scope;
 
 /// Creates, places and stops tasks until each service in the scope has the tasks that its spec asks for. `new_id`
@@ -103,7 +103,7 @@ impl<'a> TaskChanges<'a, '_> {
 
         for (number, tasks) in tasks_by_slot {
             let slot = SlotStatus::new(self.state, tasks);
-            if number == 0 || number > replicas {
+            if !(1..=replicas).contains(&number) {
                 for task in &slot.live_tasks {
                     self.stop_task(task, TaskState::Remove);
                 }
@@ -147,7 +147,8 @@ impl<'a> TaskChanges<'a, '_> {
             candidates.partition(|task| slot.live_tasks.len() > 1 && queue.is_outdated(task));
         let current = most_advanced(current_tasks);
         let mut predecessor = most_advanced(outdated_tasks);
-        if predecessor.is_some() && current.is_some_and(|task| is_healthy(self.state, task)) {
+        let is_replacement_healthy = predecessor.is_some() && current.is_some_and(|task| is_healthy(self.state, task));
+        if is_replacement_healthy {
             predecessor = None;
         }
 
@@ -242,8 +243,7 @@ impl<'a> TaskChanges<'a, '_> {
             let slot = SlotStatus::new(self.state, tasks_by_node.get(node).cloned().unwrap_or_default());
             let occupant = self.stop_surplus_tasks(queue, &slot);
             if occupant.is_none() && self.may_start_task(queue, &slot) && has_all_values {
-                // All tasks of a global service have slot 0.
-                self.start_next_task(queue, 0, Some(node.clone()), &slot);
+                self.start_next_task(queue, GLOBAL_SLOT, Some(node.clone()), &slot);
             }
         }
 

@@ -14,8 +14,9 @@ use wardroom_state::model::task::{Task, TaskState};
 use crate::placement::keeps_tasks;
 use crate::reconcile::decision::TaskChanges;
 use crate::reconcile::rollout_queue::RolloutQueue;
+use crate::reconcile::slots::GLOBAL_SLOT;
 
-/// How long after a node has come back it is left alone, before tasks from nodes that are still down are moved to it.
+/// How long a node must have been back before it gets tasks from nodes that are still down.
 ///
 /// After a network partition, nodes return one by one, because each waits up to 8 s between its attempts to connect.
 /// Without this wait, the first node to return would get the tasks of all the others.
@@ -77,15 +78,16 @@ fn node_of<'a>(state: &'a State, task: &Task) -> Option<&'a Node> {
 }
 
 /// Whether a task on a node that is down should be kept. It should if it had started, if its node may return, and if it
-/// would still be wanted then.
+/// would still be wanted then. No task is kept while the cluster's format is too old for that.
 fn should_keep(state: &State, task: &Task) -> bool {
     let Some(node) = node_of(state, task) else { return false };
     let Some(service) = state.services().get(&task.service) else { return false };
 
     let node_may_return = !node.has_left() && !state.is_runner(&node.id);
+    // While an update is paused, tasks with an older spec keep running too.
     let is_wanted = task.generation == service.generation || service.is_paused();
     let has_slot = match service.spec.mode {
-        Mode::Global => task.slot == 0,
+        Mode::Global => task.slot == GLOBAL_SLOT,
         Mode::Replicated(replicas) => (1..=replicas).contains(&task.slot) && !is_replaced(state, task),
     };
     let would_keep_running = is_wanted && has_slot && keeps_tasks(state, &node.id, service);

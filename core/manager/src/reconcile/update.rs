@@ -20,15 +20,16 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     for service in scope.services.iter().filter_map(|id| state.services().get(id)) {
         let Some(status) = running_update(service) else { continue };
         let queue = RolloutQueue::new(state, service, now_ms);
-        if let Some((state, message)) = next_update_state(&queue, status, &mut decision) {
-            decision.commands.push(Command::AdvanceUpdate { service: service.id.clone(), state, message });
+        if let Some((next_state, message)) = next_update_state(&queue, status, &mut decision) {
+            decision.commands.push(Command::AdvanceUpdate { service: service.id.clone(), state: next_state, message });
         }
         decision.assign_wakeup_to(&service.id);
     }
     decision
 }
 
-/// Returns the new state and message of a running update or rollback, or `None` if it continues unchanged.
+/// Returns the new state and message of a running update or rollback, or `None` if it continues unchanged. If the
+/// update only has to wait for time to pass, requests a wakeup in `decision`.
 fn next_update_state(
     queue: &RolloutQueue<'_>,
     status: &UpdateStatus,
@@ -73,7 +74,8 @@ fn apply_failure_action(
 ) -> Option<(UpdateState, String)> {
     let outcome = match action {
         FailureAction::Continue => return None,
-        _ if status.state == UpdateState::RollbackStarted => {
+        // A rollback that fails cannot be rolled back in turn, so it is paused.
+        FailureAction::Pause | FailureAction::Rollback if status.state == UpdateState::RollbackStarted => {
             (UpdateState::RollbackPaused, failure_message("rollback paused", task))
         }
         FailureAction::Pause => (UpdateState::Paused, failure_message("update paused", task)),

@@ -101,8 +101,8 @@ pub(crate) async fn check_next_value(context: &Context, id: &SecretId) -> Result
 ///
 /// The account is disabled shortly after its rotation has ended, so a script that rotates twice in a row would
 /// otherwise be refused. If `retry_failed` is set and an earlier attempt has failed, the leader first tries again.
-pub(crate) async fn wait_for_previous_account(context: &Context, reference: &str, retry_failed: bool) {
-    let Ok(id) = &context.replica.read(|state| state.find_secret(reference).map(|secret| secret.id.clone())) else {
+pub(crate) async fn wait_for_previous_account(context: &Context, name_or_id: &str, retry_failed: bool) {
+    let Ok(id) = &context.replica.read(|state| state.find_secret(name_or_id).map(|secret| secret.id.clone())) else {
         return;
     };
     if retry_failed && context.replica.read(|state| has_failed_to_disable(state, id)) {
@@ -141,7 +141,8 @@ fn why_previous_account_is_enabled(state: &State, id: &SecretId) -> Option<Strin
     })
 }
 
-/// Checks that the source may issue a new value now, without breaking credentials that are still in use.
+/// Checks that the source may issue a new value now, without breaking credentials that are still in use. `from` is the
+/// `SOURCE:PATH` of `source`, and `secret` is `None` for a secret that does not exist yet.
 fn check_may_issue(
     context: &Context,
     source: &SourcePath<'_>,
@@ -182,9 +183,9 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
 
         // Of all the uses, report one that needs the operator's action in preference to one that ends by itself.
         let uses = uses::uses_of_version(state, secret, version.number, Kind::Account, now_ms);
-        let Some(reason) = uses.iter().min_by_key(|reason| reason.is_transient()) else { continue };
-        let description = wire::credentials::describe_use(reason, &secret.name, version.number, Kind::Account);
-        let advice = if reason.is_transient() { "try again in a few seconds, or see" } else { "next step:" };
+        let Some(blocking_use) = uses.iter().min_by_key(|candidate| candidate.is_transient()) else { continue };
+        let description = wire::credentials::describe_use(blocking_use, &secret.name, version.number, Kind::Account);
+        let advice = if blocking_use.is_transient() { "try again in a few seconds, or see" } else { "next step:" };
         return Err(Failure::precondition(format!(
             "the previous credentials (v{}) are still in use: {}; {advice} `{}`",
             version.number, description.text, description.command
@@ -193,7 +194,7 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
     Ok(())
 }
 
-/// Checks that the database role `from` is not in use by another secret than `except`.
+/// Checks that no secret other than `except` uses the database role in `from`, which is `SOURCE:ROLE#FIELD`.
 ///
 /// A secret uses the role if it takes its values from it, or still has a working account of it. Two secrets with the
 /// same role would replace or disable each other's accounts.
@@ -266,8 +267,8 @@ pub(crate) async fn replace_if_refused(context: &Context, secret: &Secret) -> Re
 /// Disables both database accounts of a revoked or removed secret, and ends their sessions.
 ///
 /// This is for a cluster whose format is too old to track accounts, so the leader does not retry it after a failure.
-/// `done` is the start of the error message, and says what has already happened to the secret.
-pub(crate) async fn close_without_record(context: &Context, from: &str, done: &str) -> Result<(), Failure> {
+/// `completed_action` says what has already happened to the secret, and is the first clause of the error message.
+pub(crate) async fn close_without_record(context: &Context, from: &str, completed_action: &str) -> Result<(), Failure> {
     let Some([first, second]) = identities::account_names(context, from) else { return Ok(()) };
     let accounts = [first.as_str(), second.as_str()];
     let closing = withdrawals::close_accounts(context, from, &accounts);
@@ -278,7 +279,7 @@ pub(crate) async fn close_without_record(context: &Context, from: &str, done: &s
         }
         Err(_elapsed) => format!("{from} did not respond in time; disable the accounts manually"),
     };
-    Err(Failure::precondition(format!("{done}, but {first} and {second} may still have access: {problem}")))
+    Err(Failure::precondition(format!("{completed_action}, but {first} and {second} may still have access: {problem}")))
 }
 
 /// Returns the secret's database role (`SOURCE:ROLE`) if the cluster's format is too old to track its accounts. Returns

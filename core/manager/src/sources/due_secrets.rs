@@ -27,6 +27,7 @@ pub(crate) fn due_at(state: &State, secret: &Secret, last_requests: &LastRequest
     }
 
     match schedule {
+        // An interval of 0 marks a source that creates values. It is not polled, so the secret is due by its age.
         Schedule::Follow { every_ms, .. } if *every_ms > 0 => next_poll_ms(secret, *every_ms, last_requests),
         _ => rotation_time_ms(state, secret, now_ms),
     }

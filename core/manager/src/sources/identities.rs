@@ -58,8 +58,8 @@ pub(crate) fn track_new_value(
 
 /// Returns the `rotation` command together with the commands that keep track of the secret's external credentials.
 ///
-/// Before the rotation, they record older versions that are not tracked yet, and refuse the new value if it is a key
-/// that was already revoked at its provider. After it, they record the new value.
+/// The commands before `rotation` record older versions that are not tracked yet, and refuse the new value if it is a
+/// key that was already revoked at its provider. The commands after it record the new value.
 pub(crate) fn rotation_with_tracking(context: &Context, new: &NewValue<'_>, rotation: Command) -> Vec<Command> {
     let (from, has_hook, has_keys) = context.replica.read(|state| {
         let from = state.secrets().get(new.secret).and_then(issuing_path).map(str::to_owned);
@@ -112,6 +112,7 @@ fn link_to_same_value(context: &Context, new: &NewValue<'_>) -> Option<Command> 
 
     let [exact_fingerprint, ..] = variants;
     if earlier_fingerprint == exact_fingerprint {
+        // The state recognizes identical values by itself.
         return None;
     }
     Some(Command::Credential(CredentialChange::NoteSameValue {
@@ -185,6 +186,7 @@ impl UntrackedAccounts {
         if let Some(previous) = &self.previous
             && let Identity::Account { from, names, others } = current_account
         {
+            // `names` is the account of a version, and `others` is the role's remaining account. So swap the two.
             let other_account = Identity::Account { from, names: others, others: names };
             // A destroyed version cannot be decrypted to see which account it is. Rotations alternate between the two
             // accounts, so assume that it is the other one.
@@ -236,8 +238,8 @@ pub(crate) fn track_stored_versions(context: &Context, id: &SecretId) -> Vec<Com
 pub(crate) fn track_before_revoke(context: &Context, id: &SecretId) -> Vec<Command> {
     let revoked_untracked = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
-        if !supports_credential_records(state) || secret.current.is_some() || has_credentials(state, id, Kind::Account)
-        {
+        let is_revoked = secret.current.is_none();
+        if !supports_credential_records(state) || !is_revoked || has_credentials(state, id, Kind::Account) {
             return None;
         }
         let from = database_path(state, secret)?;

@@ -60,6 +60,7 @@ impl<'a> SourcePath<'a> {
     ) -> Result<SourceReply, Failure> {
         let source = self.source;
         let result = self.request(context, operation).await;
+        // An empty error is recorded as a success.
         let error = match &result {
             Ok(_) | Err(Failure::Source { kind: ErrorKind::NotFound, .. }) => String::new(),
             Err(Failure::Source { text, .. }) => text.clone(),
@@ -86,8 +87,8 @@ impl<'a> SourcePath<'a> {
         self.request_unchecked(context, operation).await
     }
 
-    /// Sends a request to the source without the check of `request`. So it changes credentials even while the original
-    /// of a restored cluster may still use them.
+    /// Like [`Self::request`], but creates or withdraws credentials even after a restore, while the original cluster
+    /// may still use them.
     pub(super) async fn request_unchecked(
         self,
         context: &Context,
@@ -116,8 +117,8 @@ pub(crate) fn is_taking_over(context: &Context) -> bool {
 /// Checks that credentials may be created or withdrawn at the source `from`. After a restore or a forced new cluster
 /// they may not, because the original cluster may still use them, until an admin confirms that it is gone.
 pub(crate) fn check_may_change_credentials(context: &Context, from: &str) -> Result<(), Failure> {
-    // `schedule_suspended_since_ms` takes a schedule and not a source. So make up the schedule of a secret that gets
-    // its credentials from this source, which is what an interval of 0 means.
+    // `schedule_suspended_since_ms` takes a schedule and not a source, so make up a schedule for this source. The
+    // interval of 0 marks a source that creates credentials.
     let schedule = Schedule::Follow { from: from.to_owned(), every_ms: 0 };
     let must_wait =
         is_taking_over(context) || context.replica.read(|state| state.schedule_suspended_since_ms(&schedule)).is_some();
@@ -175,7 +176,8 @@ async fn renew_credentials(context: &Context, source: &str) -> Option<Duration> 
             reply.renew_after
         }
         Err(error) => {
-            context.tables.source_statuses.record_renewal(source, 0, error.to_string());
+            let unknown_expiry_ms = 0;
+            context.tables.source_statuses.record_renewal(source, unknown_expiry_ms, error.to_string());
             Some(RENEWAL_RETRY)
         }
     }

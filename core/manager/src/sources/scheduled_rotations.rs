@@ -31,7 +31,7 @@ use crate::sources::{accounts, requests};
 use crate::wire::error::Failure;
 use crate::wire::hours::{Hours, HoursError};
 use crate::wire::value_origin::ValueOrigin;
-use crate::worklist::{Scope, Timetable, earliest, wait_until};
+use crate::worklist::{Scope, Timetable, earliest, time_until};
 
 /// The maximum number of concurrent jobs that call the same hook or source. The limit is separate for each, so that a
 /// hook or source that hangs does not block the others.
@@ -111,8 +111,8 @@ impl Job {
         }
     }
 
-    /// The name of the source or hook that the job calls. The number of concurrent jobs is limited for each such name.
-    /// It is empty if the job calls nothing external.
+    /// The name of the source or hook that the job calls, or an empty string if it calls nothing external. The number
+    /// of concurrent jobs is limited for each name.
     fn provider(&self, state: &State) -> String {
         match self {
             Self::Rotate(id) => match state.secrets().get(id).and_then(|secret| secret.schedule.as_deref()) {
@@ -221,7 +221,7 @@ struct Round {
 /// Starts each job when it is due, and runs the jobs concurrently. Returns only if the replica is gone.
 async fn run_jobs(context: &Context) {
     let mut applied = context.replica.subscribe();
-    let mut corrections = context.time.corrections();
+    let mut time_corrections = context.time.corrections();
     let mut scheduler = Scheduler::default();
     let mut changes = Changes::everything();
     // After a job could not record its result, no job starts before this time.
@@ -259,24 +259,24 @@ async fn run_jobs(context: &Context) {
             running_jobs.push(async move { (job.run(context).await, job) });
         }
 
-        let next_job_at = wake_at_ms.map(|at_ms| now + wait_until(at_ms, now_ms));
+        let next_job_at = wake_at_ms.map(|at_ms| now + time_until(at_ms, now_ms));
         let wake_at = if is_paused { Some(resume_at) } else { next_job_at };
         tokio::select! {
             biased;
-            Some((is_done, job)) = running_jobs.next() => {
+            Some((is_recorded, job)) = running_jobs.next() => {
                 busy_secrets.remove(job.secret());
                 // Examine the secret again even if the state has not changed, because another job may have been waiting
                 // for this one. Skip that after a successful `Track` job: for a value that turns out to be no
                 // credential, the job would be planned again forever.
-                if !is_done || !matches!(job, Job::Track(_)) {
+                if !is_recorded || !matches!(job, Job::Track(_)) {
                     changes.keys.insert(ObjectKey::Secret(job.secret().clone()));
                 }
-                if !is_done {
+                if !is_recorded {
                     resume_at = Instant::now() + RETRY_PAUSE;
                 }
             }
-            is_open = changes.wait_for_any(&mut applied) => if !is_open { return },
-            Ok(()) = corrections.changed() => {}
+            is_running = changes.wait_for_any(&mut applied) => if !is_running { return },
+            Ok(()) = time_corrections.changed() => {}
             () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
         }
     }
@@ -324,6 +324,7 @@ async fn rotate(context: &Context, id: &SecretId) -> bool {
 fn secret_if_still_due(context: &Context, state: &State, id: &SecretId) -> Option<Secret> {
     let secret = state.secrets().get(id)?;
     let now_ms = context.time.now_ms(state);
+    // `due_at` needs the times of the last requests only for a secret that copies its source, so pass none.
     let is_due = copies_source(secret) || due_at(state, secret, &LastRequests::new(), now_ms)? <= now_ms;
     if is_due { Some(secret.clone()) } else { None }
 }
@@ -424,8 +425,8 @@ fn accept_polled_value(
     }
 
     // A value that was rolled back, revoked or destroyed must not become current again without an operator.
-    let was_replaced_normally =
-        same_version.state == VersionState::Superseded && secret.current >= Some(same_version.number);
+    let has_newer_current_version = secret.current.is_some_and(|current| current >= same_version.number);
+    let was_replaced_normally = same_version.state == VersionState::Superseded && has_newer_current_version;
     if !was_replaced_normally {
         let version = same_version.name.to_string();
         return Err(NewValueError::Withdrawn { version, secret: secret.name.to_string() });
@@ -483,6 +484,7 @@ pub(crate) fn rotation_commands(
     let is_generated = matches!(secret.schedule.as_deref(), Some(Schedule::Generate(_)));
     let origin = if is_generated { ValueOrigin::Generated } else { ValueOrigin::Manual };
     let version = secret_values::encrypt(context, &secret.id, &reply.value, origin);
+    // An expiry date that fails its check is left out, and does not prevent the rotation.
     let set_expiry =
         secret_values::set_expiry_command(context, &secret.id, &version, &reply.value, reply.value_expires_at_ms)
             .unwrap_or_default();

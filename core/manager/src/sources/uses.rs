@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::worklist::earliest;
 use wardroom_api::host_files::RESTART_UNIT_COMMAND;
 use wardroom_api::{LostSwarmNode, RESTARTS_LABEL};
 use wardroom_state::State;
@@ -19,6 +18,8 @@ use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::model::service::{Executor, Reload, ServiceSpec};
 use wardroom_state::model::task::{Task, TaskState};
 use wardroom_state::model::unconfirmed_copy::{Holder, UnconfirmedCopy};
+
+use crate::worklist::earliest;
 
 /// The old value counts as in use for this long after a rotation has ended, because a program may have just read it and
 /// be about to use it.
@@ -35,6 +36,7 @@ const RECORDED_USES_MAX: usize = 5;
 ///
 /// Several versions of a secret can hold the same account or key, so the uses of all those versions count.
 pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> Vec<Use> {
+    // After a restore from a backup, the original cluster may still be running and use any credential.
     if state.outside_held_since_ms().is_some() {
         return vec![Use::OldCluster];
     }
@@ -227,22 +229,22 @@ fn use_of_file(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
 fn use_in_memory(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
     let TaskFile { state, task, key, .. } = *file;
     let spec = state.services().get(&task.service).map(|service| &service.spec);
+    // The uses in a Docker Swarm are tracked as unconfirmed copies, and a systemd unit was stopped before the erasure.
     if state.syncs_swarm(task) || spec.is_some_and(restarts_systemd_unit) {
         return None;
     }
 
-    // A service that only writes files serves programs that the host starts. If it has a reload hook, each new task
-    // restarts them. If not, they keep running from one task to the next, so consider the reads of all the service's
-    // tasks on that node.
-    let outlives_task = spec.is_some_and(|spec| serves_host_programs(spec) && spec.run.reload.is_none());
-    let tasks: Vec<&Task> = if outlives_task {
+    // A service that only writes files serves programs that the host starts. Without a reload hook, nothing restarts
+    // those programs when the task is replaced. So consider the reads of all the service's tasks on that node.
+    let program_outlives_task = spec.is_some_and(|spec| serves_host_programs(spec) && spec.run.reload.is_none());
+    let tasks: Vec<&Task> = if program_outlives_task {
         state.tasks_on(&key.node).filter(|other| other.service == task.service).collect()
     } else {
         vec![task]
     };
     let running_task = tasks.iter().find(|task| may_be_running(state, task))?;
 
-    let is_restartable = !outlives_task && spec.is_some_and(|spec| !spec.one_off);
+    let is_restartable = !program_outlives_task && spec.is_some_and(|spec| !spec.one_off);
     let program = Program { service: service_name(state, task), is_restartable };
     let last_read = find_last_read(state, &tasks, &key.target);
     let reason = use_by_running_program(file, program, last_read.as_ref(), kind, now_ms)?;
@@ -276,8 +278,8 @@ fn use_by_running_program(
         _ => {}
     }
 
-    // The program has switched to another version. An old key is unused from then on. An old database account may still
-    // be used by open connections, unless the program is restarted on each change.
+    // In all other cases the program may have had this version, but has switched to another one. An old key is unused
+    // from then on. Open connections may still use an old database account, unless each change restarts the program.
     let restarts_on_change = spec.is_some_and(|spec| spec.labels.contains_key(RESTARTS_LABEL));
     if kind == Kind::Key || restarts_on_change {
         return None;

@@ -57,6 +57,7 @@ pub(super) fn next_step(state: &State, id: &SecretId, now_ms: i64) -> NextStep {
                 _ => return NextStep::Withdraw(key.clone()),
             }
         } else if uses == credential.uses {
+            // The state already lists these uses, so just wait until one of them ends.
             wake_at_ms = earliest(wake_at_ms, uses::next_timeout_ms(state, id, &uses, now_ms));
         } else {
             return NextStep::RecordUses(key.clone(), uses);
@@ -107,6 +108,7 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
         // The account is already disabled, so only end its sessions. Disabling it again would be wrong, because a
         // rotation may have given it a new password since.
         Some(from) => end_sessions(context, from, &credential.identity.accounts()).await,
+        // A credential without a database role is a key.
         None => match run_retire_hook(context, key, &credential).await {
             Ok(()) => StepResult::Closed { sessions: 0 },
             Err(error) => StepResult::StillWorks { error, sql: Statements::new() },
@@ -174,8 +176,8 @@ async fn end_sessions(context: &Context, from: &str, accounts: &[&str]) -> StepR
     }
 }
 
-/// Disables the database accounts or ends their sessions, depending on `step`. All accounts are handled concurrently,
-/// even if one fails. Returns how many sessions were ended, or the first error.
+/// Disables the database accounts or ends their sessions, depending on `step`. The requests run concurrently, and all
+/// of them finish even if one fails. Returns how many sessions were ended, or the first error.
 async fn run_account_step(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Result<u32, Failure> {
     let requests = accounts.iter().map(|account| async move {
         SourcePath::resolve(context, from)?.request(context, SourceOperation::Withdraw(step, account)).await
@@ -213,13 +215,13 @@ pub(super) async fn wait_briefly_until(context: &Context, condition: impl Fn(&St
 /// After a revocation, waits a few seconds until the affected database accounts or keys have been withdrawn. `version`
 /// limits this to one version of the secret.
 ///
-/// If one is still not withdrawn, this fails with the reason and the next steps. `done` is the start of that error
-/// message, and says what has already happened to the secret.
+/// If one is still not withdrawn, this fails with the reason and the next steps. `completed_action` says what has
+/// already happened to the secret, and is the first clause of that error message.
 pub(crate) async fn await_closed(
     context: &Context,
     id: &SecretId,
     version: Option<u32>,
-    done: &str,
+    completed_action: &str,
 ) -> Result<(), Failure> {
     wait_briefly_until(context, |state| match newest_open_credential(state, id, version) {
         // Waiting longer does not help if the withdrawal has failed or is blocked.
@@ -233,7 +235,7 @@ pub(crate) async fn await_closed(
     };
     let problem = wardroom_view::credentials::describe_problem(&credential);
     let next_steps = wardroom_view::credentials::next_steps(&credential);
-    Err(Failure::precondition(format!("{done}, but {problem}; {next_steps}")))
+    Err(Failure::precondition(format!("{completed_action}, but {problem}; {next_steps}")))
 }
 
 /// The secret's newest old account or key that has not been completely withdrawn yet. If `version` is set, only that

@@ -4,4 +4,4 @@ mod scope;
 mod timetable;
 
 pub(crate) use self::scope::Scope;
-pub(crate) use self::timetable::{Timetable, earliest, wait_until};
+pub(crate) use self::timetable::{Timetable, earliest, time_until};

@@ -22,8 +22,8 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    /// Returns the scope for a full round. It has all services, and every secret that may need work, which is one with
-    /// a schedule or with a rotation that was told to erase the old value.
+    /// Returns the scope for a full round: all services, the secrets with a schedule, and the secrets with a rotation
+    /// that was told to erase the old value.
     pub(crate) fn everything(state: &State) -> Self {
         let services = state.services().keys().chain(state.tasks().values().map(|task| &task.service));
         let mut scope = Self { services: services.cloned().collect(), secrets: BTreeSet::new() };

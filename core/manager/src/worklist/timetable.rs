@@ -52,7 +52,7 @@ pub(crate) fn earliest<T: Ord>(first: Option<T>, second: Option<T>) -> Option<T>
 }
 
 /// How long to sleep from `now_ms` until `at_ms`. This is at least a millisecond, so that a loop never spins.
-pub(crate) fn wait_until(at_ms: i64, now_ms: i64) -> Duration {
+pub(crate) fn time_until(at_ms: i64, now_ms: i64) -> Duration {
     let wait_ms = u64::try_from(at_ms.saturating_sub(now_ms)).unwrap_or(0);
     Duration::from_millis(wait_ms.max(1))
 }
