@@ -41,6 +41,8 @@ impl Leadership {
 pub(crate) struct RaftStatus {
     /// `leader`, `follower`, `candidate`, `learner` or `stopped`.
     pub(crate) role: &'static str,
+    /// Whether Raft is running and has the role of leader, even if no quorum has confirmed that recently.
+    is_leader: bool,
     pub(crate) term: u64,
     /// The Raft id of the manager for which this manager voted in `term`.
     pub(crate) voted_for: u64,
@@ -61,8 +63,8 @@ pub(crate) struct RaftStatus {
 impl RaftStatus {
     /// Builds the status from openraft's `data` and `server` metrics.
     ///
-    /// These two are used because they are the ones that wake [`Changes`]. openraft updates its combined metrics only
-    /// afterwards, so a task that was just woken could still see old values there.
+    /// openraft's combined metrics are not used. It updates them only after `data` and `server` have woken [`Changes`],
+    /// so a task that was just woken could still see old values there.
     ///
     /// `is_leader_lost` means that the leader's heartbeats have stopped, and that this manager is asking the others
     /// whether they would elect it.
@@ -89,6 +91,7 @@ impl RaftStatus {
 
         Self {
             role,
+            is_leader: state.is_leader(),
             term: server.vote.leader_id.term,
             voted_for: server.vote.leader_id.node_id,
             leader_raft_id,
@@ -145,7 +148,7 @@ impl RaftStatus {
         Leadership {
             term: self.term,
             leader: self.leader_peer(),
-            leads_here: self.role == "leader" && has_applied_own_entry && is_confirmed,
+            leads_here: self.is_leader && has_applied_own_entry && is_confirmed,
             leader_id,
         }
     }
@@ -198,6 +201,7 @@ impl Changes {
             changed = self.lost_leader.changed() => changed,
             changed = self.is_disk_full.changed() => changed,
         };
+        // If Raft has stopped with an error, report that error in preference to the closed channel.
         let running_state = self.combined.borrow().running_state.clone();
         running_state?;
         changed.map_err(|_closed| StopReason::Ended)

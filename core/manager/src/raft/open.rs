@@ -152,9 +152,9 @@ pub(super) fn open_disk(
     let Dependencies { disk, random, .. } = dependencies;
 
     lost_entries::check_log_exists(&**disk)?;
-    let (log, cut) =
+    let (log, erased_batch) =
         Log::open(Arc::clone(disk), identity.clone(), Arc::clone(keyring), Arc::clone(random), LogOptions::default())?;
-    if let Some(ErasedBatch { segment, offset, bytes }) = cut {
+    if let Some(ErasedBatch { segment, offset, bytes }) = erased_batch {
         tracing::warn!(segment, offset, bytes, "removed an unfinished write from the end of the log");
     }
     lost_entries::mark_log_created(&**disk)?;

@@ -85,8 +85,13 @@ impl Elections {
         }
     }
 
-    /// Marks the leader that `vote` identifies as gone. Pass `None` when heartbeats from a leader arrive again.
-    pub(crate) fn set_lost_leader(&self, vote: Option<Vote>) {
+    /// Records that a leader is being heard again, by this manager or by another voter.
+    pub(crate) fn clear_lost_leader(&self) {
+        self.set_lost_leader(None);
+    }
+
+    /// Marks the leader that `vote` identifies as gone, or removes that mark.
+    fn set_lost_leader(&self, vote: Option<Vote>) {
         self.lost_leader.send_if_modified(|lost_leader| {
             let has_changed = *lost_leader != vote;
             *lost_leader = vote;
@@ -243,7 +248,7 @@ pub(crate) async fn run(
         }
         let wait = time_until_election(&contact, consensus.status().is_only_voter(), timing, contact_skew, jitter);
         if !wait.is_zero() {
-            consensus.elections.set_lost_leader(None);
+            consensus.elections.clear_lost_leader();
             failed_pre_votes = 0;
             sleep(wait).await;
             continue;
@@ -256,6 +261,7 @@ pub(crate) async fn run(
         let result = consensus.hold_pre_vote(&contact.vote, &channels, time_limit).await;
         let Ok(latest_contact) = consensus.last_contact().await else { return };
         if latest_contact.is_newer_than(&contact) {
+            // A leader or candidate was heard during the pre-vote, so the result is out of date.
             continue;
         }
 
@@ -268,11 +274,12 @@ pub(crate) async fn run(
                 }
                 continue;
             }
-            PreVoteResult::LeaderStillHeard => consensus.elections.set_lost_leader(None),
+            PreVoteResult::LeaderStillHeard => consensus.elections.clear_lost_leader(),
             PreVoteResult::NoQuorum => consensus.elections.set_lost_leader(Some(contact.vote)),
         }
         failed_pre_votes = PAUSE_FACTOR_MAX.min(failed_pre_votes + 1);
-        sleep(contact_skew.mul_f64(1.0 + jitter) * failed_pre_votes).await;
+        let initial_pause = contact_skew.mul_f64(1.0 + jitter);
+        sleep(initial_pause * failed_pre_votes).await;
     }
 }
 

@@ -94,6 +94,7 @@ pub fn force_new_cluster<'a>(
             return Err(ForceNewClusterError::OtherKeyring { found_cluster, found_node });
         }
         let address = if config.advertise.is_empty() { &config.listen } else { &config.advertise };
+        // Port 0 stands for any free port, so the real port is not known before the manager starts.
         if address.is_empty() || address.ends_with(":0") {
             return Err(ForceNewClusterError::NoAddress);
         }

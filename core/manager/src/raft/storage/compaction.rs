@@ -99,7 +99,7 @@ impl Consensus {
     /// Returns the index of the last entry that is still encrypted with an older DEK, or `None` if there is none.
     pub(crate) async fn start_segment_under_new_key(&self) -> Result<Option<u64>, CompactionError> {
         match self.log.writer().switch_to_new_key().await {
-            Ok(rolled) => Ok(rolled.last_index_under_old_key),
+            Ok(key_switch) => Ok(key_switch.last_index_under_old_key),
             Err(cause) => {
                 let error = CompactionError::Roll(cause);
                 // If the log's writer has failed for good, stop the manager now. Raft would notice only at its own next

@@ -55,7 +55,7 @@ impl DiskReserve {
     /// Creates a handle for the reserve file at `path`.
     ///
     /// The file itself is created later by [`Self::restore`], because a manager that has just started has more urgent
-    /// work.
+    /// work. Until then the reserve counts as existing, so that the disk does not count as full.
     pub(crate) fn new(disk: &Arc<dyn Disk>, spawn: Spawn, path: &'static str) -> Arc<Self> {
         let disk = Arc::clone(disk);
         let exists = AtomicBool::new(true);

@@ -114,9 +114,9 @@ impl LogStore {
         let records_at_start = reader.epoch_usage().iter().map(|usage| usage.records).sum();
         let mut head = Head::read(&reader).map_err(|error| StorageIoError::read_logs(AnyError::new(&error)))?;
 
-        // The stored vote says that this manager was the leader when it was shut down, so it may continue in that term.
-        // After a crash it must not, because it may have lost entries. So overwrite the stored vote with a candidate's
-        // vote now. If that fails, for example on a full disk, do not continue as leader.
+        // A manager that was shut down as the leader continues in its term. It must not do so after a later crash,
+        // which may lose entries. So keep the leader's vote only in memory, and store a candidate's vote now. If that
+        // write fails, for example on a full disk, do not continue as leader.
         if let Some(vote) = &mut head.vote
             && is_led_by(vote, own_raft_id)
         {
@@ -309,7 +309,8 @@ impl LogStore {
         self.wait_for_disk(|early| !early.is_disk_hanging(limit)).await
     }
 
-    /// Waits until `is_done` returns `true`. An error means that the disk has failed, or that the log is closed.
+    /// Waits until the disk's progress with the early entries satisfies `is_done`. An error means that the disk has
+    /// failed, or that the log is closed.
     async fn wait_for_disk(&self, is_done: impl Fn(&EarlyEntries) -> bool) -> Result<(), AnyError> {
         let mut receiver = self.0.early_entries.subscribe();
         let early_entries = receiver.wait_for(|early| early.has_failed() || is_done(early)).await;
@@ -550,6 +551,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         {
             let mut head = self.0.head.lock();
             head.purged = head.purged.max(Some(upto));
+            // A snapshot from the leader can cover more entries than this log has.
             head.last = head.last.max(Some(upto));
         }
         let record = Record::PurgeUpTo(Purged { index: upto.index, id: encode::log_id(&upto) });

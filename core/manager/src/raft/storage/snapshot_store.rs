@@ -222,6 +222,7 @@ impl SnapshotStore {
             newest.last_covered = meta.last_log_id;
             newest.bytes = bytes;
             newest.at_ms = at_ms;
+            // `epochs` starts with the oldest file, which is this snapshot unless an older one could not be removed.
             newest.epoch = epochs.first().copied();
             newest.saved_count += 1;
             newest.unsaved_bytes = 0;
@@ -231,6 +232,7 @@ impl SnapshotStore {
 
     /// Records the size of a snapshot for which the disk had no space, and wakes those who wait for it.
     fn note_unsaved(&self, encode: Encode<'_>) {
+        // Encode the snapshot once more, only to measure it.
         let mut bytes = 0;
         encode(&mut |piece| bytes += piece.len() as u64);
         self.newest.send_modify(|newest| {
@@ -275,7 +277,8 @@ impl SnapshotWatch {
     }
 }
 
-/// Tells the log which entries a durable snapshot covers, and may therefore be purged.
+/// Tells the log which entries a durable snapshot covers, and may therefore be purged. Only tests have one that holds
+/// `None`, which allows every purge.
 #[derive(Clone)]
 pub(crate) struct Coverage(Option<watch::Receiver<NewestSnapshot>>);
 

@@ -29,7 +29,7 @@ use crate::raft::election::timing::AdaptiveTiming;
 use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::snapshot_store::SnapshotStore;
 use crate::raft::transport::acknowledgements::Acknowledgements;
-use crate::raft::transport::wire;
+use crate::raft::transport::wire::{self, FollowerError};
 use crate::raft::types::{LogId, SnapshotData, SnapshotMeta, StorageError, StorageIoError, TypeConfig, Vote};
 use crate::status_table::ManagerStatuses;
 
@@ -145,13 +145,14 @@ impl PeerClient {
     fn note_failed_append(&mut self, status: &Status) {
         self.missed_deadlines = if is_timeout(status) { self.missed_deadlines + 1 } else { 0 };
         self.commit_notices.may_wait_since = None;
-        match status.message() {
-            wire::DISK_FULL => self
-                .network
-                .managers
-                .record_free_disk_bytes(&self.peer.node_id, Some(RESERVED_FOR_SMALL_ENTRIES as u64)),
-            wire::ENTRIES_LOST => self.network.acknowledgements.note_lost_entries(self.peer_raft_id),
-            _ => {}
+        match FollowerError::from_status(status) {
+            Some(FollowerError::DiskFull) => {
+                // The error does not say how much space is left. Assume that only small entries still fit.
+                let free_bytes = RESERVED_FOR_SMALL_ENTRIES as u64;
+                self.network.managers.record_free_disk_bytes(&self.peer.node_id, Some(free_bytes));
+            }
+            Some(FollowerError::EntriesLost) => self.network.acknowledgements.note_lost_entries(self.peer_raft_id),
+            None => {}
         }
     }
 
@@ -183,6 +184,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let is_heartbeat = request.entries.is_empty();
         let can_commit_wait = self.commit_notices.can_wait(request.leader_commit);
         if can_commit_wait && is_heartbeat {
+            // The message only announces a commit that the peer is not waiting for. Skip it, and report it as accepted.
             return Ok(AppendEntriesResponse::Success);
         }
 
@@ -220,9 +222,11 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         self.network.log.wait_until_durable(last_entry).await.map_err(|error| network_error(&error))?;
 
         let response = wire::decode_append_response(response).map_err(|error| network_error(&error))?;
+        // A conflict means that the peer lacks the entry before the new ones. If the peer has acknowledged that entry,
+        // its disk has lost it.
         if response.is_conflict() && previous_is_acknowledged {
             self.network.acknowledgements.note_lost_entries(self.peer_raft_id);
-            return Err(unreachable_error(wire::ENTRIES_LOST));
+            return Err(unreachable_error(FollowerError::EntriesLost.message()));
         }
         if response.is_success() {
             self.note_accepted(&request);
@@ -275,6 +279,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         if let Some(error) = read_error.get() {
             return Err(StorageError::from(StorageIoError::read_snapshot(Some(meta.signature()), error.clone())).into());
         }
+        // The transfer can time out in two ways: by the timer above, or by the deadline of the gRPC call.
         let response = match result {
             Ok(response) if !response.as_ref().is_err_and(is_timeout) => response,
             _ => return Err(StreamingError::Timeout(self.timeout_error(RPCTypes::InstallSnapshot, time_limit))),
@@ -284,6 +289,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let response = response.map_err(|status| StreamingError::Unreachable(Unreachable::new(&status)))?;
         let peer_vote = wire::decode_vote(response.into_inner().vote)
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
+        // The peer has installed the snapshot only if it accepts this leader.
         if peer_vote == vote {
             self.network.acknowledgements.note(self.peer_raft_id, vote, meta.last_log_id);
         }
@@ -307,7 +313,7 @@ fn network_error(cause: &(impl std::error::Error + 'static)) -> RpcError {
 }
 
 /// Returns once the transfer of a snapshot has made no progress for [`STALL_TIMEOUT`]. `progress` changes with every
-/// chunk that is sent, and closes after the last one.
+/// chunk that is sent, and closes after the last one. From then on, the peer has the same time to answer.
 async fn wait_for_stall(mut progress: watch::Receiver<()>) {
     loop {
         match tokio::time::timeout(STALL_TIMEOUT, progress.changed()).await {

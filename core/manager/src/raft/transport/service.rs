@@ -24,7 +24,7 @@ use crate::raft::election::timer;
 use crate::raft::recovery::lost_entries::{self, LostEntries};
 use crate::raft::storage::disk_reserve::DiskSpace;
 use crate::raft::storage::encode::DecodeError;
-use crate::raft::transport::wire;
+use crate::raft::transport::wire::{self, FollowerError};
 use crate::raft::types::{LogId, Membership, SnapshotData, TypeConfig, Vote};
 
 /// Longest wait for the next chunk of a snapshot.
@@ -91,14 +91,16 @@ impl RaftHandler {
         }
 
         let response = self.consensus.raft.append_entries(request).await.map_err(stopped_status)?;
+        // A conflict means that this log lacks the entry before the new ones. If this manager has acknowledged that
+        // entry to the same leader, its disk has lost it.
         if response.is_conflict() && previous_is_acknowledged {
             self.stop_for_lost_entries();
         }
         if response.is_success() {
-            self.consensus.elections.set_lost_leader(None);
+            self.consensus.elections.clear_lost_leader();
             if !has_space {
                 self.consensus.log.warn_full();
-                return Err(Status::unavailable(wire::DISK_FULL));
+                return Err(Status::unavailable(FollowerError::DiskFull.message()));
             }
         }
         Ok(self.append_response(&response))
@@ -154,7 +156,7 @@ impl RaftHandler {
     fn check_message(&self, extensions: &Extensions, vote: &Vote) -> Result<(), Status> {
         let node_id = calling_manager(extensions)?;
         if self.has_lost_entries.load(Ordering::Relaxed) {
-            return Err(Status::unavailable(wire::ENTRIES_LOST));
+            return Err(Status::unavailable(FollowerError::EntriesLost.message()));
         }
 
         let raft_id = vote.leader_id.node_id;
@@ -263,7 +265,7 @@ impl RaftService for RaftHandler {
         self.check_may_follow()?;
 
         // Raft stops permanently if it cannot install a snapshot. So refuse a snapshot here if it does not fit on the
-        // disk, or cannot be decoded. The leader then tries again.
+        // disk, or cannot be decoded. The leader then tries again. `receive_pieces` refuses one above the size limit.
         if size <= SNAPSHOT_MAX && !self.consensus.snapshots.make_space(size) {
             tokio::time::sleep(SNAPSHOT_PAUSE).await;
             return Err(Status::unavailable("the disk of this manager has no room for the snapshot"));

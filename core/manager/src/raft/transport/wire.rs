@@ -3,18 +3,37 @@
 //! A message with a missing part is refused as malformed.
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use tonic::Status;
 use wardroom_api::v1;
 use wardroom_api::v1::append_response::Outcome;
 
 use crate::raft::storage::encode::{self, DecodeError};
 use crate::raft::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote, index_after};
 
-// The leader recognizes these two errors by their text, also from managers of other releases. Do not change them.
+/// An error of a follower that the leader acts on.
+///
+/// It is sent as the text of a gRPC status, also between managers of different releases. Do not change the texts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FollowerError {
+    /// The follower's disk has no space for an append.
+    DiskFull,
+    /// The follower is missing an entry that it has acknowledged.
+    EntriesLost,
+}
 
-/// The error text of a follower whose disk has no space for an append.
-pub(crate) const DISK_FULL: &str = "the disk of this manager is almost full";
-/// The error text of a follower that is missing an entry which it has acknowledged.
-pub(crate) const ENTRIES_LOST: &str = "this manager has lost entries";
+impl FollowerError {
+    pub(crate) fn message(self) -> &'static str {
+        match self {
+            Self::DiskFull => "the disk of this manager is almost full",
+            Self::EntriesLost => "this manager has lost entries",
+        }
+    }
+
+    /// Returns `None` if the status reports any other error.
+    pub(crate) fn from_status(status: &Status) -> Option<Self> {
+        [Self::DiskFull, Self::EntriesLost].into_iter().find(|error| error.message() == status.message())
+    }
+}
 
 pub(crate) fn encode_vote(vote: &Vote) -> v1::VoteId {
     v1::VoteId { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
