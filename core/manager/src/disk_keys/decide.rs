@@ -65,6 +65,7 @@ pub(super) fn decide(state: &State, keys: &KeyStatus, record_count: u64, now_ms:
     }
     let due_ms = dek_rotation_due_ms(keys);
     if now_ms >= due_ms || record_count >= DEK_RECORDS {
+        // The cluster has not requested this rotation, so the number of the last satisfied request stays the same.
         return KeyStep::BeginRotation { dek_order: keys.dek_order };
     }
     KeyStep::Wait { until_ms: Some(due_ms) }

@@ -63,7 +63,7 @@ impl KeyUpdater {
             wait_until_state_is_current(&self.context).await;
             let result = match next_step(&self.context) {
                 KeyStep::Wait { until_ms } if is_node_key_saved => {
-                    self.set_progress("", String::new());
+                    self.clear_progress();
                     self.wait_for_work(until_ms).await;
                     continue;
                 }
@@ -98,14 +98,14 @@ impl KeyUpdater {
     /// Logs why a step has failed, and shows the reason in this manager's status.
     fn report_failure(&self, reason: String) {
         tracing::error!(%reason, "could not update this manager's keys; retrying");
-        let step = self.progress.borrow().step;
-        self.set_progress(step, reason);
+        update_progress(&self.progress, |progress| progress.error = reason);
     }
 
-    fn set_progress(&self, step: &'static str, error: String) {
+    /// Shows in this manager's status that no key change is running or has failed.
+    fn clear_progress(&self) {
         update_progress(&self.progress, |progress| {
-            progress.step = step;
-            progress.error = error;
+            progress.step = "";
+            progress.error.clear();
         });
     }
 

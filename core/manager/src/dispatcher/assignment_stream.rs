@@ -29,7 +29,7 @@ const SLOW_MOTION_PAUSE: Duration = Duration::from_secs(3);
 pub(crate) struct AssignmentStream {
     context: Context,
     node: NodeId,
-    session_ended: CancellationToken,
+    session_end_token: CancellationToken,
     /// Whether the worker has reported all the files it has (its inventory) in this session, and that report has been
     /// applied.
     has_inventory: watch::Receiver<bool>,
@@ -50,7 +50,7 @@ impl AssignmentStream {
     pub(crate) fn open(
         context: Context,
         node: NodeId,
-        session_ended: CancellationToken,
+        session_end_token: CancellationToken,
         has_inventory: watch::Receiver<bool>,
         worker_key: &[u8],
     ) -> Result<impl Stream<Item = Result<v1::AssignmentsMessage, Status>> + use<>, TransitError> {
@@ -60,7 +60,7 @@ impl AssignmentStream {
         let stream = Self {
             context,
             node,
-            session_ended,
+            session_end_token,
             has_inventory,
             changes,
             must_retry_erasures: false,
@@ -73,6 +73,7 @@ impl AssignmentStream {
             let mut stream = stream?;
             match stream.next_message().await? {
                 Ok(message) => {
+                    // Delay the message if a demo runs in slow motion. Otherwise this wait ends at once.
                     let mut slow_motion = stream.context.consensus.timing.slow_motion();
                     let _ = timeout(SLOW_MOTION_PAUSE, slow_motion.wait_for(|is_on| !is_on)).await;
                     Some((Ok(message), Some(stream)))
@@ -84,12 +85,13 @@ impl AssignmentStream {
     }
 
     /// Waits until the worker's assignments change, and returns the message for that change. Returns an error if the
-    /// node was removed, and `None` when the session has ended for another reason.
+    /// node was removed, and `None` when the session has ended for another reason. Meanwhile it records the erasure of
+    /// files that were withdrawn before they were sent.
     async fn next_message(&mut self) -> Option<Result<v1::AssignmentsMessage, Status>> {
         loop {
             let changed = tokio::select! {
                 biased;
-                () = self.session_ended.cancelled() => return self.removal_error().map(Err),
+                () = self.session_end_token.cancelled() => return self.removal_error().map(Err),
                 () = self.context.stop.cancelled() => return None,
                 Ok(()) = self.has_inventory.changed() => ChangedTasks::All,
                 changed = wakeups::next(&mut self.changes) => changed,

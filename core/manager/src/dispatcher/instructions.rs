@@ -24,12 +24,12 @@ pub(crate) struct InstructionStream {
     context: Context,
     node: NodeId,
     session_id: String,
-    session_ended: CancellationToken,
+    session_end_token: CancellationToken,
     /// Wakes the stream when a change may affect the node's instructions.
     changes: broadcast::Receiver<ChangedTasks>,
     last_sent: Option<v1::SessionMessage>,
     /// The format version that the cluster state had when the session began.
-    format: u8,
+    format_at_start: u8,
 }
 
 impl InstructionStream {
@@ -38,11 +38,11 @@ impl InstructionStream {
         context: Context,
         node: NodeId,
         session_id: String,
-        session_ended: CancellationToken,
+        session_end_token: CancellationToken,
     ) -> impl Stream<Item = Result<v1::SessionMessage, Status>> {
         let changes = context.tables.wakeups.instructions.open(&node);
-        let format = context.replica.read(State::format);
-        let stream = Self { context, node, session_id, session_ended, changes, last_sent: None, format };
+        let format_at_start = context.replica.read(State::format);
+        let stream = Self { context, node, session_id, session_end_token, changes, last_sent: None, format_at_start };
         stream::unfold(Some(stream), |stream| async {
             let mut stream = stream?;
             match stream.next_message().await? {
@@ -63,7 +63,7 @@ impl InstructionStream {
             // The cluster state has been upgraded to a newer format. Parts of the node's earlier reports may have been
             // dropped because the old format could not store them. End the session, so that the node reports everything
             // again.
-            if self.context.replica.read(State::format) > self.format {
+            if self.context.replica.read(State::format) > self.format_at_start {
                 self.context.tables.sessions.end_session(&self.node);
                 return None;
             }
@@ -88,7 +88,7 @@ impl InstructionStream {
         tokio::select! {
             biased;
             _ = wakeups::next(&mut self.changes) => true,
-            () = self.session_ended.cancelled() => self.is_removed(),
+            () = self.session_end_token.cancelled() => self.is_removed(),
             () = self.context.stop.cancelled() => false,
         }
     }

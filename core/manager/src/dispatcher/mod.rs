@@ -46,6 +46,9 @@ const FIRST_BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 const NODE_INFO_ENTRIES_MAX: usize = 64;
 /// The maximum size of one key-value pair about a node's platform or container engine, key and value together.
 const NODE_INFO_ENTRY_BYTES_MAX: usize = 256;
+/// The first formats of the cluster state that can store the `swarms` and the `syncing` part of a worker's report.
+const FIRST_FORMAT_WITH_SWARMS: u8 = 7;
+const FIRST_FORMAT_WITH_SYNCING: u8 = 8;
 
 pub(crate) fn service(context: &Context) -> DispatcherServer<DispatcherHandler> {
     DispatcherServer::new(DispatcherHandler { context: context.clone() })
@@ -61,7 +64,8 @@ pub(crate) struct DispatcherHandler {
 struct SessionCall {
     node: NodeId,
     actor: Actor,
-    session_ended: CancellationToken,
+    /// Cancelled when the session ends.
+    session_end_token: CancellationToken,
 }
 
 impl DispatcherHandler {
@@ -97,11 +101,11 @@ impl DispatcherHandler {
     /// Checks that `session_id` is the calling node's current session. The call counts as a heartbeat.
     fn check_session<T>(&self, request: &Request<T>, session_id: &str) -> Result<SessionCall, Failure> {
         let (node, actor) = self.calling_node(request)?;
-        let session_ended = self.record_heartbeat(&node, session_id)?;
-        Ok(SessionCall { node, actor, session_ended })
+        let session_end_token = self.record_heartbeat(&node, session_id)?;
+        Ok(SessionCall { node, actor, session_end_token })
     }
 
-    /// Records a sign of life in the node's session. Returns the token that is cancelled when that session ends.
+    /// Records a heartbeat in the node's session. Returns the token that is cancelled when that session ends.
     fn record_heartbeat(&self, node: &NodeId, session_id: &str) -> Result<CancellationToken, Failure> {
         let result = self.context.tables.sessions.record_heartbeat(node, session_id, Instant::now());
         result.map_err(|error| self.session_failure(node, error))
@@ -114,16 +118,17 @@ impl DispatcherHandler {
         Ok(())
     }
 
-    /// Builds the Raft command that stores a worker's report.
+    /// Builds the Raft command that stores a worker's report. `inventory` says whether the report lists all of the
+    /// worker's files, and not only the changes.
     ///
     /// While the cluster state still has an older format, the parts of the report that this format cannot store are
     /// omitted. The worker sends them again in its next session.
-    fn report_command(&self, node: NodeId, reported: WorkerReport, inventory: bool) -> Command {
-        let WorkerReport { tasks, receipts, reads, swarms, syncing } = reported;
-        if !syncing.is_empty() && self.context.replica.read(State::format) >= 8 {
+    fn report_command(&self, node: NodeId, report: WorkerReport, inventory: bool) -> Command {
+        let WorkerReport { tasks, receipts, reads, swarms, syncing } = report;
+        if !syncing.is_empty() && self.context.replica.read(State::format) >= FIRST_FORMAT_WITH_SYNCING {
             return Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing };
         }
-        if !swarms.is_empty() && self.context.replica.read(State::format) >= 7 {
+        if !swarms.is_empty() && self.context.replica.read(State::format) >= FIRST_FORMAT_WITH_SWARMS {
             return Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms };
         }
         if !reads.is_empty() && self.context.replica.read(State::has_format_4) {
@@ -132,8 +137,8 @@ impl DispatcherHandler {
         Command::Report { node, tasks, receipts, inventory }
     }
 
-    /// Records the node's platform and engine for placement constraints, if they have changed. A failure is only
-    /// logged.
+    /// Records the node's platform and engine for placement constraints, if they have changed and the cluster's
+    /// format can store them. A failure is only logged.
     async fn record_node_info(&self, node: &NodeId, actor: &Actor, reported_info: &BTreeMap<String, String>) {
         let info: BTreeMap<String, String> = reported_info
             .iter()
@@ -201,7 +206,7 @@ impl Dispatcher for DispatcherHandler {
         self.confirm_leadership().await?;
 
         let session_id = self.context.new_id();
-        let session_ended = sessions
+        let session_end_token = sessions
             .register(&node, &session_id, Instant::now())
             .map_err(|error| self.session_failure(&node, error))?;
         if let Err(failure) = self.record_registration(&node, actor, request.get_ref()).await {
@@ -209,7 +214,7 @@ impl Dispatcher for DispatcherHandler {
             return Err(failure.into());
         }
 
-        let messages = InstructionStream::open(self.context.clone(), node, session_id, session_ended);
+        let messages = InstructionStream::open(self.context.clone(), node, session_id, session_end_token);
         let manager_stopped = self.context.stop.clone().cancelled_owned();
         Ok(Response::new(messages.take_until(manager_stopped).boxed()))
     }
@@ -221,15 +226,18 @@ impl Dispatcher for DispatcherHandler {
         self.check_session(&request, &request.get_ref().session_id)?;
         let period_ms = self.context.replica.read(heartbeat_ms);
         // Vary the period by up to 10% in either direction, so that workers that registered together spread out.
-        let jitter_ms = self.context.random.next_u64() % (period_ms / 5).max(1);
-        Ok(Response::new(v1::HeartbeatResponse { period_ms: period_ms - period_ms / 10 + jitter_ms }))
+        let shortest_period_ms = period_ms - period_ms / 10;
+        let jitter_range_ms = (period_ms / 5).max(1);
+        let jitter_ms = self.context.random.next_u64() % jitter_range_ms;
+        Ok(Response::new(v1::HeartbeatResponse { period_ms: shortest_period_ms + jitter_ms }))
     }
 
     async fn assignments(
         &self,
         request: Request<v1::AssignmentsRequest>,
     ) -> Result<Response<Self::AssignmentsStream>, Status> {
-        let SessionCall { node, session_ended, .. } = self.check_session(&request, &request.get_ref().session_id)?;
+        let SessionCall { node, session_end_token, .. } =
+            self.check_session(&request, &request.get_ref().session_id)?;
         // The first message contains all of the worker's values, so it must be based on the current state.
         self.confirm_leadership().await?;
 
@@ -239,7 +247,7 @@ impl Dispatcher for DispatcherHandler {
             .watch_inventory_applied(&node, &request.session_id)
             .map_err(|error| self.session_failure(&node, error))?;
         let messages =
-            AssignmentStream::open(self.context.clone(), node, session_ended, has_inventory, &request.transit_key)
+            AssignmentStream::open(self.context.clone(), node, session_end_token, has_inventory, &request.transit_key)
                 .map_err(|error| Failure::invalid(error.to_string()))?;
         Ok(Response::new(messages.boxed()))
     }
@@ -248,9 +256,10 @@ impl Dispatcher for DispatcherHandler {
         &self,
         request: Request<v1::LogRequestsRequest>,
     ) -> Result<Response<Self::LogRequestsStream>, Status> {
-        let SessionCall { node, session_ended, .. } = self.check_session(&request, &request.get_ref().session_id)?;
+        let SessionCall { node, session_end_token, .. } =
+            self.check_session(&request, &request.get_ref().session_id)?;
         let session_id = request.into_inner().session_id;
-        let requests = self.context.tables.logs.connect_worker(node, session_id, session_ended);
+        let requests = self.context.tables.logs.connect_worker(node, session_id, session_end_token);
         let manager_stopped = self.context.stop.clone().cancelled_owned();
         Ok(Response::new(requests.take_until(manager_stopped).boxed()))
     }
@@ -268,8 +277,8 @@ impl Dispatcher for DispatcherHandler {
             return Err(Failure::invalid("the first batch is missing; it must specify its request").into());
         };
 
-        let session_ended = self.record_heartbeat(&node, &first_batch.session_id)?;
-        self.context.tables.logs.publish(&node, first_batch, batches, session_ended).await?;
+        let session_end_token = self.record_heartbeat(&node, &first_batch.session_id)?;
+        self.context.tables.logs.publish(&node, first_batch, batches, session_end_token).await?;
         Ok(Response::new(v1::PublishLogsResponse {}))
     }
 

@@ -36,7 +36,8 @@ pub(crate) async fn run(context: Context) {
             instructions.wake_all();
         }
         for node in &affected.instructions {
-            instructions.wake(node, BTreeSet::new());
+            let no_tasks = BTreeSet::new();
+            instructions.wake(node, no_tasks);
         }
         for node in &affected.removed {
             assignments.close(node);
@@ -115,7 +116,7 @@ impl NodeTracker {
                         affected.add_tasks_with_secret(state, &rotation.secret);
                     }
                 }
-                ObjectKey::Node(id) => self.handle_node_change(state, id, &mut affected),
+                ObjectKey::Node(id) => self.note_node_change(state, id, &mut affected),
                 ObjectKey::Cluster => {
                     let settings = SettingsVersion::current(state);
                     affected.all_instructions |= settings != self.settings;
@@ -137,9 +138,9 @@ impl NodeTracker {
         Some(node)
     }
 
-    /// Adds a changed or removed node to `affected`. A change to a manager affects all nodes, because their
-    /// instructions list the managers' addresses.
-    fn handle_node_change(&mut self, state: &State, id: &NodeId, affected: &mut AffectedNodes) {
+    /// Adds a changed or removed node to `affected`, and remembers whether it is a manager now. A change to a manager
+    /// affects all nodes, because their instructions list the managers' addresses.
+    fn note_node_change(&mut self, state: &State, id: &NodeId, affected: &mut AffectedNodes) {
         let node = state.nodes().get(id);
         let was_manager = self.managers.remove(id);
         let is_manager = node.is_some_and(Node::is_in_raft);

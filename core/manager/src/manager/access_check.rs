@@ -46,7 +46,8 @@ impl AccessCheck {
             None => Caller::new(Identity::Nobody, "unknown"),
         };
         if let Err(denial) = self.check_peer(&peer, request.headers()) {
-            return Err(self.deny(&peer, path, &denial, 1));
+            let call_count = 1;
+            return Err(self.deny(&peer, path, &denial, call_count));
         }
 
         let mut caller = peer.original_caller(request.headers());
@@ -54,6 +55,7 @@ impl AccessCheck {
             caller = self.replica.read(|state| caller.with_unix_user_role(state));
         }
         if let Err(denial) = self.check_caller(&caller, path) {
+            // Another manager may forward one call in place of several identical ones.
             let call_count = peer.denied_call_count(request.headers());
             return Err(self.deny(&caller, path, &denial, call_count));
         }

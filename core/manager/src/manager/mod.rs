@@ -104,7 +104,7 @@ impl Manager {
             let managers = ManagerStatuses::new();
             let channels = ChannelPool::new(Arc::clone(&dependencies.net), tls.clone());
             let failure = ManagerFailure::default();
-            let opening = ConsensusParts {
+            let consensus_parts = ConsensusParts {
                 config: Arc::clone(&config),
                 keyring: Arc::clone(&keyring),
                 channels: channels.clone(),
@@ -115,7 +115,7 @@ impl Manager {
             };
             let new_cluster_marker =
                 NewClusterMarker::read(Arc::clone(&dependencies.disk)).map_err(StartError::Disk)?;
-            let consensus = raft::open(opening).await?;
+            let consensus = raft::open(consensus_parts).await?;
 
             let (key_progress_sender, key_progress) = watch::channel(disk_keys::KeyProgress::default());
             let (problems_sender, problems) = watch::channel(Vec::new());
@@ -123,7 +123,7 @@ impl Manager {
             let (leadership_sender, leadership) = watch::channel(Leadership::default());
 
             let time = ClusterTime::new(Arc::clone(&dependencies.clock), managers.clone());
-            let local = LocalProposer::new(
+            let local_proposer = LocalProposer::new(
                 consensus.clone(),
                 replica.clone(),
                 time.clone(),
@@ -133,7 +133,7 @@ impl Manager {
             let context = Context {
                 config,
                 keyring,
-                proposer: Proposer::new(local, channels.clone(), leadership.clone()),
+                proposer: Proposer::new(local_proposer, channels.clone(), leadership.clone()),
                 consensus,
                 new_cluster_marker,
                 tls,

@@ -111,8 +111,8 @@ impl Reporter {
         let mut next_data_check = next_publish;
         let mut is_status_outdated = true;
         loop {
-            // Changes of Raft's log position are normally checked only now and then. But a new leader may not act until
-            // it has applied the entries of earlier terms, so until then check every change at once.
+            // Raft's log positions (its data metrics) are normally checked only every `DATA_INTERVAL`. But a new leader
+            // may not act until it has applied the entries of earlier terms, so until then check every change at once.
             let is_becoming_leader = self.context.consensus.is_leader() && !self.leadership.borrow().leads_here;
             let watches_data = is_becoming_leader || Instant::now() >= next_data_check;
             tokio::select! {
@@ -122,7 +122,7 @@ impl Reporter {
                 change = raft_changes.next_filtered(watches_data) => match change {
                     Ok(()) => {
                         next_data_check = Instant::now() + DATA_INTERVAL;
-                        is_status_outdated |= self.handle_raft_change(&senders, &mut state);
+                        is_status_outdated |= self.publish_raft_change(&senders, &mut state);
                     }
                     Err(reason) => {
                         self.publish_stopped(&senders);
@@ -165,9 +165,9 @@ impl Reporter {
         }
     }
 
-    /// Reacts to a change in Raft, and publishes the new leadership and members. Returns `true` if this manager's
-    /// status has to be published again, which is not the case after a mere heartbeat.
-    fn handle_raft_change(&self, senders: &Senders, state: &mut ReporterState) -> bool {
+    /// After a change in Raft, updates `state` and publishes the new leadership and members. Returns `true` if this
+    /// manager's status has to be published again, which is not the case after a mere heartbeat.
+    fn publish_raft_change(&self, senders: &Senders, state: &mut ReporterState) -> bool {
         let raft_status = self.context.consensus.status();
         state.confirmed_until = self.confirmed_until(&raft_status);
         let published_answer_us = senders.status.borrow().answer_us;

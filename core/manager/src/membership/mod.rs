@@ -191,7 +191,8 @@ async fn check_possible(context: &Context, change: &Change) -> Result<(), Change
 async fn carry_out(context: &Context, change: &Change, view: &MembershipView) -> Result<(), ChangeError> {
     match change {
         Change::HandOver => {
-            let handover = step_down(context, None).await?;
+            let any_successor = None;
+            let handover = step_down(context, any_successor).await?;
             tracing::info!(
                 leader = %handover.leader.node_id,
                 "transferred leadership, because this manager is leaving or its disk is almost full"
@@ -212,13 +213,14 @@ async fn carry_out(context: &Context, change: &Change, view: &MembershipView) ->
 
 /// Returns the command that records a node's new role.
 ///
-/// Recording a demotion clears the node's address, but a later promotion needs that address. A node that is demoted
-/// before it ever got a manager's certificate would not report its address again until it next renews its certificate.
-/// So for a demotion, the command also restores the address.
+/// Recording a demotion clears the node's address, which a later promotion needs. So for a demotion, the command also
+/// restores the address. Otherwise a node that never got a manager's certificate would not report its address again
+/// until it next renews its certificate.
 fn set_role_command(state: &State, node_id: &NodeId, role: Role) -> Command {
     let set_role = Command::SetRole { node: node_id.clone(), role, certificate: None };
     let address = state.nodes().get(node_id).map(|node| node.address.clone()).unwrap_or_default();
-    if role == Role::Manager || address.is_empty() || !state.has_format_4() {
+    let can_combine_commands = state.has_format_4();
+    if role == Role::Manager || address.is_empty() || !can_combine_commands {
         return set_role;
     }
     Command::All(vec![set_role, Command::SetNodeAddress { node: node_id.clone(), address }])
@@ -250,6 +252,8 @@ async fn probe_new_manager(context: &Context, raft_id: u64, peer: &Peer) -> Resu
 
 /// Checks that a new manager's status has the expected Raft id, and shows no leader of another cluster. The status may
 /// show a leader of this cluster, which contacted the manager earlier and did not finish adding it.
+///
+/// `is_voter` tells whether a node id belongs to a voter of this cluster.
 fn check_may_join(
     address: &str,
     status: &v1::ManagerStatus,

@@ -86,6 +86,7 @@ async fn hand_over(context: &Context, raft_id: u64, successor: &Peer) -> Result<
     let blocked_since = Instant::now();
     let _proposals_blocked = context.proposer.local.block_proposals().await;
     let _heartbeats_stopped = context.consensus.suspend_for_handover();
+    // More entries may have been added before the proposals were blocked.
     wait_until_caught_up(context, raft_id).await?;
     tokio::time::sleep(time_until_votes_are_granted(context).await).await;
     request_election(context, successor, term).await?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ipnet::IpNet;
-use wardroom_api::audit::DeniedCall;
+use wardroom_api::audit::{DeniedCall, Outcome};
 use wardroom_state::State;
 use wardroom_state::model::audit::AuditRecord;
 use wardroom_state::model::monitoring::{Finding, Forwarder, MonitoringSettings, Severity};
@@ -51,6 +51,7 @@ pub(super) fn findings(state: &State, now_ms: i64) -> Vec<Finding> {
     let mut refusals_by_caller: BTreeMap<String, Refusals> = BTreeMap::new();
     let mut unexpected_access: BTreeMap<String, Finding> = BTreeMap::new();
     for record in state.audit().rev().take_while(|record| record.at_ms >= window_start_ms) {
+        // An actor is stored as `KIND:NAME`. For one without a name, such as an unknown caller, both parts are empty.
         let (actor_kind, actor_name) = record.actor.split_once(':').unwrap_or_default();
         if HUMAN_ACTOR_KINDS.contains(&actor_kind) {
             // Records are visited newest first, and each overwrites the finding of the one before. So the finding
@@ -59,7 +60,7 @@ pub(super) fn findings(state: &State, now_ms: i64) -> Vec<Finding> {
                 unexpected_access.insert(finding.name.clone(), finding);
             }
         }
-        if record.outcome == "denied" {
+        if record.outcome == Outcome::Denied.as_str() {
             let caller = if actor_name.is_empty() { host(&record.from) } else { actor_name };
             let caller = caller.to_owned();
             let calls = u64::from(DeniedCall::parse(&record.detail).count);

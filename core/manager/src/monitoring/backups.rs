@@ -58,6 +58,7 @@ pub(super) async fn run(context: &Context, mut changes: watch::Receiver<()>) {
 /// Returns the schedule, and the time at which its next backup is due. The first backup of a schedule is due at once.
 fn next_backup(monitoring: &Monitoring) -> Option<(BackupSchedule, i64)> {
     let schedule = monitoring.backup_schedule.clone()?;
+    // Backups from before this schedule was set do not count.
     let last_backup = monitoring.backups.iter().rfind(|backup| backup.is_scheduled && backup.index >= schedule.index);
     let due_ms = match (&schedule.failure, last_backup) {
         (Some((failed_at_ms, _)), _) => failed_at_ms.saturating_add_unsigned(schedule.every_ms.min(RETRY_MS)),
@@ -108,9 +109,9 @@ async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Resul
     let hooks = Arc::clone(&context.hooks);
     let writing = spawn_blocking(move || -> io::Result<u64> {
         let mut encrypted = Vec::new();
-        let plaintext =
+        let backup_content =
             BackupContent { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
-        backup::write(&plaintext, encryption, &mut encrypted)?;
+        backup::write(&backup_content, encryption, &mut encrypted)?;
         // Release these before writing. If the write hangs, for example on a network mount, the master key should not
         // stay in this thread, and the permit should not block an admin's manual backup.
         drop((permit, master_key, state));
@@ -118,6 +119,7 @@ async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Resul
         Ok(encrypted.len() as u64)
     });
     let bytes = writing.await??;
+    // The state machine fills in `at_ms` and `by`.
     Ok(Backup { index, file, bytes, is_scheduled: true, at_ms: 0, by: String::new(), verified_at_ms: None })
 }
 

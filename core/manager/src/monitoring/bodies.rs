@@ -113,7 +113,9 @@ impl BodyBuilder<'_> {
             Content::Messages([.., last]) => {
                 format!("{}-{}-{}", self.cluster_id, last.at_ms, wardroom_keys::hex(&Sha256::digest(&last.name)[..6]))
             }
-            _ => format!("{}-{}", self.cluster_id, self.now_ms),
+            Content::Heartbeat { .. } | Content::Test | Content::Messages([]) => {
+                format!("{}-{}", self.cluster_id, self.now_ms)
+            }
         }
     }
 

@@ -38,6 +38,8 @@ const IDLE_SLEEP: Duration = Duration::from_secs(86_400);
 /// How often a receiver's loop tries again while it is blocked: either because alerts are suspended after a restore, or
 /// because the result of a delivery could not be recorded.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The first format of the cluster state that can record that a receiver has refused a message permanently.
+const FIRST_FORMAT_WITH_REFUSALS: u8 = 7;
 
 /// Runs one [`ReceiverLoop`] for each receiver, and starts another whenever a receiver is added.
 pub(super) async fn run(context: &Context, mut changes: watch::Receiver<()>, unrecorded: &watch::Sender<Unrecorded>) {
@@ -91,7 +93,7 @@ impl ReceiverLoop<'_> {
             if self.context.replica.read(|state| state.is_receiver_suspended(&receiver)) {
                 self.wait_for_change(RECHECK_INTERVAL).await;
             } else {
-                self.step(&receiver).await;
+                self.deliver_or_wait(&receiver).await;
             }
         }
         self.name
@@ -102,9 +104,9 @@ impl ReceiverLoop<'_> {
         self.context.replica.read(|state| state.monitoring().receivers.get(&self.name).cloned())
     }
 
-    /// Does one piece of work for the receiver. In order of priority, it records the result of an earlier delivery,
-    /// sends waiting alerts, sends a heartbeat, or waits for more work.
-    async fn step(&mut self, receiver: &Receiver) {
+    /// Does the first of these that applies: records the result of an earlier delivery, sends waiting alerts, sends a
+    /// heartbeat, or waits for more work. If the result cannot be recorded, it goes on to the other three.
+    async fn deliver_or_wait(&mut self, receiver: &Receiver) {
         let destination = &receiver.destination;
         let unrecorded = self.unrecorded.borrow_and_update().clone();
         let unsent = self.outbox.unsent_messages(&receiver.waiting, &unrecorded.changes.messages);
@@ -122,7 +124,8 @@ impl ReceiverLoop<'_> {
         let sends_heartbeats = !unrecorded.is_failing;
         let now_ms = self.context.now_ms();
         let next_heartbeat_ms = self.next_heartbeat_ms(destination, now_ms);
-        // If the receiver is marked as failing, send it an extra heartbeat to find out whether it works again.
+        // If the receiver is marked as failing, send it an extra heartbeat to find out whether it works again. That is
+        // not needed if it has answered since, and only the record of its answer is missing.
         let needs_probe = receiver.failure.is_some() && !has_unrecorded_result;
         let is_heartbeat_due = needs_probe || next_heartbeat_ms.is_some_and(|at_ms| at_ms <= now_ms);
 
@@ -153,8 +156,8 @@ impl ReceiverLoop<'_> {
         if interval_ms == 0 {
             return None;
         }
-        let last_interval = self.last_heartbeat_ms.min(now_ms) / interval_ms;
-        Some((last_interval + 1).saturating_mul(interval_ms))
+        let intervals_until_last_heartbeat = self.last_heartbeat_ms.min(now_ms) / interval_ms;
+        Some((intervals_until_last_heartbeat + 1).saturating_mul(interval_ms))
     }
 
     /// Sends as many of the `unsent` messages as fit into one request. If the receiver refuses them permanently, sends
@@ -169,9 +172,11 @@ impl ReceiverLoop<'_> {
 
         match result {
             Ok(()) => self.outbox.note_accepted(messages, self.context.now_ms()),
-            // A cluster state older than format 7 cannot record that a message was dropped. In that case the error is
-            // returned, and the message is retried.
-            Err(error) if is_permanent_refusal(&error) && self.context.replica.read(State::format) >= 7 => {
+            // While the cluster's format cannot record a refusal, the error is returned, and the message is retried.
+            Err(error)
+                if is_permanent_refusal(&error)
+                    && self.context.replica.read(State::format) >= FIRST_FORMAT_WITH_REFUSALS =>
+            {
                 self.outbox.note_refused(&messages[0], error.to_string());
             }
             Err(error) => return Err(error),

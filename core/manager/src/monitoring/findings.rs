@@ -114,8 +114,8 @@ fn is_from_value_check(finding: &Finding) -> bool {
 /// Checks that run only on the leader are left out. For those, the view just repeats what the leader has recorded, so
 /// they would never be resolved.
 fn status_findings(view: &ClusterView, now_ms: i64) -> Vec<Finding> {
-    let entries = attention::all_findings(view, &SecretIndex::build(view, now_ms), now_ms);
-    entries.into_iter().filter(|entry| !entry.check.runs_only_on_leader()).map(to_finding).collect()
+    let findings = attention::all_findings(view, &SecretIndex::build(view, now_ms), now_ms);
+    findings.into_iter().filter(|finding| !finding.check.runs_only_on_leader()).map(to_finding).collect()
 }
 
 /// Decides which of the current `findings` to open or update, which recorded ones to resolve, and which alerts to send.
@@ -146,6 +146,7 @@ fn decide_changes(
 /// For each manager that is reported as down, returns the name of the `node-down` finding for the same machine. These
 /// findings are muted, so that one failed machine causes only one alert.
 fn duplicates_of_manager_down<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
+    // These findings are named `manager-down/HOSTNAME`.
     let hostnames =
         findings.filter_map(|finding| finding.name.strip_prefix(Check::ManagerDown.name())?.strip_prefix('/'));
     hostnames.map(|hostname| Check::NodeDown.finding_name(hostname).text).collect()
@@ -188,7 +189,8 @@ async fn record_changes(
 fn status_view(state: &State, now_ms: i64) -> ClusterView {
     let (mut objects, left_out) = wire::secret_summary(state, now_ms);
     let other_kinds = attention::KINDS.iter().filter(|kind| **kind != Kind::Secret);
-    objects.extend(other_kinds.flat_map(|kind| wire::objects_of_kind(state, *kind, 0)));
+    let after_audit_sequence = 0;
+    objects.extend(other_kinds.flat_map(|kind| wire::objects_of_kind(state, *kind, after_audit_sequence)));
     ClusterView::from_snapshot(v1::Snapshot { caller: None, objects, left_out: Some(left_out) })
 }
 
@@ -207,7 +209,7 @@ fn add_manager_statuses(view: &mut ClusterView, table: &StatusTable) {
     }
 }
 
-fn to_finding(entry: ClusterFinding) -> Finding {
-    let ClusterFinding { name, severity, what, why, command, .. } = entry;
+fn to_finding(finding: ClusterFinding) -> Finding {
+    let ClusterFinding { name, severity, what, why, command, .. } = finding;
     Finding { name, severity, since_ms: 0, what, why, command, secrets: Vec::new(), notified_severity: None }
 }

@@ -91,8 +91,8 @@ impl Tracker {
         changes
     }
 
-    /// Handles a finding that is present in this round. A new finding is opened once it has lasted for the alert delay,
-    /// and an open one is updated. The result and any alert are added to `changes`.
+    /// Opens a finding of this round once it has lasted for the alert delay, or updates it if it is already open. The
+    /// finding and any alert about it are added to `changes`.
     fn open_or_update(&mut self, round: &Round<'_>, mut finding: Finding, changes: &mut FindingChanges) {
         // Checks that run only on the leader report things that have already happened, such as a leaked value. There is
         // no point in waiting to see whether they last, so open them without the delay.
@@ -135,6 +135,7 @@ impl Tracker {
     /// never opened is only forgotten.
     fn resolve_if_due(&mut self, round: &Round<'_>, name: String, changes: &mut FindingChanges) {
         let recorded = round.recorded.get(&name);
+        // Each recent resolution doubles the time for which the finding has to be absent.
         let flaps = if recorded.is_some() { self.times_resolved(&name) } else { 0 };
         let longest_absence = FLAP_WINDOW.max(round.delay);
         let required_absence = round.delay.saturating_mul(2_u32.saturating_pow(flaps)).min(longest_absence);
@@ -169,8 +170,8 @@ fn is_full(changes: &FindingChanges) -> bool {
 
 /// Adds an alert message for a warning or a failure, unless it is muted or was already alerted with this severity.
 fn alert_if_new_or_worse(round: &Round<'_>, finding: &mut Finding, changes: &mut FindingChanges) {
-    let is_warning_or_worse = finding.severity <= Severity::Warning;
-    if !is_warning_or_worse || finding.notified_severity == Some(finding.severity) || (round.is_muted)(&finding.name) {
+    let was_alerted = finding.notified_severity == Some(finding.severity);
+    if !finding.severity.is_problem() || was_alerted || (round.is_muted)(&finding.name) {
         return;
     }
     let kind = match finding.notified_severity {

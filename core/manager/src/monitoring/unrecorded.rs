@@ -27,7 +27,8 @@ impl Unrecorded {
         findings
     }
 
-    /// Combines these changes with `later` ones. If both change the same finding, the later change wins.
+    /// Combines these changes with `later` ones. If both change the same finding, the later change wins. The oldest
+    /// messages are dropped if there would be more than [`MESSAGES_MAX`].
     pub(super) fn merged_with(&self, later: FindingChanges) -> FindingChanges {
         let mut merged = self.changes.clone();
         merged.open.retain(|finding| !changes_finding(&later, &finding.name));

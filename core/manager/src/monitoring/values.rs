@@ -44,13 +44,15 @@ const BYTES_PER_TURN: usize = 8 * 1024;
 /// The maximum number of secrets that a finding lists. It also limits how many secrets can match at one position of a
 /// searched text.
 const SECRETS_MAX: usize = 20;
+/// The length of the short hashes by which values are searched for.
+const MARK_BITS: u32 = u32::BITS;
 
 /// Searches for exposed secret values, and publishes the result to `findings`. The search is repeated whenever secrets,
 /// services, operators or teams change.
 pub(super) async fn run(context: &Context, findings: watch::Sender<Option<Vec<Finding>>>) {
     let mut applied = context.replica.subscribe();
     loop {
-        // Wait first, so that one check covers a whole series of changes.
+        // Wait first, so that one search covers a whole series of changes.
         let delay = Duration::from_millis(context.replica.read(|state| state.monitoring().delay_ms()));
         tokio::time::sleep(delay / 2).await;
         discard_queued(&mut applied);
@@ -123,7 +125,7 @@ impl Inventory {
         }
     }
 
-    /// Estimates the cost of a check: one unit for each secret, and one for each KiB of configs.
+    /// Estimates the cost of a search: one unit for each secret, and one for each KiB of configs.
     fn units_of_work(&self) -> usize {
         let config_versions = self.configs.iter().filter_map(|config| config.versions.get(&config.current?));
         self.secrets.len() + config_versions.map(|version| version.size as usize / 1024).sum::<usize>()
@@ -210,12 +212,13 @@ impl Inventory {
         digests: &Digests<'_>,
     ) -> Vec<&Secret> {
         let team = self.teams.owner(object_name);
+        // Hash the bytes at each position of the text, and look the hash up among those of the secrets.
         let mut candidates: BTreeSet<&SecretId> = BTreeSet::new();
         for (offset, window) in text.windows(WINDOW).enumerate() {
             if offset % BYTES_PER_TURN == 0 {
                 yield_now().await;
             }
-            let window_mark = (team, mark(window.try_into().unwrap_or_default(), digests.mark_key, u32::BITS));
+            let window_mark = (team, mark(window.try_into().unwrap_or_default(), digests.mark_key, MARK_BITS));
             let first_match = digests.marks.partition_point(|(other, _)| *other < window_mark);
             let matches = digests.marks[first_match..].iter().take_while(|(other, _)| *other == window_mark);
             candidates.extend(matches.take(SECRETS_MAX).map(|(_, id)| *id));
@@ -261,7 +264,7 @@ impl<'a> Digests<'a> {
         let Some(value) = current_value(context, secret) else { return };
         let pieces = sensitive_pieces(secret, &value);
         for piece in &pieces {
-            let piece_mark = (team, mark(piece.window, self.mark_key, u32::BITS));
+            let piece_mark = (team, mark(piece.window, self.mark_key, MARK_BITS));
             self.marks.push((piece_mark, &secret.id));
         }
 
@@ -279,6 +282,7 @@ fn is_config_or_source(secret: &Secret) -> bool {
     secret.name.starts_with(CONFIG_PREFIX) || secret.name.starts_with(SOURCE_PREFIX)
 }
 
+/// Whether the secret is a variable of an environment, such as staging or production.
 fn is_environment_variable(secret: &Secret) -> bool {
     secret.labels.contains_key(environments::LABEL)
 }

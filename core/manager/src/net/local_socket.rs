@@ -11,6 +11,8 @@ use wardroom_state::model::team::{GROUP_ADMIN_PREFIX, NAMELESS_USER_PREFIX};
 
 use crate::auth::caller::{Caller, Identity};
 
+const ROOT_UID: u32 = 0;
+
 /// The user at the other end of a local connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalUser {
@@ -29,7 +31,7 @@ impl LocalUser {
     /// The name service is asked each time, so that a user who is removed from the group loses access at once. This can
     /// block.
     pub fn authorize(peer: UCred, allowed_group: Option<&SocketGroup>) -> io::Result<Self> {
-        let is_root_or_owner = peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw();
+        let is_root_or_owner = peer.uid() == ROOT_UID || peer.uid() == rustix::process::geteuid().as_raw();
         let name = user_name(peer.uid());
         if is_root_or_owner || allowed_group.is_some_and(|group| group_ids(peer).contains(&group.gid)) {
             return Ok(Self { name, login: login_behind_root(peer), is_admitted_by_group: !is_root_or_owner });
@@ -133,11 +135,11 @@ fn numbers_in_field(status: &str, label: &str) -> Vec<u32> {
 
 /// If the peer runs as root, but another user originally logged in, returns the name of that user.
 fn login_behind_root(peer: UCred) -> Option<String> {
-    if peer.uid() != 0 {
+    if peer.uid() != ROOT_UID {
         return None;
     }
     let uid = login_uid(peer.pid()?)?;
-    if uid == 0 { None } else { Some(user_name(uid)) }
+    if uid == ROOT_UID { None } else { Some(user_name(uid)) }
 }
 
 /// Returns the user whose login session a process belongs to. The kernel preserves this across `sudo` and `su`.

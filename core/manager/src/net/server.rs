@@ -287,8 +287,9 @@ impl ConnectionAcceptor {
 
         let is_node = certified.role.is_node();
         let is_certificate_new = self.clock.now_ms().saturating_sub(certificate.not_before_ms) < NEW_CERTIFICATE_MS;
-        let (caller, as_manager) = identify_caller(&self.replica, certified, certificate.state_index, from).await;
-        let mut registration = self.register(&caller, as_manager, is_certificate_new);
+        let (caller, accepted_as_manager) =
+            identify_caller(&self.replica, certified, certificate.state_index, from).await;
+        let mut registration = self.register(&caller, accepted_as_manager, is_certificate_new);
         // An operator's connection ends when its certificate expires. A node's stays open, because the node renews its
         // certificate in the meantime.
         if !is_node {
@@ -298,12 +299,13 @@ impl ConnectionAcceptor {
         Some(Connection::new(Box::new(stream), caller, registration.wait_for_close().boxed()))
     }
 
-    /// Registers the connection of a caller that has presented a certificate.
+    /// Registers the connection of a caller that has presented a certificate. `accepted_as_manager` is `None` unless
+    /// that is a manager's certificate.
     ///
     /// A caller that was removed, or that the state does not list, counts as unauthenticated. It gets a short-lived
     /// connection, on which it can still receive the refusal. An unlisted worker with a new certificate is accepted,
     /// because it may have just joined.
-    fn register(&self, caller: &Caller, as_manager: Option<bool>, is_certificate_new: bool) -> Registration {
+    fn register(&self, caller: &Caller, accepted_as_manager: Option<bool>, is_certificate_new: bool) -> Registration {
         let is_listed = match &caller.identity {
             Identity::Worker(id) => {
                 let id = NodeId::new(id.as_str());
@@ -313,7 +315,9 @@ impl ConnectionAcceptor {
             _ => true,
         };
         match caller.subject.as_deref() {
-            Some(id) if is_listed && !self.tls.refused().contains(id) => self.connections.register(id, as_manager),
+            Some(id) if is_listed && !self.tls.refused().contains(id) => {
+                self.connections.register(id, accepted_as_manager)
+            }
             _ => self.connections.register_unauthenticated(caller.host()),
         }
     }

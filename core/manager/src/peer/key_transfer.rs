@@ -88,19 +88,20 @@ pub(crate) async fn send_keys(
         .read(|state| check_may_have_keys(state, &caller.identity, |raft_id| context.consensus.is_voter(raft_id)));
     if let Err(denial) = permission {
         let reason = format!("Permission denied: {denial}");
-        context.tables.denied_calls.record(caller, KEYS_METHOD, &reason, 1);
+        let call_count = 1;
+        context.tables.denied_calls.record(caller, KEYS_METHOD, &reason, call_count);
         return Err(Status::permission_denied(reason));
     }
 
-    let status = context.keyring.status();
+    let key_status = context.keyring.status();
     tracing::info!(to = %caller.identity.actor_name(), "sending the cluster's keys to a manager");
     let master_key = to_confidential(&context.keyring.master_key().danger_expose());
     let unlock_key = to_confidential(&context.keyring.unlock_key().text());
     Ok(v1::KeysResponse {
         master_key: Some(master_key),
         unlock_key: Some(unlock_key),
-        kek_epoch: status.kek_epoch,
-        autolock: status.autolock,
+        kek_epoch: key_status.kek_epoch,
+        autolock: key_status.autolock,
     })
 }
 

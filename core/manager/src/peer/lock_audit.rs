@@ -52,7 +52,7 @@ pub(crate) async fn ensure_recorded(context: &Context, event: &LockEvent) {
             let request = v1::NoteRequest::from(event.clone());
             context.channels.call(leader, Lane::Urgent, request, CALL_TIMEOUT).await
         } else {
-            // There is no leader, so wait for the next one.
+            // There is no leader, or this manager was elected and may not act yet.
             if leadership.changed().await.is_err() {
                 return;
             }
