@@ -150,6 +150,7 @@ pub struct Unlock<'a> {
 impl<'a> Unlock<'a> {
     pub const ACTION: &'static str = "swarm.unlock";
 
+    /// Parses a text that says how the manager was unlocked, and may end in a count such as `, after 2 wrong keys`.
     pub(super) fn parse(text: &'a str) -> Self {
         if let Some((means, wrong_keys)) = text.rsplit_once(", after ")
             && let Some(wrong_keys) = parse_count(wrong_keys, "wrong key")
