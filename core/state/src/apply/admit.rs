@@ -40,6 +40,7 @@ pub(super) fn apply(transaction: &mut Transaction<'_>, node: &Node, token_digest
     }
 
     check_token_role(node.role, role, &node.hostname)?;
+    // This is checked only now, because a node that rejoins does not use the token up.
     if token.is_used_up() {
         return Err(Refusal::TokenUsedUp { role, max_uses: token.max_uses });
     }

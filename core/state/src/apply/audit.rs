@@ -31,7 +31,8 @@ impl Transaction<'_> {
         self.audit_outcome(action, object, Outcome::Ok, detail);
     }
 
-    /// Appends a record to the audit log, and links it to the previous one by its hash.
+    /// Appends a record to the audit log, and links it to the previous one by its hash. If the log is full, its oldest
+    /// record is dropped.
     pub(super) fn audit_outcome(
         &mut self,
         action: &str,

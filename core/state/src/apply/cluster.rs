@@ -23,6 +23,7 @@ pub(super) fn bootstrap(transaction: &mut Transaction<'_>, cluster: &Cluster, no
         return Err(Refusal::AlreadyBootstrapped);
     }
     check_first_nodes(nodes)?;
+    // Autolock needs an unlock key, and this command carries none.
     if cluster.autolock {
         return Err(Refusal::UnlockKeyMissing);
     }
@@ -55,6 +56,7 @@ fn check_first_nodes(nodes: &[Node]) -> Result<(), Refusal> {
         if node.desired_role != node.role {
             return Err(invalid_member(node, "its current and desired roles differ"));
         }
+        // An empty fingerprint identifies no key, so several nodes may have it.
         let key = node.certificate.key_fingerprint.as_str();
         if !key.is_empty() && !keys.insert(key) {
             return Err(invalid_member(node, "another node has its key"));
@@ -194,6 +196,7 @@ pub(super) fn raise_format(transaction: &mut Transaction<'_>, new_format: u8) {
     if added_formats.contains(&5) {
         initialize_format5(transaction);
     }
+    // This changes the format. It must come before the backfills below, which store nothing in an older format.
     transaction.set_unhashed_part(|state| &mut state.format_offset, new_format - OLDEST_FORMAT);
     if added_formats.contains(&6) {
         transaction.emit_change(ObjectKey::Monitoring);
@@ -221,6 +224,7 @@ fn initialize_format5(transaction: &mut Transaction<'_>) {
     let has_operators = transaction.state.operators().values().any(|operator| operator.role == OperatorRole::Operator);
     let format5 = Format5 {
         operators_on_managers: has_operators,
+        // If the cluster was restored recently, its changes in other systems stay suspended.
         outside_held_since_ms: transaction.state.restored_at_ms(),
         ..Format5::default()
     };

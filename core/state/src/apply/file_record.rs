@@ -95,8 +95,8 @@ pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &FileRecordK
 
     let file_records = transaction.state.file_records();
     let value_key = FileRecordKey { target: insertion.input.to_owned(), ..key.clone() };
-    let is_ordinary_file = value_key.insertion().is_none();
-    let has_value = is_ordinary_file && file_records.get(&value_key).is_some_and(FileRecord::is_live);
+    // The value must come from one of the task's files, not from another insertion.
+    let has_value = value_key.insertion().is_none() && file_records.get(&value_key).is_some_and(FileRecord::is_live);
     let has_template =
         transaction.state.file_records_of_task(&key.task).any(|(other, _)| other.target == insertion.template);
     if has_value && has_template && !file_records.contains_key(key) {
@@ -185,7 +185,8 @@ pub(super) fn mark_erased(transaction: &mut Transaction<'_>, key: &FileRecordKey
     clean_up_after_last_receipt(transaction, key);
 }
 
-/// Records that the erasure of a file will never be confirmed, because its node is being removed.
+/// Records that the erasure of a file will never be confirmed, because its node is being removed. This may destroy a
+/// version that was waiting only for this file.
 pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     unconfirmed_copy::open_for_removed_node(transaction, key);
     transaction.edit_file_record(key, |file_record| {

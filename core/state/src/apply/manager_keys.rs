@@ -143,7 +143,7 @@ fn store_unlock_key(transaction: &mut Transaction<'_>, new_key: &NewUnlockKey, e
         since_ms: transaction.now_ms,
         by: transaction.actor.name.clone(),
         enables_autolock,
-        confirmed_at_ms: 0,
+        confirmed_at_ms: 0, // not confirmed yet
     };
     transaction.edit_keys(|keys| {
         let previous = keys.unlock_key.replace(record);

@@ -247,7 +247,8 @@ fn demote(transaction: &mut Transaction<'_>, id: &NodeId) -> Result<(), Refusal>
     Ok(())
 }
 
-/// Completes a promotion or demotion, once Raft's membership matches the node's desired role.
+/// Completes a promotion or demotion, once Raft's membership matches the node's desired role. If `certificate` is
+/// given, it is recorded as the node's new certificate.
 pub(super) fn set_role(
     transaction: &mut Transaction<'_>,
     id: &NodeId,

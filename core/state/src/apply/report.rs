@@ -75,6 +75,7 @@ pub(super) fn apply(
         apply_receipt(transaction, node, receipt);
     }
 
+    // A file that was erased although its task still needs it will be delivered again.
     let erasure_receipts = receipts.iter().filter(|receipt| receipt.state == FileRecordState::Erased);
     let erased_keys = erasure_receipts.map(|receipt| receipt_key(node, receipt));
     for key in erased_keys.clone() {
@@ -245,10 +246,14 @@ fn mark_skipped_versions_as_erased(transaction: &mut Transaction<'_>, delivered:
     for (key, file_record) in transaction.state.file_records_at_same_target(delivered) {
         let was_never_reported = file_record.state == FileRecordState::Pending;
         // This receipt may have been delayed, and a newer file may be on its way to the same path by now. Since format
-        // 8, a delivery therefore only proves the absence of earlier versions of the same secret.
+        // 8, a delivery therefore only proves the absence of earlier versions of the same secret, and only while the
+        // task still needs the delivered file.
         let is_earlier_version = key.secret == delivered.secret && key.version < delivered.version;
-        let was_replaced = !transaction.state.supports(Feature::LATE_DELIVERY_RECEIPTS)
-            || (is_delivered_file_needed && is_earlier_version);
+        let was_replaced = if transaction.state.supports(Feature::LATE_DELIVERY_RECEIPTS) {
+            is_delivered_file_needed && is_earlier_version
+        } else {
+            true
+        };
         if key != delivered && was_never_reported && file_record.erasure_pending && was_replaced {
             skipped_keys.push(key.clone());
         }
@@ -411,6 +416,7 @@ fn is_new_reading(transaction: &Transaction<'_>, key: &FileRecordKey, reported: 
     let Some(Reading::Read(reported_ms)) = reported else {
         return false;
     };
+    // Look for a read of another version between the recorded read and the reported one.
     let mut other_reads = transaction.state.reads_at_same_target(key).filter(|(other, _)| *other != key);
     other_reads.any(|(_, other_read_ms)| recorded_ms < other_read_ms && other_read_ms <= reported_ms)
 }

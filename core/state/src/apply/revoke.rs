@@ -65,6 +65,7 @@ pub(super) fn shred(
         None => secret.versions.keys().copied().collect(),
     };
     let description = version_list(&versions);
+    // A copy that is kept for the retire hook outlives this DEK order, and needs another one when it is deleted.
     credential::mark_shredded(transaction, id, &versions);
 
     let reason = DekOrderReason::Shred { secret: id.clone(), name: name.clone(), versions };
@@ -93,6 +94,8 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
             }
         });
     }
+    // Withdraw both accounts of a database role. Only `versions` have values left to delete, but the files and
+    // credentials of every version are affected.
     credential::include_other_account(transaction, id);
     let erasure_note = revoke_values(transaction, id, &versions, every_version);
 

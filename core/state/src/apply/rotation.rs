@@ -103,7 +103,8 @@ impl State {
     }
 }
 
-/// Creates the record of a rotation between two versions, in its first phase.
+/// Creates the record of a rotation between two versions, in its first phase. `from` is `None` if the secret had no
+/// current version. Also removes the secret's oldest finished rotations if it has too many.
 fn insert_rotation(transaction: &mut Transaction<'_>, command: &RotateSecret, from: Option<u32>, to: u32) {
     let mut rotation = Rotation {
         id: command.rotation.clone(),
@@ -128,6 +129,7 @@ fn insert_rotation(transaction: &mut Transaction<'_>, command: &RotateSecret, fr
 /// Removes the secret's finished rotations beyond the newest [`ROTATIONS_KEPT`].
 fn remove_oldest_rotations(transaction: &mut Transaction<'_>, secret: &SecretId) {
     let finished_rotations = transaction.state.rotations_of(secret).filter(|rotation| rotation.phase.is_final());
+    // Each rotation creates a version, so the version numbers give the order of the rotations.
     let mut oldest_first: Vec<(u32, RotationId)> =
         finished_rotations.map(|rotation| (rotation.to, rotation.id.clone())).collect();
     oldest_first.sort();
@@ -184,6 +186,7 @@ pub(super) fn advance(
     audit_phase(transaction, &old, phase, &message);
     if phase.is_final() {
         destroy_surplus_versions(transaction, &old.secret);
+        // The outcome of this rotation changes when the next scheduled one is due.
         emit_secret_if_scheduled(transaction, &old.secret);
     }
     Ok(())

@@ -59,6 +59,7 @@ pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &O
     let is_retry =
         transaction.state.operator_of_runner(&node.id).is_some_and(|(operator, _)| operator.id == operator_id);
     if is_retry {
+        // The record of a runner outlives its node. Refuse a runner that has been removed.
         transaction.state.require(&node.id)?;
         record_certificate(transaction, &node.id, &node.certificate);
         return Ok(());

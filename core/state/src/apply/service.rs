@@ -433,6 +433,7 @@ fn audit_update_state(transaction: &mut Transaction<'_>, service_name: String, s
         UpdateState::Updating => return,
         UpdateState::Completed => ("service.update.done", Outcome::Ok),
         UpdateState::Paused => ("service.update.pause", Outcome::Failed),
+        // The leader starts a rollback only because the update has failed.
         UpdateState::RollbackStarted => ("service.rollback", Outcome::Failed),
         UpdateState::RollbackPaused => ("service.rollback.pause", Outcome::Failed),
         UpdateState::RollbackCompleted => ("service.rollback.done", Outcome::Ok),

@@ -38,8 +38,8 @@ pub(super) fn add_former_manager(transaction: &mut Transaction<'_>, id: &NodeId)
     }
 }
 
-/// Records that the workers may hold secret values that the state does not know about. Runners, nodes that run no tasks
-/// and nodes that have left the cluster are not included.
+/// Records that the workers may hold secret values that the state does not know about. Managers, runners, nodes that
+/// run no tasks and nodes that have left the cluster are not included.
 ///
 /// This is done after a restore at `since_ms`, because the restored state lacks the deliveries that happened after the
 /// backup was made.

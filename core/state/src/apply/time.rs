@@ -26,6 +26,7 @@ pub(super) fn set_back(transaction: &mut Transaction<'_>) {
     super::operator::history::set_back(transaction);
     set_back_monitoring(transaction);
 
+    // Because something has changed, `Transaction::finish` sets the state's time to that of the proposal.
     transaction.emit_change(ObjectKey::Cluster);
     let whole_seconds = format_duration(ahead_ms - ahead_ms % 1_000);
     transaction.audit(

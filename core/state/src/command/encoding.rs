@@ -111,6 +111,7 @@ fn format_of_spec(spec: &ServiceSpec) -> u8 {
     if spec.run.executor.is_swarm() {
         return 7;
     }
+    // Before format 5, a constraint cannot be stored with the letter case and the spaces that the user wrote.
     if !spec.constraints.iter().all(Constraint::is_normalized) {
         return 5;
     }

@@ -21,6 +21,7 @@ thread_local! {
     static DEPTH: Cell<u8> = const { Cell::new(0) };
 }
 
+/// Decodes the commands of a group. A nested group calls this again, so `DEPTH` counts the levels to limit them.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Command>, D::Error> {
     let outer_depth = DEPTH.get();
     if outer_depth == DEPTH_MAX {

@@ -90,8 +90,8 @@ fn check_version(state: &State, secret: &Secret, version: &Version, violations: 
     let value_agrees = version_state.is_without_value() == version.encrypted.is_none();
     ensure!(violations, value_agrees, "{name} v{number} is {version_state:?} but its sealed value does not match");
 
-    // A revoked version becomes `Destroyed` when its last erasure is confirmed, or its retire hook has finished. If it
-    // waited for neither, it would stay `Revoked` forever.
+    // A revoked version becomes `Destroyed` once its erasures are confirmed and its retire hook no longer needs the
+    // value. If it waited for neither, it would stay `Revoked` forever.
     if version_state == VersionState::Revoked {
         let is_waiting =
             state.has_pending_erasure(&secret.id, number) || state.retains_revoked_value(&secret.id, number);

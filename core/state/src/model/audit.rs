@@ -90,15 +90,16 @@ impl EarlierChanges {
         if !record.is_change_by_operator() {
             return None;
         }
-        let base = self.base;
-        let head = self.head;
+        let old_base = self.base;
+        let old_head = self.head;
         let deleted = if self.records.len() >= AUDIT_KEPT { self.records.pop_front() } else { None };
         if let Some(deleted) = &deleted {
+            // The archive's hash chain now starts after the deleted record.
             self.base = chain_hash(&self.base, deleted);
         }
         self.head = chain_hash(&self.head, record);
         self.records.push_back(record);
-        Some(ArchiveUndo { base, head, deleted })
+        Some(ArchiveUndo { base: old_base, head: old_head, deleted })
     }
 
     /// Undoes the last call of [`Self::archive`].

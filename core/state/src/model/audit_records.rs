@@ -100,6 +100,7 @@ impl AuditRecords {
         if position < first_block.len() {
             return first_block.record(position);
         }
+        // All blocks between the first and the last are full.
         let offset = position - first_block.len();
         self.blocks.get(1 + offset / BLOCK_CAPACITY)?.record(offset % BLOCK_CAPACITY)
     }

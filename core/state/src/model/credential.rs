@@ -181,6 +181,7 @@ impl Identity {
     pub fn covers(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Account { names, .. }, Self::Account { names: other_names, .. }) => {
+                // The names alone could belong to another database role. `overlaps` rules that out.
                 self.overlaps(other) && names.is_superset(other_names)
             }
             _ => self == other,

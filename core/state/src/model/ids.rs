@@ -167,7 +167,10 @@ impl Hash for ShortText {
     }
 }
 
-/// Formats 17 random bytes as an id like Docker's: base 36, with the high bit set and the first digit dropped.
+/// Formats 17 random bytes as an id like Docker's, in base 36.
+///
+/// The highest bit is set so that the number always has 27 digits. The first digit is then hardly random, so it is
+/// dropped.
 pub fn id_from_entropy(mut entropy: [u8; 17]) -> String {
     entropy[0] |= 0x80;
     let mut digits_lowest_first = Vec::with_capacity(27);

@@ -188,6 +188,7 @@ impl ClusterKeys {
         {
             return (current.epoch, Some(&current.encrypted));
         }
+        // An earlier key is kept only if it was confirmed.
         match self.earlier_unlock_keys.last_key_value() {
             Some((epoch, encrypted)) => (*epoch, Some(encrypted)),
             None => (FIRST_UNLOCK_KEY, None),

@@ -80,6 +80,7 @@ pub(crate) fn is_source_pattern(pattern: &str) -> bool {
 
 /// Whether any name matches both patterns, ignoring letter case.
 pub(crate) fn patterns_overlap(one: &str, other: &str) -> bool {
+    // A pattern for paths in an external store never competes with a pattern for names.
     if is_source_pattern(one) != is_source_pattern(other) {
         return false;
     }

@@ -28,7 +28,8 @@ impl State {
         &'a self,
         secret: &SecretId,
     ) -> impl DoubleEndedIterator<Item = (&'a CredentialKey, &'a Credential)> + use<'a> {
-        let first = CredentialKey { secret: secret.clone(), version: 0, kind: Kind::Account };
+        // The lowest and the highest possible key of this secret. `Account` sorts before `Key`.
+        let first = CredentialKey { secret: secret.clone(), version: u32::MIN, kind: Kind::Account };
         let last = CredentialKey { secret: secret.clone(), version: u32::MAX, kind: Kind::Key };
         self.format8.credentials.range(first..=last)
     }
@@ -51,6 +52,7 @@ impl State {
     /// Refuses the value with this fingerprint if wardroom has invalidated it in the system that issued it, or is doing
     /// so now. An example is a database account that was disabled.
     pub fn check_value_works(&self, secret: &Secret, fingerprint: [u8; 32]) -> Result<(), Refusal> {
+        // Newest first, so that a refusal names the newest version with this value.
         for (key, credential) in self.credentials_of(&secret.id).rev() {
             if secret.versions.get(&key.version).is_some_and(|version| version.fingerprint == fingerprint) {
                 check_not_withdrawn(key, credential)?;
@@ -59,7 +61,8 @@ impl State {
         Ok(())
     }
 
-    /// Like [`Self::check_value_works`], but compares the fingerprints of trimmed keys (see [`Identity::Key`]).
+    /// Refuses a key that the secret's retire hook has revoked at its provider, or is about to. Unlike
+    /// [`Self::check_value_works`], this compares the fingerprints of trimmed values (see [`Identity::Key`]).
     pub fn check_key_works(&self, secret: &SecretId, trimmed_fingerprint: [u8; 32]) -> Result<(), Refusal> {
         for (key, credential) in self.credentials_of(secret).rev() {
             if credential.identity == Identity::Key(trimmed_fingerprint) {
@@ -81,10 +84,11 @@ fn check_not_withdrawn(key: &CredentialKey, credential: &Credential) -> Result<(
         Stage::InUse | Stage::Unused => credential.is_revoked,
         Stage::WrittenOff => false,
     };
+    let is_being_withdrawn = credential.is_running;
     match key.kind {
         Kind::Key if is_withdrawn => Err(Refusal::Retired { secret, version }),
-        Kind::Key if credential.is_running => Err(Refusal::BeingRetired { secret, version }),
-        Kind::Account if is_withdrawn || credential.is_running => Err(Refusal::AccountDisabled { secret, version }),
-        _ => Ok(()),
+        Kind::Key if is_being_withdrawn => Err(Refusal::BeingRetired { secret, version }),
+        Kind::Account if is_withdrawn || is_being_withdrawn => Err(Refusal::AccountDisabled { secret, version }),
+        Kind::Key | Kind::Account => Ok(()),
     }
 }

@@ -11,8 +11,8 @@ use crate::model::task::{SecretFile, Task};
 use crate::store::{Feature, State};
 
 impl State {
-    /// Builds the files for a task of the service, sorted by target. `choose_version` picks the version for each grant,
-    /// and a grant for which it returns `None` gets no file.
+    /// Builds the files for a task of the service. Like its grants, they are sorted by target. `choose_version` picks
+    /// the version for each grant, and a grant for which it returns `None` gets no file.
     pub fn files_with<'a>(
         &'a self,
         service: &Service,
@@ -67,7 +67,8 @@ impl State {
         self.services_in_rotation(rotation).map(|service| self.service_progress(service, rotation)).collect()
     }
 
-    /// Counts the service's live, placed and reachable tasks, and those among them that have verified the new version.
+    /// Counts the service's live and placed tasks, and those among them that have verified the new version. Since
+    /// format 7, tasks on unreachable nodes are left out. `settled` is left at 0, for the leader to fill in.
     fn service_progress(&self, service: &Service, rotation: &Rotation) -> RotationProgress {
         let mut tasks = 0_u32;
         let mut verified = 0_u32;

@@ -33,6 +33,7 @@ impl State {
     /// The managers that have not reported that their disk uses the newest confirmed unlock key.
     pub fn managers_on_earlier_unlock_key(&self) -> Vec<NodeId> {
         let (epoch, _) = self.keys().confirmed_unlock_key();
+        // No key is earlier than the first one, so even a manager that has never reported is up to date.
         if epoch == FIRST_UNLOCK_KEY {
             return Vec::new();
         }

@@ -139,6 +139,7 @@ impl State {
         let (secret_name, number) = name.rsplit_once("_v")?;
         let secret = self.indexes.secret_names.get(secret_name)?;
         let version = secret.versions.get(&number.parse::<u32>().ok()?)?;
+        // `db_v1` and `db_v02` also get this far, but the versions are named `db` and `db_v2`.
         if version.name.to_lowercase() == name { Some(secret) } else { None }
     }
 

@@ -32,6 +32,7 @@ impl State {
         if !schedule.may_change_outside() {
             return None;
         }
+        // Issuing a certificate changes nothing in another system.
         if let Schedule::Follow { from, .. } = schedule
             && self.is_certificate_source(from)
         {

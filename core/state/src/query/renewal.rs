@@ -80,7 +80,7 @@ impl State {
         }
 
         // The new value could not be created. Wait as long as the secret was overdue, which doubles the delay each
-        // time.
+        // time, from a minute up to an hour. If the value expires soon, retry sooner, but at most once a second.
         if let Some(&(failed_at_ms, _)) = secret.schedule_failure.as_deref() {
             let overdue_ms = failed_at_ms.saturating_sub(due_ms);
             let mut delay_ms = overdue_ms.clamp(MINUTE_MS, HOUR_MS);

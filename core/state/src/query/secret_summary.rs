@@ -36,7 +36,9 @@ impl State {
     /// Builds the summary for a client whose clock shows `now_ms`. The login credentials of external sources are stored
     /// as secrets too, but are neither included nor counted.
     pub fn secret_summary(&self, now_ms: i64) -> SecretSummary<'_> {
-        let sources: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE_PREFIX, "").map(|source| &source.id).collect();
+        let from_start = "";
+        let sources: BTreeSet<&SecretId> =
+            self.secrets_by_name(SOURCE_PREFIX, from_start).map(|source| &source.id).collect();
         let mut included = self.secrets_with_problems();
         included.extend(self.expiring_secrets(now_ms));
         included.retain(|id| self.secrets().contains_key(id) && !sources.contains(id));
@@ -55,7 +57,8 @@ impl State {
         categorized.extend(&self.indexes.secrets.without_value);
         let (unused_examples, unused_count) = self.unused_secrets(&categorized);
 
-        // Include only the first few overdue and unused secrets, and count the rest of each group under its first one.
+        // Include only the first few overdue secrets, and the first few unused ones. For each of these two groups,
+        // `alike` maps the first secret to the number of those that are left out.
         let mut alike = BTreeMap::new();
         for (group, group_size) in [(&overdue, overdue.len()), (&unused_examples, unused_count)] {
             included.extend(group.iter().take(EXAMPLES_MAX));

@@ -110,6 +110,7 @@ impl<'de> de_flavors::Flavor<'de> for Reader<'de> {
             return Ok(&self.piece[start..self.offset]);
         }
 
+        // The value continues in later pieces, so collect its parts in a buffer.
         self.spanning_value.clear();
         while self.spanning_value.len() < length {
             let missing_length = length - self.spanning_value.len();

@@ -2,6 +2,9 @@
 //!
 //! Old and new managers apply the same log during an upgrade. A feature therefore takes effect only once the state has
 //! the format that introduced it, and the rules from before that format must stay as they are.
+//!
+//! This list is not complete: `Command::format` says which format each command needs, and `validate::service_spec` has
+//! a rule of format 6.
 
 use crate::store::State;
 
@@ -28,7 +31,8 @@ impl Feature {
     pub(crate) const RESTORE_RECORD: Self = Self(5);
     /// A file whose erasure may have failed does not count as erased when its task ends.
     pub(crate) const WAITING_FOR_FAILED_ERASURES: Self = Self(5);
-    /// A file that may still be on its way does not count as erased if an inventory omits it.
+    /// A file that may still be on its way does not count as erased if an inventory omits it, even if its task no
+    /// longer needs it.
     pub(crate) const WAITING_FOR_PENDING_FILES: Self = Self(5);
     pub(crate) const INCREMENTAL_DIGEST: Self = Self(5);
 

@@ -37,7 +37,8 @@ impl SetHash {
         &*self.0
     }
 
-    /// Adds an object to the set, or removes it.
+    /// Adds an object to the set, or removes it. The object's hash is added to the set's hash or subtracted from it, as
+    /// a list of independent 16-bit numbers (lanes).
     pub(crate) fn update(&mut self, object: &impl Serialize, change: IndexChange) {
         let encoded = encode(object, Vec::with_capacity(TYPICAL_ENCODED_SIZE));
         let mut object_hash = [[0; 8]; WORDS];

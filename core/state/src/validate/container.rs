@@ -141,9 +141,9 @@ fn check_mount_source(mount: &Mount) -> Result<(), Refusal> {
     match mount.kind {
         MountKind::Bind => check_absolute_path("source of a bind mount", source),
         MountKind::Volume => {
-            // An anonymous volume has no name.
-            let is_valid = source.is_empty() || is_engine_name(source) || source.contains(TEMPLATE_START);
-            require(is_valid, "mount", || {
+            let is_anonymous = source.is_empty();
+            let is_template = source.contains(TEMPLATE_START);
+            require(is_anonymous || is_template || is_engine_name(source), "mount", || {
                 format!("'{}' is not a volume name; use [a-zA-Z0-9][a-zA-Z0-9_.-]", escape_input(source))
             })
         }

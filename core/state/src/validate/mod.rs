@@ -97,6 +97,7 @@ pub fn version_name(secret: &str, version: u32) -> Result<String, Refusal> {
         return Ok(secret.to_owned());
     }
     let name = format!("{secret}_v{version}");
+    // A `config/` or `source/` prefix does not count toward the limit.
     if without_prefix(&name).len() > SECRET_NAME_MAX {
         return Err(Refusal::VersionNameTooLong { version, name });
     }

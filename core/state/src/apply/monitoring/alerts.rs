@@ -228,6 +228,7 @@ pub(super) fn note_delivery(transaction: &mut Transaction<'_>, name: &str, deliv
             }
             Delivery::Heartbeat => receiver.failure = None,
             Delivery::Failed(error) => receiver.record_failure(error, now_ms),
+            // The receiver will never accept this message. Drop it, so that it does not block the later ones.
             Delivery::Refused { number, error } => {
                 if receiver.waiting.front().is_some_and(|oldest| oldest.number == *number) {
                     receiver.drop_oldest_message();

@@ -30,6 +30,7 @@ pub(in crate::apply) fn begin(transaction: &mut Transaction<'_>, is_upgrade: boo
     for (subject, created_at_ms) in all_subjects(transaction.state) {
         update_periods(transaction, &subject, created_at_ms);
     }
+    // Clients get the access history together with the teams.
     transaction.emit_change(ObjectKey::Teams);
 }
 

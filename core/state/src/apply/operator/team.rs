@@ -67,7 +67,8 @@ fn create(transaction: &mut Transaction<'_>, name: &str, patterns: &[String]) ->
     Ok(())
 }
 
-/// Removes patterns from a team, then adds others.
+/// Removes patterns from a team, then adds others. That may change which team owns a service, so subscribers are told
+/// to read all services and tasks again.
 fn update(transaction: &mut Transaction<'_>, name: &str, add: &[String], remove: &[String]) -> Result<(), Refusal> {
     let mut patterns = require_team(transaction.state, name)?.clone();
     for pattern in remove {
@@ -145,7 +146,8 @@ fn remove(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> 
     Ok(())
 }
 
-/// Moves an operator into a team, or out of its team if `team` is `None`.
+/// Moves an operator into a team, or out of its team if `team` is `None`. That changes what the operator can see, so
+/// subscribers are told to read all services and tasks again.
 fn set_team(transaction: &mut Transaction<'_>, id: &OperatorId, team: Option<&str>) -> Result<(), Refusal> {
     let operator = transaction.state.require(id)?.clone();
     if let Some(team) = team {

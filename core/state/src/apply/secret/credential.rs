@@ -47,8 +47,8 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
         }
         CredentialChange::CheckNotRetired { secret, key } => transaction.state.check_key_works(secret, *key)?,
         CredentialChange::Wait { key, uses } => record_uses(transaction, key, uses)?,
-        CredentialChange::Begin { key } => begin_step(transaction, key)?,
-        CredentialChange::End { key, result } => end_step(transaction, key, result)?,
+        CredentialChange::Begin { key } => begin_withdrawal(transaction, key)?,
+        CredentialChange::End { key, result } => end_withdrawal(transaction, key, result)?,
         CredentialChange::Retry { secret } => {
             reopen_written_off_accounts(transaction, secret);
             clear_failures(transaction, secret);
@@ -94,6 +94,7 @@ fn track(
         failure: None,
         retained_value: None,
     };
+    // After a restore, earlier records may name the same account. Withdrawing those must not disable the current one.
     if key.kind == Kind::Account && secret.current == Some(key.version) {
         move_earlier_records_to_other_account(transaction, id, identity);
     }
@@ -148,7 +149,7 @@ fn record_uses(transaction: &mut Transaction<'_>, key: &CredentialKey, uses: &[U
 ///
 /// This is refused if the credential is still in use. It is also refused after a restore, while the original cluster
 /// may still be running.
-fn begin_step(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
+fn begin_withdrawal(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
     let identity = require_open(transaction.state, key)?.identity.clone();
     let old_cluster_may_run = transaction.state.outside_held_since_ms().is_some();
     if old_cluster_may_run || is_identity_in_use(transaction.state, &key.secret, &identity) {
@@ -185,7 +186,7 @@ fn is_identity_in_use(state: &State, id: &SecretId, identity: &Identity) -> bool
 /// or account.
 ///
 /// If the credential has stopped working, also destroys the values of those versions.
-fn end_step(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &StepResult) -> Result<(), Refusal> {
+fn end_withdrawal(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &StepResult) -> Result<(), Refusal> {
     let credential = require_open(transaction.state, key)?;
     if !credential.is_running {
         return Err(Refusal::OutOfSequence);
@@ -249,6 +250,7 @@ fn record_failure(transaction: &mut Transaction<'_>, key: &CredentialKey, error:
         audit_failure(transaction, key, &credential, &error);
     }
 
+    // Leave out the statements for the role's second account, which may never have been created.
     let accounts = credential.identity.issued_accounts();
     let sql: Vec<&str> =
         accounts.into_iter().filter_map(|account| statements.get(account)).map(String::as_str).collect();
@@ -274,6 +276,7 @@ fn audit_failure(transaction: &mut Transaction<'_>, key: &CredentialKey, credent
     let (action, subject) = match key.kind {
         Kind::Key => ("secret.retire.failed", format!("hook {}", hook_name(transaction, key))),
         Kind::Account if credential.works() => ("secret.disable.failed", credential.identity.accounts().join(" and ")),
+        // The account is disabled already, so what has failed is ending its sessions.
         Kind::Account => ("secret.disconnect.failed", credential.identity.accounts().join(" and ")),
     };
     let detail = format!("v{}: {subject}: {error}", key.version);
@@ -281,7 +284,7 @@ fn audit_failure(transaction: &mut Transaction<'_>, key: &CredentialKey, credent
 }
 
 /// Moves a credential forward to `Disabled` or `Closed`, and writes the audit records. Does nothing if it has already
-/// reached that stage.
+/// reached that stage. `ended_sessions` is audited when a database account becomes `Closed`, and is otherwise unused.
 fn advance_to_stage(transaction: &mut Transaction<'_>, key: &CredentialKey, stage: Stage, ended_sessions: u32) {
     let Some(old) = transaction.state.credential(key).cloned() else { return };
     if old.stage >= stage {
@@ -294,7 +297,8 @@ fn advance_to_stage(transaction: &mut Transaction<'_>, key: &CredentialKey, stag
         Kind::Key => transaction.audit_event(&Event::Retired { secret, version, hook: &hook_name(transaction, key) }),
         Kind::Account => {
             let accounts = old.identity.accounts();
-            if old.works() {
+            let is_newly_disabled = old.works();
+            if is_newly_disabled {
                 transaction.audit("secret.disable", secret, format!("v{version}, {}", accounts.join(" and ")));
             }
             if stage == Stage::Closed {
@@ -445,6 +449,7 @@ pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, id: &SecretId,
             credential.is_revoked = true;
             credential.uses.clear();
             credential.failure = None;
+            // A repeated revoke finds no value to copy, and must keep the copy that the first one made.
             if retained_value.is_some() {
                 credential.retained_value = retained_value;
             }
@@ -510,7 +515,7 @@ pub(super) fn check_keys_are_retired(transaction: &Transaction<'_>, id: &SecretI
 }
 
 /// Deletes the credential records of a secret that was just removed, except those whose withdrawal is unfinished.
-pub(super) fn keep_only_open(transaction: &mut Transaction<'_>, id: &SecretId) {
+pub(super) fn forget_finished_of_removed_secret(transaction: &mut Transaction<'_>, id: &SecretId) {
     let keys: Vec<CredentialKey> = transaction.state.credentials_of(id).map(|(key, _)| key.clone()).collect();
     for key in keys {
         // Storing the record again deletes it unless it is open.
@@ -578,5 +583,6 @@ fn store_for_removed_secret(transaction: &mut Transaction<'_>, key: &CredentialK
     let has_credentials = transaction.state.credentials_of(id).next().is_some();
     let entry = if has_credentials { Some(removed_at_ms) } else { None };
     transaction.set_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.format8.removed_with_credentials, id, entry);
+    // Clients get the credentials of removed secrets as part of the cluster object.
     transaction.emit_change(ObjectKey::Cluster);
 }

@@ -51,6 +51,7 @@ pub(super) fn create(transaction: &mut Transaction<'_>, new: &CreateSecret) -> R
         versions,
         max_age_ms: new.max_age_ms,
         keep_versions: KEEP_VERSIONS,
+        // For these two, 0 means no time limit.
         lease_ms: 0,
         keep_ms: 0,
         template: new.template,
@@ -106,7 +107,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result
     credential::include_other_account(transaction, id);
     credential::revoke(transaction, id, every_version);
     transaction.remove(id);
-    credential::keep_only_open(transaction, id);
+    credential::forget_finished_of_removed_secret(transaction, id);
 
     let erasure_note = if pending_count == 0 {
         String::new()
@@ -161,6 +162,7 @@ fn check_unused_in_swarms(state: &State, secret: &Secret) -> Result<(), Refusal>
 ///
 /// Returns a note for the audit record that names these services, such as `, no way back for web`.
 fn drop_previous_specs(transaction: &mut Transaction<'_>, id: &SecretId) -> String {
+    // The caller has checked that no current spec uses the secret, so these services have it only in the previous one.
     let services = transaction.state.services_with(id).map(|service| (service.id.clone(), service.spec.name.clone()));
     let (service_ids, mut names): (Vec<ServiceId>, Vec<String>) = services.unzip();
     for service_id in &service_ids {
@@ -194,7 +196,7 @@ fn remove_rotations(transaction: &mut Transaction<'_>, id: &SecretId) {
 /// to confirm.
 ///
 /// The records of those files outlive the secret, so its `name` is stored in them. The other file records are deleted,
-/// unless they belong to an unconfirmed copy.
+/// except those of unconfirmed copies, which `remove_file_record` keeps.
 fn order_erasure_of_all_files(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> usize {
     let keys: Vec<_> = transaction.state.file_records_of_secret(id).map(|(key, _)| key.clone()).collect();
     let mut pending_count = 0;
@@ -265,8 +267,9 @@ pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRe
     }
 
     let old_schedule = secret.schedule.as_deref();
+    // `None` keeps the schedule, and `Some(None)` removes it.
     let new_schedule = match &new.schedule {
-        Some(replacement_or_none) => replacement_or_none.as_ref(),
+        Some(requested) => requested.as_ref(),
         None => old_schedule,
     };
     let is_schedule_changed = new_schedule != old_schedule;
@@ -357,6 +360,7 @@ fn describe_schedule(schedule: Option<&Schedule>) -> String {
         None => "nobody".to_owned(),
         Some(Schedule::Generate(length)) => format!("a generator of {length} characters"),
         Some(Schedule::Hook(name)) => format!("hook {name}"),
+        // This source is not polled, because it creates a new value on every request.
         Some(Schedule::Follow { from, every_ms: 0 }) => format!("new ones from {from}"),
         Some(Schedule::Follow { from, every_ms }) => format!("{from}, asked every {}", format_duration(*every_ms)),
     }

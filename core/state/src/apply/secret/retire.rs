@@ -103,6 +103,7 @@ impl State {
         if !matches!(last_rotation.phase, RotationPhase::Done | RotationPhase::RolledBack) {
             return false;
         }
+        // The old key may be revoked only if the secret has a current value that replaces it.
         secret.current.is_some()
             && versions_with_same_value(secret, number).all(|version| self.is_unused_by_programs(id, version.number))
     }
@@ -119,6 +120,7 @@ impl State {
             return copy.running_service().is_some();
         }
         let Some(task) = self.tasks().get(&key.task) else { return false };
+        // A task that syncs into a Docker Swarm runs no program. Its copies there have records of their own, see above.
         if task.status.state.is_final() || self.syncs_swarm(task) {
             return false;
         }
@@ -149,6 +151,7 @@ impl State {
         fingerprint: [u8; 32],
     ) -> Result<(), Refusal> {
         self.check_value_works(secret, fingerprint)?;
+        // That check reads only credential records. Format 7 has none, and records a running retire hook in the hook.
         match self.versions_being_retired(secret).find(|version| version.fingerprint == fingerprint) {
             Some(version) => Err(Refusal::BeingRetired { secret: secret.name.to_string(), version: version.number }),
             None => Ok(()),
@@ -315,6 +318,7 @@ fn destroy_retired_value(
         }
     }
 
+    // The hook needs no entries for the versions that are now revoked or destroyed.
     hook.exempt.retain(|number| is_old_version(transaction.state, id, *number));
     hook.attempts.retain(|number, _| is_old_version(transaction.state, id, *number));
     store_hook(transaction, id, Some(hook));
@@ -327,10 +331,12 @@ fn is_old_version(state: &State, id: &SecretId, number: u32) -> bool {
 
 /// Deletes the hook of a secret that is being removed. Refuses the removal if the hook still has a key to retire.
 pub(super) fn remove_hook_with_secret(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    // The first check covers keys that have a credential record, and the second covers old versions that have none.
     credential::check_keys_are_retired(transaction, id)?;
     if let Some(version) = transaction.state.unretired_versions(id).pop_first() {
         return Err(Refusal::NotRetired { secret: transaction.state.secret_name(id).to_owned(), version });
     }
+    // Only a current key without a credential record can be left. It gets a warning, but does not prevent the removal.
     audit_unretired_versions(transaction, id, every_version, "removed");
     store_hook(transaction, id, None);
     Ok(())

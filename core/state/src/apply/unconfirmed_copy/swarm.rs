@@ -237,6 +237,7 @@ fn locations(copy: &SwarmCopy) -> Vec<String> {
     locations
 }
 
+/// Audits a delivery or an erasure in a Docker Swarm as a receipt, with `location` in place of a task's name.
 fn audit_location(transaction: &mut Transaction<'_>, key: &FileRecordKey, kind: ReceiptKind, location: &str) {
     let secret = transaction.state.secret_name_of_file(key).unwrap_or_default().to_owned();
     let receipt = Receipt {

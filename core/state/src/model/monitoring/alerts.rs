@@ -30,7 +30,7 @@ pub struct Finding {
 
 impl Finding {
     /// Builds an alert message about this finding. The message's `number` is left at 0, and is assigned when the
-    /// message is queued.
+    /// message is queued. It has the severity that the receivers were last told, if they were told any.
     pub fn message(&self, kind: MessageKind, at_ms: i64) -> Message {
         Message {
             number: 0,
