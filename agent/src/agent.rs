@@ -129,6 +129,7 @@ impl Agent {
             random: dependencies.random,
             worker: Mutex::new(Worker::new(shared.clone(), leftovers)),
             shared,
+            // `run_until_removed` fills in the addresses.
             managers: Mutex::new(Managers::new(Vec::new())),
             follower_channels: Mutex::default(),
             served_by: watch::Sender::new(None),
@@ -199,7 +200,7 @@ impl Drop for Agent {
 
 /// Erases all files and removes the worker's directory. Before a restart, the files of adoptable tasks stay.
 fn erase_files_at_shutdown(shared: &Shared) -> Result<(), FilesError> {
-    if shared.restart.is_cancelled() {
+    if shared.is_restarting() {
         let adoptable = Leftovers::find(&*shared.files).adoptable_ids();
         if !adoptable.is_empty() {
             return shared.files.wipe_except(&adoptable);

@@ -52,7 +52,7 @@ pub enum Obstacle {
     OtherRoot,
 }
 
-fn unreachable(reason: impl Into<String>) -> CallFailure {
+fn unreachable_failure(reason: impl Into<String>) -> CallFailure {
     CallFailure::Unanswered(Obstacle::Unreachable, reason.into())
 }
 
@@ -131,8 +131,8 @@ pub async fn join(
 async fn dial(net: &dyn Net, address: &str) -> Result<BoxStream, CallFailure> {
     match tokio::time::timeout(CONNECT_DEADLINE, net.connect(address)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(unreachable(error.to_string())),
-        Err(_elapsed) => Err(unreachable("no response in time")),
+        Ok(Err(error)) => Err(unreachable_failure(error.to_string())),
+        Err(_elapsed) => Err(unreachable_failure("no response in time")),
     }
 }
 
@@ -143,7 +143,7 @@ fn handshake_failure(error: HandshakeError) -> CallFailure {
             CallFailure::Unanswered(Obstacle::OtherRoot, refusal.to_string())
         }
         HandshakeError::Refused(refusal) => CallFailure::Unanswered(Obstacle::Unverified, refusal.to_string()),
-        other => unreachable(error_chain(&other)),
+        other => unreachable_failure(error_chain(&other)),
     }
 }
 
@@ -154,7 +154,7 @@ async fn channel_over(stream: BoxStream) -> Result<Channel, CallFailure> {
         let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
         async move { stream.ok_or_else(|| std::io::Error::other("the connection was closed")) }
     };
-    channel::connect(connector).await.map_err(|error| unreachable(error_chain(&error)))
+    channel::connect(connector).await.map_err(|error| unreachable_failure(error_chain(&error)))
 }
 
 /// Waits for the answer to a call, up to its deadline.
@@ -162,7 +162,7 @@ async fn wait_for_answer<T>(call: impl Future<Output = Result<tonic::Response<T>
     match tokio::time::timeout(CALL_DEADLINE, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(status_failure(status)),
-        Err(_elapsed) => Err(unreachable("no response in time")),
+        Err(_elapsed) => Err(unreachable_failure("no response in time")),
     }
 }
 
@@ -192,7 +192,7 @@ mod tests {
             called.lock().unwrap().push(address.clone());
             let (_, answer) = answers.iter().find(|(name, _)| *name == address).unwrap();
             std::future::ready(match answer {
-                None => Err(unreachable("silent")),
+                None => Err(unreachable_failure("silent")),
                 Some(true) => Ok(1),
                 Some(false) => Err(CallFailure::Refused(Status::permission_denied("no"))),
             })

@@ -308,8 +308,8 @@ async fn copy_output(
     }
 }
 
-/// Writes all `bytes`. If the caller has made its pipe non-blocking, this waits until the pipe has space, so that a
-/// slow reader does not end the container.
+/// Writes all `bytes`. The parent process may have passed us a non-blocking pipe. This then waits until the pipe has
+/// space, so that a slow reader does not end the container.
 fn write_all(to: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match rustix::io::write(to, bytes) {

@@ -39,25 +39,25 @@ const ITEM_BYTES: usize = 20;
 
 /// The remaining capacity of one report.
 struct Budget {
-    items: usize,
-    bytes: usize,
+    items_left: usize,
+    bytes_left: usize,
 }
 
 impl Budget {
     fn new(items: usize) -> Self {
-        Self { items, bytes: BYTES_MAX }
+        Self { items_left: items, bytes_left: BYTES_MAX }
     }
 
     /// Reserves space in the report for `item`, and returns whether it fits. The first item always fits, because an
     /// oversized item would otherwise block the queue forever.
     fn try_reserve(&mut self, item: &impl Message) -> bool {
         let bytes = ITEM_BYTES + item.encoded_len();
-        let is_first_item = self.bytes >= BYTES_MAX;
-        if self.items == 0 || (bytes > self.bytes && !is_first_item) {
+        let is_first_item = self.bytes_left >= BYTES_MAX;
+        if self.items_left == 0 || (bytes > self.bytes_left && !is_first_item) {
             return false;
         }
-        self.items -= 1;
-        self.bytes = self.bytes.saturating_sub(bytes);
+        self.items_left -= 1;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
         true
     }
 
@@ -214,6 +214,7 @@ impl Ledger {
         if let Some(read) = self.current.reads.get(key)
             && self.current.receipts.contains_key(key)
         {
+            // The first read receipt starts a pause, so that those that follow can share its report.
             if self.pending.reads.is_empty() {
                 self.reads_due = Some(Instant::now() + READS_PAUSE);
             }
@@ -305,9 +306,11 @@ impl Ledger {
         }
 
         if self.inventory_pending {
+            // While a task writes or erases files, the inventory would be wrong. Everything else waits with it.
             if !self.changing_tasks.is_empty() {
                 return None;
             }
+            // If the inventory is too large or must follow a failure, a plain report goes first.
             if let Some(inventory) = self.take_inventory() {
                 self.inventory_pending = false;
                 return Some((inventory, ReportKind::Inventory));

@@ -103,6 +103,7 @@ impl Runner {
                 hostname,
                 version,
                 managers: managers.clone(),
+                // A runner starts no processes of its own, and so needs no shim.
                 shim: PathBuf::new(),
                 timings: TaskTimings::default(),
                 facts: [].into(),
@@ -127,7 +128,8 @@ impl Runner {
         }
     }
 
-    /// Waits until the cluster has removed this worker. Its files are then erased.
+    /// Waits until the cluster has removed this worker. Its files are then erased. If the worker ends in any other way,
+    /// the future never completes.
     pub fn removed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut instructions = self.agent.instructions();
         async move {

@@ -158,6 +158,7 @@ struct Expansion(Vec<u8>);
 
 impl fmt::Write for Expansion {
     fn write_str(&mut self, text: &str) -> fmt::Result {
+        // Templates work on UTF-8, so other bytes in a value were escaped. Restore them.
         let bytes = binary::decode(text);
         if self.0.len() + bytes.len() > EXPANSION_BYTES_MAX {
             return Err(fmt::Error);
@@ -192,6 +193,7 @@ impl Targets {
     }
 
     /// Implements the template functions `secret` and `config`, which return the value of the task's file at a target.
+    /// Bytes that are not UTF-8 are escaped. The target is added to `requested` even if the task has no file there.
     fn value(&self, function: &str, args: &[Value]) -> Result<Value, TemplateError> {
         let target = argument(function, args)?;
         self.requested.lock().insert(target.to_owned());

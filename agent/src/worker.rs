@@ -134,12 +134,13 @@ impl Worker {
     fn spawn_task(&mut self, assignment: AssignedTask, was_started: bool) {
         let id = assignment.id.clone();
         // The task may have been unassigned a moment ago, and its earlier instance may still be erasing its files.
-        let instance = self.ending.remove(&id);
-        let end_reason = if was_started && instance.is_none() { Some(self.take_restart_reason(&id)) } else { None };
+        let previous_instance = self.ending.remove(&id);
+        let ended_with_earlier_run = was_started && previous_instance.is_none();
+        let end_reason = if ended_with_earlier_run { Some(self.take_restart_reason(&id)) } else { None };
         let other_tasks = self.tasks.iter().chain(&self.ending);
         let predecessors = other_tasks.filter_map(|(id, task)| task.as_predecessor(id, &assignment)).collect();
 
-        let earlier = EarlierTasks { instance, end_reason, predecessors };
+        let earlier = EarlierTasks { previous_instance, end_reason, predecessors };
         self.tasks.insert(id, Task::spawn(assignment, earlier, self.shared.clone()));
     }
 
@@ -151,8 +152,8 @@ impl Worker {
         }
     }
 
-    /// Erases the secret values whose leases have expired, and tells their tasks to erase the files. Returns when the
-    /// next lease will expire if the leader stays out of reach.
+    /// Erases the secret values whose leases have expired, and tells their tasks to erase the files. Returns the time
+    /// at which the next lease will expire if the leader stays out of reach.
     fn erase_expired(&mut self) -> Option<Instant> {
         let expired = self.shared.values.expired();
         if !expired.is_empty() {
@@ -207,7 +208,7 @@ impl Worker {
 pub(crate) async fn erase_expired_values(worker: &Mutex<Worker>) -> Infallible {
     let mut leases = worker.lock().leases.subscribe();
     loop {
-        leases.borrow_and_update();
+        leases.mark_unchanged();
         let next_expiry = worker.lock().erase_expired();
         tokio::select! {
             biased;

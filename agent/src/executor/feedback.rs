@@ -90,7 +90,8 @@ impl Feedback {
         if is_expected_process { Ok(stream) } else { Err(io::ErrorKind::ConnectionRefused.into()) }
     }
 
-    /// Asks whether the program works with the current files, and waits for the answer.
+    /// Asks whether the program works with the current files, and waits for the answer. Connecting is the question, so
+    /// nothing is sent. If the program does not work, the result is an error with the reason.
     pub(super) async fn ask(&self) -> Result<Answer, FeedbackError> {
         let mut text = Vec::new();
         let read_answer = async { self.connect().await?.take(ANSWER_BYTES_MAX).read_to_end(&mut text).await };

@@ -86,6 +86,7 @@ impl Executor for FilesOnly {
 
     async fn adopt(&self, job: &Job, absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let Some(paths) = self.service_paths_for(job) else {
+            // Without a service path there is nothing to take over, so adopting is the same as starting.
             return self.start(job, absolute_paths).await;
         };
         let had_path = paths.current_target(&job.service.name).is_some();
@@ -233,7 +234,7 @@ impl Running for FilesTask {
             self.feedback = None;
         }
         if let Some(path) = &self.path {
-            path.update()?;
+            path.update_access()?;
         }
         // If the service has several tasks on this node, only the current one restarts the unit.
         if restarted_unit(&self.job).is_some() && !self.is_current() {

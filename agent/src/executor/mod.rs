@@ -226,6 +226,7 @@ impl Executors {
         match ExecutorKind::try_from(run.executor) {
             Ok(ExecutorKind::Process | ExecutorKind::Unspecified) => Ok(Arc::clone(&self.process)),
             Ok(ExecutorKind::Files) => Ok(Arc::clone(&self.files)),
+            // A swarm task runs no container, but needs that executor's connection to the engine.
             Ok(ExecutorKind::Container | ExecutorKind::Swarm) => {
                 self.container.clone().ok_or(ExecutorError::NoContainers)
             }

@@ -145,6 +145,7 @@ async fn run_command(command: &[String], job: &Job, limit: Duration) -> Result<(
         .env(SECRETS_DIR, &job.secrets_dir)
         .spawn()
         .map_err(|source| CommandError::Start { program: program.clone(), source })?;
+    // After a timeout or a cancellation, dropping `group` kills the command and its children.
     let mut group = ProcessGroup::led_by(&child);
 
     let completion = async {

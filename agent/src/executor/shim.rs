@@ -196,10 +196,12 @@ fn take_stdin(number: i32) {
 
 /// Sets this process up as `request` says, and replaces it with `command`. Returns only if that fails.
 fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -> Result<Infallible, ShimError> {
-    match request.stdin {
-        Some(number) => take_stdin(number),
-        // Only a worker's task has no input. It must not inherit the signals that the worker ignores.
-        None => reset_signals(),
+    if let Some(number) = request.stdin {
+        take_stdin(number);
+    }
+    if request.is_for_task() {
+        // A task must not inherit the signals that the worker ignores.
+        reset_signals();
     }
     ignore_signals(&request.ignored_signals);
     end_with_parent(request.parent)?;
@@ -305,9 +307,10 @@ fn mount_secrets(request: &Request) -> Result<(), FailedStep> {
     mount_bind_recursive(&request.secrets_dir, MOUNTED_AT).map_err(step("bind the secrets directory"))?;
     // Repeat all flags, because a remount drops those that are missing.
     let restrictions = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    // Only the program's mount gets `PROGRAM_MARK`. A health check sets `RELATIME` explicitly, because a remount
-    // without any access time flag would keep those of the host's mount, which may include the mark.
-    let mark = if request.check { MountFlags::RELATIME } else { PROGRAM_MARK };
+    // The worker tells the program's reads from those of a health check by `PROGRAM_MARK`, an access time flag. A
+    // remount without any such flag would keep those of the host's mount, so a health check gets `RELATIME` instead.
+    let is_health_check = request.check;
+    let mark = if is_health_check { MountFlags::RELATIME } else { PROGRAM_MARK };
     mount_remount(MOUNTED_AT, MountFlags::BIND | MountFlags::RDONLY | restrictions | mark, "")
         .map_err(step("make the secrets read-only"))?;
 

@@ -16,14 +16,14 @@ const TIMEOUT: Duration = Duration::from_millis(UNIT_TIMEOUT_MS);
 
 /// The directory in which the `wardroom-files@.service` units expect each service's files. If a worker uses a different
 /// directory, no systemd unit depends on its files.
-const WATCHED_DIR: &str = "/run/wardroom/files";
+const UNITS_FILES_DIR: &str = "/run/wardroom/files";
 
 /// Stops `wardroom-files@NAME.service` for each of the `services`, and with it the units that are bound to it.
 ///
-/// A name may be a systemd pattern such as `*`. Failures are only logged. Does nothing unless `base_dir` is
-/// `WATCHED_DIR`.
+/// A name may be a systemd pattern such as `*`. Failures are only logged. Does nothing unless `base_dir`, the directory
+/// of the service paths, is the one in which those units look for files.
 pub(crate) async fn stop_bound_units(base_dir: &Path, services: &[String]) {
-    if base_dir != Path::new(WATCHED_DIR) {
+    if base_dir != Path::new(UNITS_FILES_DIR) {
         return;
     }
     let stops = services.iter().map(async |service| {

@@ -53,13 +53,13 @@ pub(super) fn contents_except(directory: impl AsFd, is_spared: &dyn Fn(&str) -> 
 }
 
 /// Erases the directory `name` and everything below it. A missing directory counts as erased.
-pub(super) fn tree(below: impl AsFd, name: &str) -> Result<()> {
-    let directory = match open_beneath::directory(below.as_fd(), name) {
+pub(super) fn tree(parent: impl AsFd, name: &str) -> Result<()> {
+    let directory = match open_beneath::directory(parent.as_fd(), name) {
         Err(Errno::NOENT) => return Ok(()),
         result => result?,
     };
     contents(directory)?;
-    unlinkat(below, name, AtFlags::REMOVEDIR)
+    unlinkat(parent, name, AtFlags::REMOVEDIR)
 }
 
 /// Opens a file for writing. Without root, a read-only file is first made writable.

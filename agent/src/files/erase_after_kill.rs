@@ -19,8 +19,7 @@ use super::{RootError, erase_node_files};
 const COMMAND: &str = "internal-erase";
 /// The variable that decides where a worker without root keeps its files.
 const RUNTIME_DIR_VARIABLE: &str = "XDG_RUNTIME_DIR";
-/// How many times the helper tries to erase the files. The first tries may fail, because a killed worker closes the
-/// pipe to the helper shortly before it releases the lock on its secrets directory.
+/// How many times the helper tries to erase the files.
 const TRIES: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -32,6 +31,7 @@ impl Eraser {
     pub fn start(node: &str) -> io::Result<Self> {
         let mut command = Command::new("/proc/self/exe");
         command.args([COMMAND, node]).env_clear().current_dir("/").process_group(0);
+        // Nothing is written to this pipe. The helper waits for it to close, at the latest when this process ends.
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         if let Some(runtime_dir) = std::env::var_os(RUNTIME_DIR_VARIABLE) {
             command.env(RUNTIME_DIR_VARIABLE, runtime_dir);
@@ -67,6 +67,7 @@ fn erase_after_worker_ends(node: &str) -> ExitCode {
         match erase_node_files(node) {
             Ok(()) => return ExitCode::SUCCESS,
             Err(RootError::NodeName(_)) => return ExitCode::FAILURE,
+            // A killed worker closes the pipe shortly before it releases the lock on its secrets directory.
             Err(_) => sleep(PAUSE),
         }
     }

@@ -16,32 +16,33 @@ const STRICT: ResolveFlags = ResolveFlags::BENEATH
 const TRIES: usize = 1000;
 
 /// Opens a directory. No element of `path` may be a link or another file system.
-pub(super) fn directory(below: impl AsFd, path: &str) -> Result<OwnedFd> {
-    openat2(below, path, OFlags::DIRECTORY | OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty(), STRICT)
+pub(super) fn directory(base_dir: impl AsFd, path: &str) -> Result<OwnedFd> {
+    openat2(base_dir, path, OFlags::DIRECTORY | OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty(), STRICT)
 }
 
 /// Creates a file with mode 0, so that no other user can open it until its owner and mode are set on the handle.
-pub(super) fn create(below: impl AsFd, path: &str) -> Result<OwnedFd> {
+pub(super) fn create(base_dir: impl AsFd, path: &str) -> Result<OwnedFd> {
     let flags = OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::RDWR | OFlags::CLOEXEC;
-    openat2(below, path, flags, Mode::empty(), STRICT)
+    openat2(base_dir, path, flags, Mode::empty(), STRICT)
 }
 
 /// Opens an existing file to overwrite it.
-pub(super) fn overwrite(below: impl AsFd, path: &str) -> Result<OwnedFd> {
-    openat2(below, path, OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty(), STRICT)
+pub(super) fn overwrite(base_dir: impl AsFd, path: &str) -> Result<OwnedFd> {
+    openat2(base_dir, path, OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty(), STRICT)
 }
 
 /// Opens an existing file to read it, without waiting if it is a pipe.
-pub(super) fn read(below: impl AsFd, path: &str) -> Result<OwnedFd> {
-    openat2(below, path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty(), STRICT)
+pub(super) fn read(base_dir: impl AsFd, path: &str) -> Result<OwnedFd> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    openat2(base_dir, path, flags, Mode::empty(), STRICT)
 }
 
-/// Finds a file as a task does: follows the links of the set, but never leaves `below`. Does not open the file for
-/// reading, so that programs that watch it are not notified.
-pub(super) fn find(below: impl AsFd, path: &str) -> Result<OwnedFd> {
+/// Finds a file as a task does: follows symlinks, but never leaves `base_dir`. The returned handle is not open for
+/// reading, so that programs that watch the file are not notified.
+pub(super) fn find(base_dir: impl AsFd, path: &str) -> Result<OwnedFd> {
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
     for _ in 0..TRIES {
-        match openat2(below.as_fd(), path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve) {
+        match openat2(base_dir.as_fd(), path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve) {
             // Something on this host was renamed while the kernel followed a "..", and the kernel cannot tell whether
             // that has affected this path.
             Err(Errno::AGAIN) => {}

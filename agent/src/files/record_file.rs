@@ -65,7 +65,8 @@ pub(super) fn visible_set(secrets: &OwnedFd, link: &str) -> Option<SetName> {
     link_target.into_string().ok().map(SetName)
 }
 
-/// Lists every set, with the paths of its files. Fails if there is a file outside of all sets.
+/// Lists every set, with the paths of its files. Each entry of `secrets` that is not a symlink must be the directory of
+/// a set. Any other file cannot be opened as a directory, and is an error.
 pub(super) fn list_sets(secrets: &OwnedFd) -> Result<BTreeMap<SetName, BTreeSet<String>>> {
     let mut sets = BTreeMap::new();
     for (name, kind) in open_beneath::entries(secrets)? {

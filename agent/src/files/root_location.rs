@@ -38,7 +38,7 @@ struct RootLocation {
     path: PathBuf,
     /// Whether the worker should mount its own tmpfs at `path`. If false, `path` is a plain directory, and its parent
     /// must already be on tmpfs or ramfs.
-    is_mount: bool,
+    has_own_tmpfs: bool,
 }
 
 /// Creates and locks the directory for the secrets of `node`, in the best available location.
@@ -62,7 +62,7 @@ pub(crate) fn lock_root(node: &str) -> Result<Root, RootError> {
 pub(crate) fn wipe_other_roots(node: &str, root: &Root) -> Result<(), RootError> {
     let _one_at_a_time = ROOT_LOCK.lock();
     for location in locations(node) {
-        sweep(&location.path, node, location.is_mount);
+        sweep(&location.path, node, location.has_own_tmpfs);
         if location.path != root.path() && record_file::has_owner(&location.path) {
             erase_location(&location.path)?;
         }
@@ -103,17 +103,17 @@ fn erase_and_release(root: &Root) -> Result<(), Errno> {
 /// are cleaned because an earlier worker may have chosen a different one.
 fn sweep_and_lock(locations: &[RootLocation], node: &str) -> Result<Root, RootError> {
     for location in locations {
-        sweep(&location.path, node, location.is_mount);
+        sweep(&location.path, node, location.has_own_tmpfs);
     }
     lock_first_usable(locations)
 }
 
 fn lock_first_usable(locations: &[RootLocation]) -> Result<Root, RootError> {
     let mut failures = Vec::new();
-    for RootLocation { path, is_mount } in locations {
+    for RootLocation { path, has_own_tmpfs } in locations {
         // If the parent is a mount point, the daemon's systemd unit has mounted a tmpfs there for the whole host. Use
         // that one: a mount in the daemon's own namespace would be invisible to host programs and the container engine.
-        let needs_mount = *is_mount && !path.parent().is_some_and(is_mount_point);
+        let needs_mount = *has_own_tmpfs && !path.parent().is_some_and(is_mount_point);
         let result = if needs_mount { mount_root_at(path) } else { root_at(path) };
         match result {
             Ok(root) => return Ok(root),
@@ -134,14 +134,14 @@ fn locations(node: &str) -> Vec<RootLocation> {
 fn locations_of(uid: u32, runtime_dir: Option<&Path>, node: &str) -> Vec<RootLocation> {
     let mut locations = Vec::new();
     if uid == 0 {
-        locations.push(RootLocation { path: Path::new("/run/wardroom/secrets").join(node), is_mount: true });
+        locations.push(RootLocation { path: Path::new("/run/wardroom/secrets").join(node), has_own_tmpfs: true });
     }
     if let Some(runtime_dir) = runtime_dir
         && runtime_dir.is_absolute()
     {
-        locations.push(RootLocation { path: runtime_dir.join("wardroom").join(node), is_mount: false });
+        locations.push(RootLocation { path: runtime_dir.join("wardroom").join(node), has_own_tmpfs: false });
     }
-    locations.push(RootLocation { path: format!("/dev/shm/wardroom-{uid}-{node}").into(), is_mount: false });
+    locations.push(RootLocation { path: format!("/dev/shm/wardroom-{uid}-{node}").into(), has_own_tmpfs: false });
     locations
 }
 
@@ -227,15 +227,15 @@ fn short_reason(error: &RootError) -> String {
 }
 
 /// Erases the roots that killed workers have left at and next to `path`, which is a possible location for `node`.
-/// `is_mount` says whether each worker there mounts a tmpfs of its own.
-fn sweep(path: &Path, node: &str, is_mount: bool) {
+/// `has_own_tmpfs` says whether each worker there mounts a tmpfs of its own.
+fn sweep(path: &Path, node: &str, has_own_tmpfs: bool) {
     let Some(parent) = path.parent() else { return };
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else { return };
     // `/dev/shm` is shared by all users, so look only at entries that start like ours, with `wardroom-UID-`.
     let prefix = name.strip_suffix(node).unwrap_or(name);
     // A directory that looks empty to us may be the mount point of a worker in another mount namespace. Removing the
     // directory would unmount that worker's tmpfs, so such directories have to stay.
-    let may_hide_mounts = is_mount && !is_mount_point(parent);
+    let may_hide_mounts = has_own_tmpfs && !is_mount_point(parent);
     for entry in entries(parent).filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)) {
         let path = entry.path();
         let may_remove_if_empty = !may_hide_mounts || is_mount_point(&path);
@@ -245,8 +245,8 @@ fn sweep(path: &Path, node: &str, is_mount: bool) {
 
 /// Whether a worker that no longer runs has left its files in `root`, and will not adopt them.
 pub(crate) fn is_abandoned(root: &Path) -> bool {
-    // An empty directory may belong to a worker that is about to lock it. Locking succeeds only if no running worker
-    // holds the lock, which is released again at once.
+    // An empty directory may belong to a worker that is about to lock it. The lock is taken only for a moment, to find
+    // out whether a running worker holds it.
     !is_empty(root) && !record_file::has_owner(root) && Root::lock(root).is_ok()
 }
 
@@ -298,7 +298,7 @@ mod tests {
     fn root_prefers_its_own_mount_and_other_users_their_runtime_directory() {
         let locations_for = |user, runtime| -> Vec<(String, bool)> {
             let locations = locations_of(user, runtime, "n1").into_iter();
-            locations.map(|location| (location.path.display().to_string(), location.is_mount)).collect()
+            locations.map(|location| (location.path.display().to_string(), location.has_own_tmpfs)).collect()
         };
         let expected = [("/run/wardroom/secrets/n1".to_owned(), true), ("/dev/shm/wardroom-0-n1".to_owned(), false)];
         assert_eq!(locations_for(0, None), expected);
@@ -363,7 +363,7 @@ mod tests {
         for (parent, node) in [("first", "dead"), ("second", "dead"), ("second", "me")] {
             leave_behind(&at(parent, node));
         }
-        let locations = ["first", "second"].map(|parent| RootLocation { path: at(parent, "me"), is_mount: false });
+        let locations = ["first", "second"].map(|parent| RootLocation { path: at(parent, "me"), has_own_tmpfs: false });
         let root = sweep_and_lock(&locations, "me").unwrap();
         assert_eq!(root.path(), at("first", "me"));
         assert!(!at("first", "dead").exists());

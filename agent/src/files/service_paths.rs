@@ -169,7 +169,7 @@ impl ServicePath {
 
     /// Decides again whether other users may follow the service's path. Call this after the task's files have changed,
     /// because the answer depends on the files' modes.
-    pub(crate) fn update(&self) -> Result<(), ServicePathError> {
+    pub(crate) fn update_access(&self) -> Result<(), ServicePathError> {
         let tasks = self.paths.tasks.lock();
         let current = tasks.get(&self.service).and_then(|tasks| tasks.last()).unwrap_or(&self.directory);
         self.paths

@@ -67,7 +67,7 @@ fn other_users_follow_the_path_only_if_no_file_is_open_to_all() {
         let path = node.paths.add("web", &node.task("t1", files)).unwrap();
         assert_eq!(node.gate_mode(), expected, "{files:?}");
         node.task("t1", &[("later", 0o444)]);
-        path.update().unwrap();
+        path.update_access().unwrap();
         assert_eq!(node.gate_mode(), CLOSED, "{files:?}");
     }
 }

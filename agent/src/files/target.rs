@@ -36,7 +36,9 @@ impl TargetError {
 }
 
 impl Target {
-    /// Accepts paths that can be created below a directory and never lead out of it.
+    /// Converts a target to its path inside a set, and refuses one that could lead out of the set.
+    ///
+    /// Both `key` and `/run/secrets/key` become `key`. Any other absolute path is placed below `ABSOLUTE_DIR`.
     pub fn parse(text: &str) -> Result<Self, TargetError> {
         let path = match text.strip_prefix(CONTAINER_SECRETS_DIR) {
             Some(suffix) if suffix.starts_with('/') => &suffix[1..],

@@ -105,6 +105,7 @@ impl TmpfsFiles {
         let mut leftover = Leftover { task, record, ..Leftover::default() };
         if let Ok(secrets) = self.open_secrets_dir(&leftover.task) {
             leftover.visible_set = record_file::visible_set(&secrets, CURRENT_LINK);
+            // If the sets cannot be listed, the record's visible files count as missing, which prevents the adoption.
             leftover.sets = record_file::list_sets(&secrets).unwrap_or_default();
         }
         Some(leftover)
@@ -125,6 +126,7 @@ enum DirectoryAccess {
 impl DirectoryAccess {
     /// Chooses the access that lets the readers of the `files` in, but exposes no world-readable file to other users.
     fn for_files(file_access: FileAccess, files: &[NewFile<'_>]) -> Self {
+        // Other users need to enter the directory only if programs on the host read the files by their path.
         if file_access != FileAccess::Host {
             return Self::Nobody;
         }
@@ -277,12 +279,12 @@ fn directory_name(task: &TaskId) -> Result<&str, FilesError> {
 }
 
 /// Creates a directory if it is missing, and opens it. Sets the mode explicitly, because of the umask.
-fn make_directory(below: impl AsFd, name: &str, mode: u32) -> rustix::io::Result<OwnedFd> {
-    match mkdirat(below.as_fd(), name, Mode::RWXU) {
+fn make_directory(parent: impl AsFd, name: &str, mode: u32) -> rustix::io::Result<OwnedFd> {
+    match mkdirat(parent.as_fd(), name, Mode::RWXU) {
         Ok(()) | Err(Errno::EXIST) => {}
         Err(error) => return Err(error),
     }
-    let directory = open_beneath::directory(below, name)?;
+    let directory = open_beneath::directory(parent, name)?;
     fchmod(&directory, Mode::from_raw_mode(mode))?;
     Ok(directory)
 }

@@ -73,8 +73,9 @@ impl Fingerprints {
 
     /// Adds the fingerprints of `texts`. The first call also chooses the random key of the hash.
     fn add(&mut self, texts: &[SecretBytes]) {
-        if self.key == 0 {
-            // The base must be larger than any byte, and smaller than the modulus.
+        let has_key = self.key != 0;
+        if !has_key {
+            // The key is the base of the rolling hash. It must be larger than any byte, and smaller than the modulus.
             self.key = OsRandom.next_u64() % (MODULUS - 256) + 256;
         }
         for text in texts.iter().map(SecretBytes::expose) {
@@ -87,6 +88,7 @@ impl Fingerprints {
     fn insert(&mut self, length: usize, fingerprint: u64) {
         let key = self.key;
         let same_length = self.by_length.entry(length).or_insert_with(|| SameLength {
+            // This is `key` to the power of `length - 1`.
             first_byte_factor: (1..length).fold(1, |power, _| multiply_mod(power, key)),
             fingerprints: BTreeSet::new(),
         });

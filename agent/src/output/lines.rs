@@ -99,7 +99,8 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// Writes every line that `bytes` completes, and the beginning of a line that has become too long.
+    /// Writes every line that `bytes` completes, and the beginning of a line that has become too long. `write` returns
+    /// how many bytes it has taken, and gets the others again in its next call.
     pub(crate) fn feed(&mut self, bytes: &[u8], mut write: impl FnMut(&[u8]) -> usize) {
         for piece in bytes.split_inclusive(|&byte| byte == b'\n') {
             match piece.strip_suffix(b"\n") {
@@ -152,6 +153,7 @@ impl Lines {
             return;
         }
         loop {
+            // `write` takes only the beginning of a long line.
             let written = write(unwritten);
             unwritten = &unwritten[written..];
             if unwritten.is_empty() {

@@ -92,6 +92,7 @@ impl Events {
                 inode_id(file)
             }
             Self::Inotify(inotify) => {
+                // `CLOSE_NOWRITE` covers a program that maps the file into memory, which causes no `ACCESS` event.
                 inotify::add_watch(inotify, path, WatchFlags::ACCESS | WatchFlags::CLOSE_NOWRITE).map(FileId::Watch)
             }
         }
@@ -115,6 +116,7 @@ impl AsFd for Events {
     }
 }
 
+/// Passes the queued events to `tracker`, until the queue is empty or a whole batch of events has told it nothing new.
 fn read_fanotify(fanotify: &Fanotify, tracker: &Tracker) -> Result<QueueState, Errno> {
     loop {
         match fanotify.read_events() {
@@ -137,7 +139,7 @@ fn read_fanotify(fanotify: &Fanotify, tracker: &Tracker) -> Result<QueueState, E
 }
 
 /// Tells `tracker` who has opened the event's file, unless that was this worker. Returns `false` if the event repeats
-/// an earlier one, or is about a file that is no longer watched.
+/// an earlier one, or is about a file that is no longer watched. The caller pauses if it gets only such events.
 fn record_fanotify_event(event: &FanotifyEvent, tracker: &Tracker) -> bool {
     // An event without a file means that the kernel's queue has overflowed.
     let Some(file) = event.fd() else {
@@ -162,11 +164,13 @@ pub(super) fn inode_id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
 /// kernel has opened through the same mount as that process did.
 fn identify_opener(readers: &Readers, file: BorrowedFd<'_>, pid: u32) -> Opener {
     match readers.executor {
+        // The program's mount has other flags than those of its health checks and of the host.
         ExecutorKind::Process if has_mount_flags(file, PROGRAM_MOUNT_FLAGS) => Opener::Program,
         ExecutorKind::Process => Opener::Other,
         // Files in containers are mounted read-only, so this one was opened on the host.
         ExecutorKind::Container if !has_mount_flags(file, StatVfsMountFlags::RDONLY) => Opener::Other,
         ExecutorKind::Container => opener_in_container(pid, readers.first_process.load(Ordering::Relaxed)),
+        // A files task has no process of its own, so any reader on the host counts as its program.
         ExecutorKind::Files | ExecutorKind::Swarm | ExecutorKind::Unspecified => Opener::Program,
     }
 }
@@ -175,6 +179,7 @@ fn has_mount_flags(file: BorrowedFd<'_>, flags: StatVfsMountFlags) -> bool {
     fstatvfs(file).is_ok_and(|mount| mount.f_flag.contains(flags))
 }
 
+/// Passes all queued events to `tracker`. The result is `Repeating` if any of them has told it nothing new.
 fn read_inotify(inotify: &OwnedFd, tracker: &Tracker) -> Result<QueueState, Errno> {
     let mut buffer = [MaybeUninit::uninit(); BUFFER_BYTES];
     let mut events = Reader::new(inotify, &mut buffer);

@@ -156,7 +156,7 @@ impl TaskReads {
     }
 
     /// Starts watching a file, and reports the status `initial` for the file and, if it is a template, for each secret
-    /// in `inputs` that it contains.
+    /// in `inputs` that it contains. `handle` is `None` for a file that cannot be watched, such as a simulated one.
     fn watch(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>, initial: Reading) {
         // A swarm task only copies its secrets into a Docker Swarm. No program reads the local files.
         if self.readers.executor == ExecutorKind::Swarm {

@@ -234,16 +234,16 @@ fn read_status(pid: u32) -> Option<Status> {
     parse_status(&std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?)
 }
 
-/// Follows the parents of `pid` until it reaches the container's first process, or leaves the container.
+/// Decides whether `pid` belongs to a container's program, by following its parents until they reach the container's
+/// `first_process` or leave the container. `first_process` is 0 while it is not known.
 fn walk_ancestors(mut pid: u32, first_process: u32, status_of: impl Fn(u32) -> Option<Status>) -> Opener {
     let knows_first_process = first_process > 0;
     let mut child = None;
     for _ in 0..PARENTS_MAX {
-        let status = status_of(pid);
         if knows_first_process && pid == first_process {
             return Opener::Program;
         }
-        let Some(status) = status else {
+        let Some(status) = status_of(pid) else {
             // The process has just exited. If we came here from its child, the child now has a new parent, so go back
             // and read the child's status again.
             let Some(orphan) = child.take() else { return Opener::Unsure };

@@ -141,6 +141,7 @@ impl TargetReads {
         }
         let waits_for_other_process = self.waits_for.is_some() && self.waits_for != reader;
         if waits_for_other_process {
+            // That process still has an older version, so there is no need to search again.
             return false;
         }
         self.update_is_read(task, processes)
@@ -229,6 +230,7 @@ impl TargetReads {
             if !stat.is_forked {
                 return None;
             }
+            // We see each read a little late, so one that is recorded just after the fork may have come before it.
             forked_at = forked_at.min(stat.started.saturating_add(EVENT_DELAY));
 
             if self.history_of(stat.parent, stats).is_none() {

@@ -143,6 +143,7 @@ impl WatchedFiles {
         processes: &impl ProcessTable,
     ) -> Opening {
         let Some(WatchedFile { keys, readers }) = self.files.get(&id) else {
+            // The file is no longer watched, so there is nothing to report.
             return Opening::New(Vec::new());
         };
         let is_anonymous = opener == Opener::Unsure && reader.is_none();

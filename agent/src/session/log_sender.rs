@@ -201,7 +201,8 @@ impl LogReader {
             let have_all_ended = self.cursors.iter().all(|cursor| cursor.log.ending().is_some());
             let lines = self.read_lines();
 
-            // The first batch is sent even without lines, because it tells the manager which request this is.
+            // The first batch is sent even without lines, because it tells the manager which request this is. It takes
+            // both ids out of `self`, so they are empty in all later batches.
             let is_first_batch = !self.request_id.is_empty();
             if !lines.is_empty() || is_first_batch {
                 let session_id = take(&mut self.session_id);

@@ -15,8 +15,7 @@ pub(crate) const PARALLEL_TRY_DELAY: Duration = Duration::from_millis(300);
 /// The shortest and longest backoff after all managers have been tried without success. Docker Swarm uses the same.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(8);
-/// How many times in a row we follow a manager's redirect to the leader without backing off. The limit prevents a busy
-/// loop between two managers that each name the other as the leader.
+/// How many times in a row we follow a manager's redirect to the leader without backing off.
 const HINTS_MAX: u32 = 3;
 
 /// The managers that this worker can try. It starts with the configured addresses, and later uses the leader's list.
@@ -85,7 +84,8 @@ impl Managers {
         self.failed.insert(address.to_owned());
     }
 
-    /// Notes that a manager is not the leader, and which `leader` it has named.
+    /// Notes that a manager is not the leader. The `leader` that it has named is tried next, but only `HINTS_MAX` times
+    /// in a row, because two managers may each name the other.
     pub(crate) fn note_not_leader(&mut self, address: &str, leader: Option<String>) {
         self.in_flight.remove(address);
         self.failed.remove(address);

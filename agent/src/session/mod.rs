@@ -160,7 +160,8 @@ impl Instructions {
             v1::Role::Worker => Some(Role::Worker),
             v1::Role::Unspecified => None,
         };
-        self.desired_role = if desired_role == Some(role) { None } else { desired_role };
+        let needs_role_change = desired_role != Some(role);
+        self.desired_role = if needs_role_change { desired_role } else { None };
         self.renew = message.renew;
         // Fields that the message leaves out keep their value.
         if !message.roots_pem.is_empty() {

@@ -108,6 +108,7 @@ fn to_assigned_task(task: v1::TaskAssignment) -> AssignedTask {
         run: Arc::new(task.run.unwrap_or_default()),
         desired,
         files: task.files.into_iter().map(to_assigned_file).collect(),
+        // The worker fills this in, because only it knows which leases have expired.
         expired: Vec::new(),
         withdrawn: task.withdrawn.into_iter().map(to_file_key).collect(),
         credentials,

@@ -56,7 +56,7 @@ impl RecordKeeper {
         }
         // A worker that shuts down for a restart has dropped its secret values, so `build_record` could not tell
         // whether any has a lease. Leave the existing record as it is.
-        if shared.restart.is_cancelled() {
+        if shared.is_restarting() {
             return;
         }
         let Some(record) = self.build_record(files, report, unsignalled) else {

@@ -86,7 +86,7 @@ impl FileKeeper {
     }
 
     /// Returns the task's latest assignment, or `None` if the task must end. This marks the assignment as seen, and
-    /// notes which files it lists as expired or withdrawn.
+    /// notes which files it lists as expired or withdrawn. A task that must end no longer waits for expired files.
     pub(super) fn current_assignment(&mut self) -> Option<AssignedTask> {
         let is_worker_gone = self.orders.has_changed().is_err();
         let order = self.orders.borrow_and_update().clone();
@@ -198,6 +198,7 @@ impl FileKeeper {
                 changed.extend(insertions.filter(|insertion| !insertion.has_same_version_in(&previous_insertions)));
                 PublishOutcome::Done { changed }
             }
+            // A newer assignment is waiting, and may no longer need the value that the worker has dropped.
             Err(PublishError::MissingValue) if self.orders.has_changed().unwrap_or(false) => PublishOutcome::Superseded,
             Err(error) => {
                 self.report_failure(&changed, &error.to_string(), attempt);
@@ -309,6 +310,7 @@ impl FileKeeper {
 
     /// Erases all files, then reports the end of the task, and then sends the receipts of the files.
     pub(super) fn erase_all_and_report_end(&mut self, end: &TaskEnd) {
+        // Files whose leases have expired will not be written again, so they must no longer hold back the inventory.
         self.receipts.expired_files = Vec::new();
         self.receipts.begin_file_change();
         let erasure = self.sets.erase_all();
@@ -346,16 +348,17 @@ impl FileKeeper {
         loop {
             let has_files = !self.sets.existing_files().is_empty();
             let order = self.orders.borrow_and_update().clone();
+            let is_assigned = order.is_some();
             if !has_files {
                 self.receipts.send_all_erased();
-                let Some(assignment) = order else {
-                    // The task is no longer assigned.
-                    self.send_withdrawn_receipts();
-                    return;
-                };
-                self.receipts.send_for_unwritten_files(&assignment);
+                if let Some(assignment) = &order {
+                    self.receipts.send_for_unwritten_files(assignment);
+                }
             }
             self.send_withdrawn_receipts();
+            if !has_files && !is_assigned {
+                return;
+            }
 
             let retry_delay = self.context.shared.timings.erase_retry;
             let retry_at = if has_files { Some(Instant::now() + retry_delay) } else { None };

@@ -158,8 +158,8 @@ pub(super) struct FileSets {
     withdrawn: Vec<FileKey>,
     /// The assignment's files as of the last `publish` that succeeded, including its final check. The task counts as up
     /// to date only if this equals the current assignment.
-    verified: Vec<AssignedFile>,
-    /// The templates in `verified` that were left out, because the task no longer has a secret that they need.
+    published: Vec<AssignedFile>,
+    /// The templates in `published` that were left out, because the task no longer has a secret that they need.
     withheld: Vec<Withheld>,
     /// The paths of the secrets that templates have used so far, and of those whose lease has expired.
     ///
@@ -184,7 +184,7 @@ impl FileSets {
             visible_set: None,
             replaced_sets: Vec::new(),
             withdrawn: Vec::new(),
-            verified: Vec::new(),
+            published: Vec::new(),
             withheld: Vec::new(),
             former_inputs: BTreeSet::new(),
             reads,
@@ -199,7 +199,7 @@ impl FileSets {
             return None;
         }
         Some(SavedSets {
-            assigned: self.verified.clone(),
+            assigned: self.published.clone(),
             visible_set: self.visible_set.clone(),
             files: self.stored.iter().map(StoredFile::to_saved).collect(),
             withheld: self.withheld.clone(),
@@ -225,7 +225,7 @@ impl FileSets {
         let replaced_sets = existing_sets.into_iter().filter(|set| Some(set) != saved.visible_set.as_ref());
         self.replaced_sets = replaced_sets.map(|set| (set, erase_at)).collect();
         self.visible_set = saved.visible_set;
-        self.verified = saved.assigned;
+        self.published = saved.assigned;
         self.withheld = saved.withheld;
         self.former_inputs = saved.former_inputs;
     }
@@ -244,10 +244,10 @@ impl FileSets {
         }
     }
 
-    /// Whether the task sees exactly the `assigned` files, and they have been verified. Templates that were left out
-    /// for lack of a secret do not count as missing.
+    /// Whether [`Self::publish`] has succeeded for the `assigned` files, and the task still sees exactly those.
+    /// Templates that were left out for lack of a secret do not count as missing.
     pub(super) fn is_published(&self, assigned: &[AssignedFile]) -> bool {
-        if self.visible_set.is_none() || self.verified != assigned {
+        if self.visible_set.is_none() || self.published != assigned {
             return false;
         }
         let visible_files = self.visible().map(|stored| &stored.file);
@@ -288,7 +288,7 @@ impl FileSets {
 
     /// Returns the `assigned` files that are new, or have a different version than when the files were last published.
     pub(super) fn changed_files(&self, assigned: &[AssignedFile]) -> Vec<AssignedFile> {
-        assigned.iter().filter(|file| !file.has_same_version_in(&self.verified)).cloned().collect()
+        assigned.iter().filter(|file| !file.has_same_version_in(&self.published)).cloned().collect()
     }
 
     /// Computes the bytes of the `assigned` files. Expanding templates counts against a work limit that all tasks of
@@ -325,7 +325,7 @@ impl FileSets {
             self.files.check_visible(&self.task, &planned.target, stored.state)?;
             digests.extend(planned.content.receipt_digests(stored.digest));
         }
-        self.verified = assigned.to_vec();
+        self.published = assigned.to_vec();
         self.withheld = withheld;
         Ok(digests)
     }
@@ -469,7 +469,7 @@ impl FileSets {
     /// Erases the files that are no longer assigned, without publishing a new set. If another version of the same
     /// secret is assigned at a file's target, the file stays until that version can be published.
     pub(super) fn erase_unassigned(&mut self, assigned: &[AssignedFile]) -> Erasure {
-        self.verified.retain(|file| is_secret_assigned(file, assigned));
+        self.published.retain(|file| is_secret_assigned(file, assigned));
         let removed_targets: Vec<Target> = self
             .visible()
             .filter(|stored| stored.sources().any(|source| !is_secret_assigned(source, assigned)))
@@ -554,7 +554,7 @@ impl FileSets {
         self.stored.clear();
         self.visible_set = None;
         self.replaced_sets.clear();
-        self.verified.clear();
+        self.published.clear();
         self.withheld.clear();
         Ok(erased_files)
     }

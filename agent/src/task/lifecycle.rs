@@ -72,13 +72,16 @@ impl TaskRunner {
     ///
     /// This must happen before the worker sends its first full list of files (the inventory). The managers count any
     /// file that is missing from that list as erased.
-    pub(super) fn adopt_files(&mut self, Adoptable { record, sets }: Adoptable) -> Resumed {
+    ///
+    /// Also takes over the task's record, the mask of its log, and what is known about reads. Returns the part of the
+    /// record that the `Supervisor` needs.
+    pub(super) fn adopt_files(&mut self, Adoptable { record, sets: existing_sets }: Adoptable) -> Resumed {
         let Record { report, sets: saved_sets, digests, unsignalled, mask, reads, .. } = record;
         self.record.adopt();
         self.context.log.restore_mask(mask);
         self.context.reads.restore(reads);
         self.context.reads.set_first_process(report.pid);
-        self.files.adopt(saved_sets, sets, &digests);
+        self.files.adopt(saved_sets, existing_sets, &digests);
         Resumed { report, unsignalled }
     }
 

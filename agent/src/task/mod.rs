@@ -128,6 +128,12 @@ pub(crate) struct Shared {
     pub restart: CancellationToken,
 }
 
+impl Shared {
+    pub(crate) fn is_restarting(&self) -> bool {
+        self.restart.is_cancelled()
+    }
+}
+
 /// What the worker tells a task to do: its current assignment. `None` tells the task to end, because it is no longer
 /// assigned or the worker is shutting down.
 pub(crate) type Order = Option<AssignedTask>;
@@ -162,7 +168,7 @@ pub(crate) struct Predecessor {
 /// What a new task needs to know about the tasks that came before it on this worker.
 pub(crate) struct EarlierTasks {
     /// An earlier instance with the same task id, which may still be erasing its files.
-    pub(crate) instance: Option<Task>,
+    pub(crate) previous_instance: Option<Task>,
     /// Set if the task has already ended together with an earlier run of this worker. The task then only reports this
     /// reason, and does not start again.
     pub(crate) end_reason: Option<String>,
@@ -170,15 +176,16 @@ pub(crate) struct EarlierTasks {
 }
 
 impl Task {
-    /// Starts a newly assigned task in the background.
+    /// Starts a newly assigned task in the background. If a previous instance with the same id is still erasing its
+    /// files, the task first waits for that.
     pub(crate) fn spawn(assignment: AssignedTask, earlier: EarlierTasks, shared: Shared) -> Self {
         let (task, orders) = Self::with_first_order(&assignment);
         let withdrawn = Arc::clone(&task.withdrawn);
         let workload_ended = task.workload_ended.clone().drop_guard();
         tokio::spawn(async move {
-            let EarlierTasks { instance, end_reason, predecessors } = earlier;
-            if let Some(instance) = instance {
-                instance.finished().await;
+            let EarlierTasks { previous_instance, end_reason, predecessors } = earlier;
+            if let Some(previous_instance) = previous_instance {
+                previous_instance.finished().await;
             }
             let origin = match end_reason {
                 Some(reason) => Origin::AlreadyEnded(reason),

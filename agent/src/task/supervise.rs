@@ -110,8 +110,8 @@ impl<'a> Supervisor<'a> {
     ) -> Self {
         let mut pending = PendingChanges::default();
         if job.run.reload.is_some() {
-            // Run the reload hook at the task's start too. The host programs that read these files may be running
-            // already.
+            // Run the reload hook at the task's start too, with a notification that lists no changed files. The host
+            // programs that read the task's files may be running already.
             pending.unnotified = Some(Vec::new());
         }
         Self {
@@ -364,7 +364,7 @@ impl<'a> Supervisor<'a> {
 
     /// Stops the workload, unless the worker only restarts and has a record from which it can adopt the task.
     async fn detach_or_stop(&mut self) -> WorkloadOutcome {
-        let is_restart = self.context.shared.restart.is_cancelled();
+        let is_restart = self.context.shared.is_restarting();
         if is_restart && self.record.exists() {
             self.running.detach();
             return WorkloadOutcome::Detached;

@@ -186,6 +186,7 @@ struct ValueToRemove<'a> {
     is_revoked: bool,
 }
 
+/// The versions that may still be in the Swarm although the managers have destroyed them.
 fn values_to_remove(task: &AssignedTask) -> BTreeSet<ValueToRemove<'_>> {
     let destroyed_values = task.swarm_values.iter().filter(|value| value.destroyed);
     destroyed_values

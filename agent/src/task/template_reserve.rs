@@ -23,7 +23,7 @@ pub(crate) struct TemplateReserve {
 }
 
 impl TemplateReserve {
-    /// Calls `expand` with a work limit for templates, and charges the work to the bucket.
+    /// Calls `expand` with a work limit for templates, and takes the work done out of this token bucket.
     ///
     /// The limit is a full `Budget` if the bucket holds that much, and a small one otherwise. Ordinary templates fit
     /// into the small budget and are not charged, so other services' expensive templates cannot block them.

@@ -43,7 +43,7 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
 
     let mut body = settings::container_request(run);
     if run.options.as_ref().is_some_and(|options| options.no_entrypoint) {
-        // An empty list would keep the image's entrypoint. Docker removes it only for a list with one empty string.
+        // A list with one empty string tells Docker to ignore the image's entrypoint.
         body["Entrypoint"] = json!([""]);
     }
     body["Labels"] = json!(labels.for_container(job));

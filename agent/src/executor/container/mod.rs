@@ -53,8 +53,8 @@ const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OldContainers {
     /// The containers were already asked to stop and given their grace period. They only need to be removed.
-    Stopped,
-    MayRun,
+    AlreadyStopped,
+    NeedStopping,
 }
 
 /// The executor for containers.
@@ -86,7 +86,7 @@ impl Containers {
         if let Some(docker) = self.engine.client() {
             left_behind::stop_containers(&docker, &self.labels).await;
         }
-        match timeout(SWEEP_TIMEOUT, self.connect_and_sweep(OldContainers::Stopped)).await {
+        match timeout(SWEEP_TIMEOUT, self.connect_and_sweep(OldContainers::AlreadyStopped)).await {
             Ok(Ok(_docker)) => {}
             Ok(Err(error)) => tracing::debug!(%error, "cannot search for old containers of this node"),
             Err(_elapsed) => tracing::warn!("the engine is slow; old containers of this node will be removed later"),
@@ -94,7 +94,7 @@ impl Containers {
     }
 
     async fn connect(&self) -> Result<Docker, LocalEngineError> {
-        self.connect_and_sweep(OldContainers::MayRun).await
+        self.connect_and_sweep(OldContainers::NeedStopping).await
     }
 
     /// Connects to the Docker Engine. The first successful call also removes leftover containers and fills `self.info`.
@@ -110,7 +110,7 @@ impl Containers {
     }
 
     async fn sweep_and_read_info(&self, docker: &Docker, old_containers: OldContainers) -> Result<Info, EngineError> {
-        if old_containers == OldContainers::MayRun {
+        if old_containers == OldContainers::NeedStopping {
             left_behind::stop_containers(docker, &self.labels).await;
         }
         left_behind::remove_all(docker, &self.labels).await?;
@@ -153,6 +153,7 @@ impl Executor for Containers {
 
     fn id_offsets(&self) -> IdOffsets {
         match self.info.get() {
+            // With user namespaces, the name of the engine's root directory contains the offsets.
             Some(info) if info.has_security_option("userns") => {
                 parse_id_offsets(&info.docker_root_dir).unwrap_or_default()
             }

@@ -29,23 +29,24 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A handle to the helper process that removes a one-off container if this process is killed.
 pub(crate) struct Remover {
     helper: Child,
-    run: String,
+    run_id: String,
 }
 
 impl Remover {
     /// Starts the helper process. Call this before the container is created.
     pub(crate) fn start(engine: &LocalEngine) -> io::Result<Self> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let run = format!("{}-{}", std::process::id(), now.as_nanos());
+        let run_id = format!("{}-{}", std::process::id(), now.as_nanos());
         let mut command = Command::new("/proc/self/exe");
-        command.args([COMMAND, engine.address(), &run]).env_clear().current_dir("/").process_group(0);
+        command.args([COMMAND, engine.address(), &run_id]).env_clear().current_dir("/").process_group(0);
+        // Nothing is written to this pipe. The helper waits for it to close, which happens when this process ends.
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        Ok(Self { helper: command.spawn()?, run })
+        Ok(Self { helper: command.spawn()?, run_id })
     }
 
     /// The labels by which the helper process finds the container.
     pub(crate) fn labels(&self) -> Value {
-        json!({ RUN_LABEL: self.run })
+        json!({ RUN_LABEL: self.run_id })
     }
 
     /// Ends the helper process. Call this only when it is certain that no container exists.
@@ -63,7 +64,7 @@ pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> O
         return None;
     }
     let docker = LocalEngine::at(&args.next()?).client()?;
-    let run = args.next()?;
+    let run_id = args.next()?;
 
     // Block all signals. A CI system that cancels a job signals all of the job's processes, and this helper must
     // survive that to clean up.
@@ -74,16 +75,16 @@ pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> O
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return Some(ExitCode::FAILURE);
     };
-    match runtime.block_on(remove_container_of_run(&docker, &run)) {
+    match runtime.block_on(remove_container_of_run(&docker, &run_id)) {
         Ok(()) => Some(ExitCode::SUCCESS),
         Err(_) => Some(ExitCode::FAILURE),
     }
 }
 
-/// Removes the container whose `RUN_LABEL` has the value `run`. If none appears within `TRIES` attempts, then none was
-/// created, which counts as success.
-async fn remove_container_of_run(docker: &Docker, run: &str) -> Result<(), EngineError> {
-    let path = format!("/containers/json?all=1&{}", filters_query(&[("label", &[&format!("{RUN_LABEL}={run}")])]));
+/// Removes the container whose `RUN_LABEL` has the value `run_id`. If none appears within `TRIES` attempts, then none
+/// was created, which counts as success.
+async fn remove_container_of_run(docker: &Docker, run_id: &str) -> Result<(), EngineError> {
+    let path = format!("/containers/json?all=1&{}", filters_query(&[("label", &[&format!("{RUN_LABEL}={run_id}")])]));
     for _ in 0..TRIES {
         let containers: Vec<Summary> = docker.read(&path).await?;
         if let Some(container) = containers.first() {

@@ -118,6 +118,8 @@ impl Container {
     ) -> Result<(), SetUpError> {
         self.networks_in_use = networks::create_networks(&self.docker, job, labels).await?;
         let mut body = create::body(job, labels, needs_selinux_labels);
+        // Each of the `absolute_paths` needs a symlink to its secret file. A read-only container must get these links
+        // from its image. Any other gets them below, once it exists.
         if job.run.read_only && !absolute_paths.is_empty() {
             body["Image"] = self.create_image_with_links(labels.owner(job), absolute_paths).await?.into();
         }
@@ -212,8 +214,7 @@ impl Container {
     /// Inspects the container, and subscribes to its events if it is still running. After a failed attempt, this first
     /// waits until the retry is due.
     ///
-    /// Returns a `WorkloadEvent::Unknown` if Docker has just become unreachable or reachable again, and `None`
-    /// otherwise.
+    /// Returns an event only if Docker has just become unreachable or reachable again.
     async fn resubscribe(&mut self) -> Option<WorkloadEvent> {
         if let Some(retry_at) = self.retry_at {
             sleep_until(retry_at).await;
@@ -238,7 +239,8 @@ impl Container {
         self.backoff.reset();
         self.retry_at = None;
         // An empty reason means that the state is known again.
-        if was_unreachable { Some(WorkloadEvent::Unknown(String::new())) } else { None }
+        let known_again = WorkloadEvent::Unknown(String::new());
+        if was_unreachable { Some(known_again) } else { None }
     }
 
     async fn reattach_if_disconnected(&mut self) {
@@ -293,6 +295,7 @@ impl Container {
             // subscription, so that `resubscribe` runs and attaches again.
             self.subscription = None;
         }
+        // Any other event leaves the status empty. No status is lost, because `next_event` has taken the previous one.
         let health = action.strip_prefix("health_status: ").unwrap_or_default();
         health.clone_into(&mut self.pending_health);
     }
@@ -469,7 +472,7 @@ async fn copy_output(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc
     stderr.end(write_stderr);
 }
 
-/// Returns a function that writes one line at a time to the task's log.
+/// Returns a function that writes a line to the task's log, and returns how many of the line's bytes the log has taken.
 ///
 /// Set `may_be_partial` if the start of the first line may have been missed. That line could then begin in the middle
 /// of a secret, so it is masked more strictly.
@@ -521,7 +524,7 @@ impl Running for Container {
 
     async fn stop(&mut self, grace: Duration) -> Exit {
         if self.exit.is_none() {
-            // Ignore errors and timeouts, because the container is killed below in any case.
+            // Ignore errors and timeouts. A container that does not end is killed by its removal below.
             let signal = self.stop_signal.clone();
             let _ = timeout(grace, self.kill(&signal)).await;
         }

@@ -47,6 +47,8 @@ pub(crate) async fn read_in_container(
     Err(error.into())
 }
 
+/// Creates an empty image and a container, both called `name`, and has the engine copy the file at `target` out of the
+/// container. The container never runs.
 async fn create_and_read(docker: &Docker, job: &Job, name: &str, target: &str) -> Result<(), EngineError> {
     let import = format!("/images/create?fromSrc=-&repo={name}");
     docker.request_with_headers(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;

@@ -69,8 +69,7 @@ struct SpawnRequest {
 #[derive(Clone)]
 pub struct Processes {
     shim: PathBuf,
-    /// Sends requests to the one thread that creates all processes. That thread lives as long as this executor, because
-    /// the kernel kills a child when the *thread* that created it ends.
+    /// Sends requests to the one thread that creates all processes.
     spawner: mpsc::Sender<SpawnRequest>,
 }
 
@@ -78,6 +77,8 @@ impl Processes {
     /// `shim` is a program that implements the [`super::shim::COMMAND`] command, usually this one.
     pub fn new(shim: PathBuf) -> Self {
         let (spawner, requests) = mpsc::channel::<SpawnRequest>();
+        // The kernel kills a task's process when the *thread* that created it ends. So all processes are created by
+        // this thread, which lives as long as the executor.
         std::thread::spawn(move || {
             for SpawnRequest { mut command, runtime, reply } in requests {
                 let _entered = runtime.enter();
@@ -108,6 +109,7 @@ impl Processes {
 
     /// Starts the shim, and waits until it has replaced itself with the command or has reported an error.
     async fn spawn(&self, launch: &Launch) -> Result<Process, SpawnError> {
+        // The shim reports errors through this pipe. It gets the writing end in place of its stdin.
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC).map_err(std::io::Error::from)?;
         let mut command = Command::new(&self.shim);
         command
@@ -142,6 +144,7 @@ impl Executor for Processes {
     }
 
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
+        // These two calls only check the settings, so that a task with a bad one is rejected before it has any files.
         user::find(&job.run.user, &job.run.groups)?;
         stop_signal(&job.run)?;
         let dir = &job.run.dir;

@@ -124,6 +124,7 @@ impl Running for Process {
                 event = checks.next() => return event,
             }
         }
+        // Unlike `reap`, this also waits until the last output is in the log.
         WorkloadEvent::Ended(group.wait().await)
     }
 
