@@ -463,8 +463,9 @@ impl Engine {
         self.edit_version(object, any_version, change).await
     }
 
-    /// Updates the spec of an object like [`Self::edit`]. If `expected_version` is set and the object has another
-    /// version, fails with the error that Docker sends for an outdated update.
+    /// Updates the spec of an object like [`Self::edit`]: the result is `false`, and nothing is sent, if `change`
+    /// returns `false`. If `expected_version` is set and the object has another version, fails with the error that
+    /// Docker sends for an outdated update.
     pub async fn edit_version(
         &self,
         object: &str,

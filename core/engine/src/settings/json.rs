@@ -92,6 +92,7 @@ pub fn without_empty(mut object: Value) -> Value {
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
+        // This is always `true`, because `to_json` returns null for a switch that is off.
         Value::Bool(_) => false,
         Value::Number(number) => number.as_i64() == Some(0),
         Value::String(text) => text.is_empty(),
