@@ -96,6 +96,7 @@ impl Host {
 }
 
 impl EngineHost {
+    /// Parses `docker:///SOCKET`, `docker://CONTEXT`, `ssh://[USER@]HOST[:PORT]` or `tcp://HOST[:PORT]`.
     fn parse(text: &str) -> Option<Self> {
         if let Some(path_or_context) = text.strip_prefix("docker://") {
             if path_or_context.starts_with('/') && !path_or_context.ends_with('/') {

@@ -93,6 +93,7 @@ fn claim_effect(name: &str, pattern: &str) -> ClaimEffect {
     // first pair. A later part of the pattern could be matched by a branch name, which anybody can choose.
     let mut parts = pattern.split(':');
     let first_name = parts.next().unwrap_or_default();
+    // A pattern without a value names no owner, so treat it like a wildcard.
     let first_value = parts.next().unwrap_or("*");
     if first_name.starts_with('*') { ClaimEffect::AllowsAnyOwner } else { simple_claim_effect(first_name, first_value) }
 }

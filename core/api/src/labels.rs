@@ -96,7 +96,7 @@ impl ServiceSpec {
                 return label;
             }
         }
-        ""
+        "" // not reached, because `MODES` has all four combinations
     }
 }
 

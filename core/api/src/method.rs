@@ -29,7 +29,8 @@ pub trait Method: RpcRequest + Plaintext + Clone + 'static {
         None
     }
 
-    /// Returns whether the request asks for a change, as opposed to information or the plan of a change.
+    /// Returns whether the request asks for a change, as opposed to information or the plan of a change. It modifies
+    /// nothing, and takes `&mut self` only because [`Self::plan_fields`] does.
     fn is_change(&mut self) -> bool {
         if !Self::RPC.rights().is_change {
             return false;

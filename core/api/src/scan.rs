@@ -209,7 +209,8 @@ fn has_no_value(line: &str, is_in_section: bool) -> bool {
     if line.ends_with(':') {
         return is_identifier(name, u8::is_ascii_alphabetic);
     }
-    // A line with letters of both cases may be base64, which can also end with an equals sign.
+    // What remains is `NAME=` or a bare option. Require letters of only one case, because a line with both cases may be
+    // base64, which can also end with an equals sign.
     let has_one_case = is_identifier(name, u8::is_ascii_lowercase) || is_identifier(name, u8::is_ascii_uppercase);
     has_one_case && (line.ends_with('=') || is_in_section)
 }
@@ -302,9 +303,9 @@ fn collect_from_setting(name: &str, value: &str, pieces: &mut Vec<Piece>) {
 
 /// Adds the password of a URL to `pieces`. If the URL has none, adds the secrets in its path and its query.
 ///
-/// `is_public` says whether the URL is the value of a setting that is usually not secret, such as `host`. If so, plain
-/// path segments are skipped.
-fn collect_from_url(scheme: &str, after_scheme: &str, is_public: bool, pieces: &mut Vec<Piece>) {
+/// `in_public_setting` says whether the URL is the value of a setting that is usually not secret, such as `host`. If
+/// so, only the password and `name=value` parts are examined.
+fn collect_from_url(scheme: &str, after_scheme: &str, in_public_setting: bool, pieces: &mut Vec<Piece>) {
     let is_http = scheme.starts_with("http");
     let path_start = after_scheme.find(['/', '?', '#']).unwrap_or(after_scheme.len());
     let (authority, path) = after_scheme.split_at(path_start);
@@ -322,7 +323,7 @@ fn collect_from_url(scheme: &str, after_scheme: &str, is_public: bool, pieces: &
     for segment in path.split(['/', '?', '&', '#']) {
         if let Some((name, value)) = parse_setting(segment) {
             collect_from_setting(name, value, pieces);
-        } else if is_http && !is_public && segment.contains(|character: char| character.is_ascii_digit()) {
+        } else if is_http && !in_public_setting && segment.contains(|character: char| character.is_ascii_digit()) {
             // A path segment with digits may be the token of a webhook.
             collect_piece(segment.as_bytes(), pieces);
         }

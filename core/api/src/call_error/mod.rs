@@ -278,6 +278,7 @@ impl CallError {
             Self::Invalid(text) if text.contains("valid as a DNS name component") => {
                 Some("use only letters, digits, - and _, and start and end with a letter or a digit, as in web-1")
             }
+            // The whole text is, for example, "key tier doesn't exist in node's labels".
             Self::Invalid(text) if text.ends_with("'s labels") => Some("`inspect` shows the labels of an object"),
             Self::NotFound(text) if text.starts_with("mute ") => Some("`wardroom status --all` shows what is muted"),
             Self::Precondition(text) if text.ends_with(" does not have a previous spec") => {

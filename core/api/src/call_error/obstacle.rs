@@ -81,7 +81,7 @@ pub enum Condition {
 
 impl Obstacle {
     /// Parses one line of an error message, such as `secret db already exists` or `secrets not found: a, b`. Returns
-    /// `None` if the line is not about an object that exists, is missing or is in use.
+    /// `None` if the line describes no [`Condition`] of an object. If it names several objects, only the first is used.
     pub fn parse(line: &str) -> Option<Self> {
         let (statement, _advice) = line.split_once("; ").unwrap_or((line, ""));
         if let Some(name) = statement.strip_prefix("Nothing found in stack: ") {

@@ -137,7 +137,8 @@ impl ServerStreamingService<Bytes> for OneShotService {
     }
 }
 
-/// Serves one HTTP request with a handler that works on encoded messages.
+/// Serves one HTTP request with a handler that works on encoded messages. Every call is served as a stream, because in
+/// gRPC a single answer looks the same as a stream of one message.
 fn serve(
     request: http::Request<Body>,
     (request_bytes_max, answer_bytes_max): Limits,

@@ -98,6 +98,7 @@ impl LogFeed {
         let mut request = self.request.clone();
         if let Some(oldest_ms) = self.last_lines.values().map(|last| last.at_ms).min() {
             request.since_ms = oldest_ms;
+            // Drop the limit on the number of earlier lines, so that we get all lines that we have missed.
             request.tail = None;
         }
         request

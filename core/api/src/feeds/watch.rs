@@ -127,6 +127,8 @@ impl WatchFeed {
         }
     }
 
+    /// Returns a future that opens a stream of the changes after `resume_index`. If we have received nothing yet, the
+    /// stream starts with a snapshot instead.
     fn open(&self) -> Opening {
         let mut control = self.client.control();
         let starts_with_snapshot = self.resume_index == 0;
@@ -149,7 +151,7 @@ impl WatchFeed {
     }
 
     /// Resets the backoff, and remembers the Raft index of `message`, so that we can resume from there if the stream
-    /// breaks. If the message is a summary, also starts to replace the stream.
+    /// breaks. If the message is a summary (a snapshot that leaves out secrets), also starts to replace the stream.
     ///
     /// Only snapshots and changes advance the index. A manager's status message may carry a higher index than changes
     /// that we have not received yet, and resuming from it would skip them.

@@ -38,6 +38,7 @@ pub fn find_in_service(run: &RunSpec, targets: &[&str]) -> Vec<Mistake> {
     for network_use in &options.networks {
         check_address("address", &network_use.ipv4_address, &mut mistakes);
         check_address("address", &network_use.ipv6_address, &mut mistakes);
+        // `own` defines a network that the workers create themselves.
         if let Some(network) = &network_use.own {
             mistakes.extend(find_in_network(network));
         }

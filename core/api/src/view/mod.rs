@@ -70,7 +70,8 @@ impl ClusterView {
         self.apply_owned(message.clone())
     }
 
-    /// Like [`Self::apply`], but takes ownership of the message to avoid copying its objects.
+    /// Like [`Self::apply`], but takes ownership of the message to avoid copying its objects. Returns `false` if the
+    /// message was ignored, because it is empty or its changes are older than the view.
     pub fn apply_owned(&mut self, message: WatchMessage) -> bool {
         match message.body {
             Some(watch_message::Body::Snapshot(snapshot)) => {
@@ -137,6 +138,7 @@ impl ClusterView {
             Some(Kind::Node(node)) => {
                 self.nodes.insert(node.id.clone(), node);
             }
+            // Managers store a source as a secret with a name prefix.
             Some(Kind::Secret(secret)) if secret.name.starts_with(SOURCE) => {
                 self.sources.insert(secret.id.clone(), secret);
             }
