@@ -25,7 +25,7 @@ const PARSE_ATTEMPTS_MAX: usize = 4 * CERTIFICATES_MAX;
 const CHAIN_LEN_MAX: usize = 8;
 /// How far in the future a certificate's start date may lie before it is reported as not valid yet. This allows for an
 /// issuer whose clock is slightly ahead.
-const SKEW_MS: i64 = 60_000;
+const CLOCK_SKEW_MS: i64 = 60_000;
 
 /// A summary of the certificates in a secret's value.
 #[derive(Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl ForeignCertificate {
         {
             problems.push(CertificateProblem::Expired { issuer: summary.expiring_issuer });
         }
-        if certificates.leaves().iter().any(|leaf| leaf.not_before_ms > now_ms.saturating_add(SKEW_MS)) {
+        if certificates.leaves().iter().any(|leaf| leaf.not_before_ms > now_ms.saturating_add(CLOCK_SKEW_MS)) {
             problems.push(CertificateProblem::NotYetValid);
         }
         if certificates.has_unreadable {
@@ -152,6 +152,8 @@ struct Certificates {
 
 impl Certificates {
     /// Collects the certificates in the value's PEM blocks. If there are none, searches the raw bytes for DER.
+    ///
+    /// Sets `has_unreadable` if a block yields no certificate, unless that is only because the list is full.
     fn from_value(value: &[u8]) -> Self {
         let utf8 = normalize_to_utf8(value);
         let text = match &utf8 {
@@ -281,8 +283,8 @@ fn first_to_expire<'a>(leaf: &'a Certificate, by_subject: &BTreeMap<&[u8], &'a C
 
     // Some CAs end their chains with a cross-signed copy of their root, even though that copy had expired before the
     // leaf was issued. Ignore such a copy: clients have the self-signed root in their trust store, and never use it.
-    let is_above_direct_issuer = chain.len() >= 3;
-    let is_stale_cross_signature = is_above_direct_issuer && !top.is_root() && top.not_after_ms < leaf.not_before_ms;
+    let is_leaf_or_its_issuer = chain.len() <= 2;
+    let is_stale_cross_signature = !is_leaf_or_its_issuer && !top.is_root() && top.not_after_ms < leaf.not_before_ms;
     if is_stale_cross_signature {
         chain.pop();
     }

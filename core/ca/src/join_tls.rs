@@ -18,7 +18,7 @@ use crate::handshake_error::{HandshakeError, PeerRefusal};
 use crate::identity::Role;
 use crate::join_token::RootPin;
 use crate::refused_nodes::RefusedNodes;
-use crate::tls::{client_config, manager_name, provider, with_handshake_deadline};
+use crate::tls::{client_config, placeholder_server_name, provider, with_handshake_deadline};
 use crate::trust::{PeerVerifier, Trust, check_signatures, into_tls_error};
 
 /// The TLS settings of a machine that is joining the cluster. It has no certificate yet, and trusts only the root
@@ -44,7 +44,8 @@ impl JoinTls {
         let verifier = Arc::new(PinVerifier { pin: self.pin, provider: Arc::clone(&self.provider) });
         let own_certificate = None;
         let config = client_config(&self.provider, &self.clock, verifier, own_certificate);
-        let stream = with_handshake_deadline(TlsConnector::from(config).connect(manager_name(), stream)).await?;
+        let stream =
+            with_handshake_deadline(TlsConnector::from(config).connect(placeholder_server_name(), stream)).await?;
 
         let (_, connection) = stream.get_ref();
         let chain = connection.peer_certificates().unwrap_or_default();

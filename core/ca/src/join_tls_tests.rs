@@ -218,8 +218,13 @@ fn a_pinned_root_that_is_not_a_certificate_is_refused_with_a_reason() {
     let garbage = CertificateDer::from(&b"no certificate"[..]);
     let verifier = PinVerifier { pin: RootPin::from_root(&garbage), provider: Arc::new(provider()) };
     let leaf = CertificateDer::from(issue(&root("c1"), "m1", Role::Manager, 0).certificate_der().to_vec());
-    let judged =
-        verifier.verify_server_cert(&leaf, &[garbage], &manager_name(), &[], crate::credentials::unix_time(NOW_MS));
+    let judged = verifier.verify_server_cert(
+        &leaf,
+        &[garbage],
+        &placeholder_server_name(),
+        &[],
+        crate::credentials::unix_time(NOW_MS),
+    );
     let error = HandshakeError::from(judged.unwrap_err());
     assert!(matches!(error, HandshakeError::Refused(PeerRefusal::Unusable(IdentityError::Malformed))));
 }

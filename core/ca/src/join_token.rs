@@ -9,16 +9,16 @@ use sha2::{Digest, Sha256};
 use wardroom_keys::{Random, SecretBytes, hex};
 use zeroize::Zeroizing;
 
-pub(crate) const PREFIX: &[u8] = b"SWMTKN-1-";
+pub(crate) const JOIN_PREFIX: &[u8] = b"SWMTKN-1-";
 const PIN_BYTES: usize = 32;
 /// The number of base-36 digits for the root certificate's SHA-256 hash: 36^50 is the first power of 36 above 2^256.
 const PIN_DIGITS: usize = 50;
 const SECRET_BYTES: usize = 16;
 /// The number of base-36 digits that a secret needs: 36^25 is the first power above 2^128.
 const SECRET_DIGITS: usize = 25;
-/// Length of the text after [`PREFIX`].
+/// Length of the text after [`JOIN_PREFIX`].
 pub(crate) const TAIL_BYTES: usize = PIN_DIGITS + 1 + SECRET_DIGITS;
-const TEXT_BYTES: usize = PREFIX.len() + TAIL_BYTES;
+const TEXT_BYTES: usize = JOIN_PREFIX.len() + TAIL_BYTES;
 const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 /// A prefix that is hashed with a token's secret, so that its digest differs from digests made for other purposes.
 const DIGEST_DOMAIN: &[u8] = b"wardroom/join-token/v1";
@@ -74,7 +74,7 @@ impl JoinToken {
 
     /// Parses the text form. Ignores white space around it, because tokens are typed and pasted.
     pub fn parse(text: &[u8]) -> Result<Self, TokenError> {
-        let tail = text.trim_ascii().strip_prefix(PREFIX).ok_or(TokenError)?;
+        let tail = text.trim_ascii().strip_prefix(JOIN_PREFIX).ok_or(TokenError)?;
         let (pin_digits, after_pin) = tail.split_at_checked(PIN_DIGITS).ok_or(TokenError)?;
         let secret_digits = after_pin.strip_prefix(b"-").ok_or(TokenError)?;
         if secret_digits.len() != SECRET_DIGITS {
@@ -93,8 +93,8 @@ impl JoinToken {
     pub fn text(&self) -> SecretBytes {
         // Allocate the full size at once. A vector that grows leaves unwiped copies of the token in freed memory.
         let mut text = vec![0; TEXT_BYTES];
-        let (prefix, tail) = text.split_at_mut(PREFIX.len());
-        prefix.copy_from_slice(PREFIX);
+        let (prefix, tail) = text.split_at_mut(JOIN_PREFIX.len());
+        prefix.copy_from_slice(JOIN_PREFIX);
         to_base36(&self.pin.0, &mut tail[..PIN_DIGITS]);
         tail[PIN_DIGITS] = b'-';
         to_base36(self.secret.expose(), &mut tail[PIN_DIGITS + 1..]);

@@ -128,7 +128,7 @@ proptest! {
     #[test]
     fn any_bytes_are_parsed_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         prop_assert!(JoinToken::parse(&bytes).is_err());
-        let _ = JoinToken::parse(&[PREFIX, &bytes].concat());
+        let _ = JoinToken::parse(&[JOIN_PREFIX, &bytes].concat());
     }
 
     #[test]

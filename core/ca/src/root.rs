@@ -17,10 +17,7 @@ use crate::key::{key_pair, new_key};
 
 /// How long a root certificate is valid: 20 years.
 pub(crate) const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
-/// The prefix of every root certificate's common name.
-///
-/// The first digits of the root's key id are appended, so that each root has a different name and a certificate's
-/// issuer can be found by name after a root rotation.
+/// The prefix of every root certificate's common name. The first digits of the root's key id follow it.
 const ROOT_NAME: &str = "wardroom-ca";
 const KEY_ID_DIGITS: usize = 16;
 
@@ -59,6 +56,7 @@ impl Root {
         let key = new_key(random);
         let pair = load_key_pair(&key)?;
         let key_id = hex(&CertificateParams::default().key_identifier(&*pair));
+        // Each root needs a different name, because a certificate refers to its issuer by name.
         let name = format!("{ROOT_NAME}-{}", &key_id[..KEY_ID_DIGITS]);
         let params = with_ca_rights(base_params(cluster_id, &name, clock.now_ms(), ROOT_LIFETIME)?);
         let certificate = params.self_signed(&*pair).map_err(IssueError::Sign)?;

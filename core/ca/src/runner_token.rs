@@ -4,7 +4,7 @@
 
 use wardroom_keys::SecretBytes;
 
-use crate::join_token::{JoinToken, PREFIX, TAIL_BYTES, TokenError};
+use crate::join_token::{JOIN_PREFIX, JoinToken, TAIL_BYTES, TokenError};
 
 const RUNNER_PREFIX: &[u8] = b"wardroom-runner-1-";
 const IDENTITY_PREFIX: &[u8] = b"wardroom-ci-1-";
@@ -43,7 +43,7 @@ impl RunnerToken {
     /// Parses the text form. Ignores quotes, blanks and line breaks around it.
     pub fn parse(text: &[u8]) -> Result<Self, RunnerTokenError> {
         let text = trim_padding(text).ok_or(RunnerTokenError::Empty)?;
-        if text.starts_with(PREFIX) {
+        if text.starts_with(JOIN_PREFIX) {
             return Err(RunnerTokenError::JoinToken);
         }
         let needs_identity = text.starts_with(IDENTITY_PREFIX);
@@ -55,7 +55,7 @@ impl RunnerToken {
         let addresses_len = body.len().checked_sub(TAIL_BYTES + 1).ok_or(RunnerTokenError::Damaged)?;
         let (addresses, after_addresses) = body.split_at(addresses_len);
         let join_tail = after_addresses.strip_prefix(b"-").ok_or(RunnerTokenError::Damaged)?;
-        let join_text = SecretBytes::new([PREFIX, join_tail].concat());
+        let join_text = SecretBytes::new([JOIN_PREFIX, join_tail].concat());
         let join = JoinToken::parse(join_text.expose()).map_err(|TokenError| RunnerTokenError::Damaged)?;
 
         let addresses = std::str::from_utf8(addresses).map_err(|_| RunnerTokenError::Damaged)?;
@@ -71,7 +71,7 @@ impl RunnerToken {
         let managers = self.managers.join(SEPARATOR);
         let join = self.join.text();
         let prefix = if self.needs_identity { IDENTITY_PREFIX } else { RUNNER_PREFIX };
-        SecretBytes::new([prefix, managers.as_bytes(), b"-", &join.expose()[PREFIX.len()..]].concat())
+        SecretBytes::new([prefix, managers.as_bytes(), b"-", &join.expose()[JOIN_PREFIX.len()..]].concat())
     }
 }
 

@@ -10,9 +10,9 @@ use crate::issue::IssueRequest;
 
 /// The first byte of a serial number that contains a state index. Older certificates have shorter serial numbers, which
 /// contain only a digest.
-const MARK: u8 = 1;
+const HAS_STATE_INDEX: u8 = 1;
 /// The most bytes that a serial number may have (RFC 5280).
-const BYTES: usize = 20;
+const SERIAL_BYTES: usize = 20;
 /// The state index of a certificate whose role was not looked up in the replicated state.
 pub(crate) const NO_STATE_INDEX: u64 = 0;
 
@@ -28,17 +28,17 @@ pub(crate) fn new(request: &IssueRequest<'_>, key: &impl PublicKeyData, state_in
     digest.update(request.role.organizational_unit());
     digest.update(request.node_id);
 
-    let mut serial = vec![MARK];
+    let mut serial = vec![HAS_STATE_INDEX];
     serial.extend_from_slice(&state_index.to_be_bytes());
     serial.extend_from_slice(&digest.finalize());
-    serial.truncate(BYTES);
+    serial.truncate(SERIAL_BYTES);
     SerialNumber::from(serial)
 }
 
 /// Extracts the Raft index that [`new`] has stored in a serial number, or returns [`NO_STATE_INDEX`].
 pub(crate) fn state_index(serial: &[u8]) -> u64 {
-    if serial.len() == BYTES
-        && let [MARK, after_mark @ ..] = serial
+    if serial.len() == SERIAL_BYTES
+        && let [HAS_STATE_INDEX, after_mark @ ..] = serial
         && let Some(index) = after_mark.first_chunk()
     {
         return u64::from_be_bytes(*index);

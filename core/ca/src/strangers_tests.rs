@@ -40,7 +40,7 @@ async fn a_client_without_tls_is_refused() {
 /// Runs a handshake with a manager with that client configuration. The client reads once.
 async fn meet_as(config: Arc<ClientConfig>, manager: &NodeTls) -> (std::io::Result<u8>, Accepted) {
     let (a, b) = tokio::io::duplex(64 * 1024);
-    let dial = async { TlsConnector::from(config).connect(manager_name(), a).await?.read_u8().await };
+    let dial = async { TlsConnector::from(config).connect(placeholder_server_name(), a).await?.read_u8().await };
     let answer = async {
         let (mut stream, peer) = manager.accept(b).await?;
         stream.write_u8(7).await?;

@@ -165,7 +165,7 @@ impl NodeTls {
             return Err(HandshakeError::OwnExpired);
         }
         let connector = TlsConnector::from(self.client_config(expected));
-        with_handshake_deadline(connector.connect(manager_name(), stream)).await
+        with_handshake_deadline(connector.connect(placeholder_server_name(), stream)).await
     }
 }
 
@@ -177,7 +177,7 @@ impl fmt::Debug for NodeTls {
 
 /// Returns a placeholder for the server name that rustls requires. It is not sent, and no certificate is checked
 /// against it.
-pub(crate) fn manager_name() -> ServerName<'static> {
+pub(crate) fn placeholder_server_name() -> ServerName<'static> {
     ServerName::try_from(Role::Manager.organizational_unit()).expect("the role's name is a DNS name")
 }
 
@@ -225,6 +225,7 @@ fn server_config(
         .with_cert_resolver(Arc::<CurrentCredentials>::clone(credentials));
 
     config.alpn_protocols = vec![ALPN.to_vec()];
+    // Turn off session resumption and early data, so that every connection goes through a full handshake.
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -210,6 +210,7 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        // The server name is only a placeholder. A peer is identified by the node id and the role in its certificate.
         self.trust.check_server(end_entity, intermediates, now)?;
         self.check_identity(end_entity).map_err(into_tls_error)?;
         Ok(ServerCertVerified::assertion())

@@ -25,13 +25,13 @@ use crate::certificate::{certificate_pem, parse_pem_certificates};
 use crate::credentials::key_matches_certificate;
 use crate::durable_file;
 
-const TITLE: &str = "# wardroom operator ";
-const MANAGER: &str = "# manager: ";
-const CERTIFICATE: &str = "# certificate";
-const ROOTS: &str = "# roots";
-const KEY: &str = "# key";
+const TITLE_PREFIX: &str = "# wardroom operator ";
+const MANAGER_PREFIX: &str = "# manager: ";
+const CERTIFICATE_HEADING: &str = "# certificate";
+const ROOTS_HEADING: &str = "# roots";
+const KEY_HEADING: &str = "# key";
 /// The lines that divide a bundle into sections, in the required order.
-const HEADINGS: [&str; 4] = [TITLE, CERTIFICATE, ROOTS, KEY];
+const HEADINGS: [&str; 4] = [TITLE_PREFIX, CERTIFICATE_HEADING, ROOTS_HEADING, KEY_HEADING];
 const KEY_LABEL: &str = "PRIVATE KEY";
 /// The largest file that is read as a bundle. A real bundle has only a few KiB.
 const BYTES_MAX: u64 = 256 * 1024;
@@ -57,7 +57,7 @@ pub struct Bundle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BundleFault {
     #[error("it is not an operator bundle, which starts with `# wardroom operator`")]
-    First,
+    NotABundle,
     #[error("`{0}` is missing, repeated or in the wrong place")]
     Heading(&'static str),
     #[error("the operator's name is empty, too long or has control characters")]
@@ -108,11 +108,11 @@ impl Bundle {
     pub fn text(&self) -> Result<SecretBytes, BundleFault> {
         self.check()?;
         let key = pem::encode(KEY_LABEL, self.key.expose());
-        let manager_lines = self.managers.iter().map(|address| format!("{MANAGER}{address}\n"));
-        let certificate = normalize_certificates(CERTIFICATE, &self.certificate_pem)?;
-        let roots = normalize_certificates(ROOTS, &self.roots_pem)?;
+        let manager_lines = self.managers.iter().map(|address| format!("{MANAGER_PREFIX}{address}\n"));
+        let certificate = normalize_certificates(CERTIFICATE_HEADING, &self.certificate_pem)?;
+        let roots = normalize_certificates(ROOTS_HEADING, &self.roots_pem)?;
         let public_part = format!(
-            "{TITLE}{}\n{}{CERTIFICATE}\n{certificate}{ROOTS}\n{roots}{KEY}\n",
+            "{TITLE_PREFIX}{}\n{}{CERTIFICATE_HEADING}\n{certificate}{ROOTS_HEADING}\n{roots}{KEY_HEADING}\n",
             self.name,
             manager_lines.collect::<String>()
         );
@@ -141,18 +141,18 @@ impl Bundle {
             if is_expected_heading {
                 headings_seen += 1;
             } else if headings_seen == 0 {
-                return Err(BundleFault::First);
+                return Err(BundleFault::NotABundle);
             } else if heading.is_some() {
                 // This heading is repeated or out of order. Name the heading that should have come here, or the last
                 // one if all have been seen.
-                return Err(BundleFault::Heading(HEADINGS.get(headings_seen).unwrap_or(&KEY)));
+                return Err(BundleFault::Heading(HEADINGS.get(headings_seen).unwrap_or(&KEY_HEADING)));
             } else if !is_in_key_section {
                 sections[headings_seen - 1].extend([&*line, "\n"]);
             }
 
-            if let Some(operator) = line.strip_prefix(TITLE) {
+            if let Some(operator) = line.strip_prefix(TITLE_PREFIX) {
                 operator.clone_into(&mut name);
-            } else if let Some(address) = line.strip_prefix(MANAGER) {
+            } else if let Some(address) = line.strip_prefix(MANAGER_PREFIX) {
                 managers.push(address.to_owned());
             }
         }
@@ -163,8 +163,8 @@ impl Bundle {
         let [_title, certificate, roots, _key] = sections;
         let bundle = Self {
             name,
-            roots_pem: normalize_certificates(ROOTS, &roots)?,
-            certificate_pem: normalize_certificates(CERTIFICATE, &certificate)?,
+            roots_pem: normalize_certificates(ROOTS_HEADING, &roots)?,
+            certificate_pem: normalize_certificates(CERTIFICATE_HEADING, &certificate)?,
             key: pem::decode(KEY_LABEL, text).ok_or(BundleFault::Key)?,
             managers,
         };
@@ -191,9 +191,10 @@ impl Bundle {
         // Accept only a regular file, because reading a pipe or a device could block forever.
         let metadata = fs::metadata(path).map_err(|source| BundleError::Read { path: path.to_owned(), source })?;
         if !metadata.is_file() || metadata.len() > BYTES_MAX {
-            return Err(BundleError::Content { path: path.to_owned(), fault: BundleFault::First });
+            return Err(BundleError::Content { path: path.to_owned(), fault: BundleFault::NotABundle });
         }
 
+        // `read_private` returns `None` if other users can access the file.
         let bytes = match durable_file::read_private(path) {
             Ok(Some(bytes)) => bytes,
             Ok(None) => return Err(BundleError::Exposed { path: path.to_owned() }),
@@ -215,8 +216,8 @@ impl Bundle {
         if !self.managers.iter().all(|address| is_address(address)) {
             return Err(BundleFault::Manager);
         }
-        normalize_certificates(CERTIFICATE, &self.certificate_pem)?;
-        normalize_certificates(ROOTS, &self.roots_pem)?;
+        normalize_certificates(CERTIFICATE_HEADING, &self.certificate_pem)?;
+        normalize_certificates(ROOTS_HEADING, &self.roots_pem)?;
         if !key_matches_certificate(&self.certificate_pem, &self.key) {
             return Err(BundleFault::Mismatch);
         }
@@ -227,7 +228,7 @@ impl Bundle {
 /// If `line` is a heading, returns its index in [`HEADINGS`].
 fn heading_index(line: &str) -> Option<usize> {
     // The title is followed by the operator's name, while the other headings fill their line.
-    if line.starts_with(TITLE) {
+    if line.starts_with(TITLE_PREFIX) {
         return Some(0);
     }
     HEADINGS.iter().position(|&heading| line == heading)

@@ -110,20 +110,20 @@ fn a_file_readable_by_others_or_of_another_kind_is_refused() {
         assert!(error.to_string().contains("chmod 600"), "{error}");
     }
     let error = Bundle::read(dir.path()).err().unwrap();
-    assert!(matches!(error, BundleError::Content { fault: BundleFault::First, .. }));
+    assert!(matches!(error, BundleError::Content { fault: BundleFault::NotABundle, .. }));
     let error = Bundle::read(&dir.path().join("bob.pem")).err().unwrap();
     assert!(matches!(&error, BundleError::Read { .. }) && error.to_string().contains("bob.pem"));
     fs::write(&path, vec![b'#'; 300 * 1024]).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
     let error = Bundle::read(&path).err().unwrap();
-    assert!(matches!(error, BundleError::Content { fault: BundleFault::First, .. }));
+    assert!(matches!(error, BundleError::Content { fault: BundleFault::NotABundle, .. }));
 }
 
 #[test]
 fn the_error_names_a_missing_repeated_or_misplaced_part() {
     let good = text();
-    assert_eq!(fault(""), BundleFault::First);
-    assert_eq!(fault(&good[1..]), BundleFault::First);
+    assert_eq!(fault(""), BundleFault::NotABundle);
+    assert_eq!(fault(&good[1..]), BundleFault::NotABundle);
     for heading in ["# certificate", "# roots", "# key"] {
         let line = format!("{heading}\n");
         let is_heading = |fault| matches!(fault, BundleFault::Heading(_));
@@ -137,7 +137,7 @@ fn the_error_names_a_missing_repeated_or_misplaced_part() {
     for bad in ["10.0.0.1", ":2377", "10.0.0.1:99999", "a b:1", "a\u{1b}[2J:1"] {
         assert_eq!(fault(&good.replace("10.0.0.1:2377", bad)), BundleFault::Manager, "{bad:?}");
     }
-    assert_eq!(fault(&good.replace("operator ada", "operator ")), BundleFault::First);
+    assert_eq!(fault(&good.replace("operator ada", "operator ")), BundleFault::NotABundle);
     assert_eq!(bundle("").text().err(), Some(BundleFault::Name));
     for bad in [" a", "a\u{1b}[2J", &"a".repeat(129)] {
         assert_eq!(fault(&good.replace("operator ada", &format!("operator {bad}"))), BundleFault::Name, "{bad:?}");
@@ -178,7 +178,7 @@ proptest! {
     #[test]
     fn any_bytes_are_parsed_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..2000)) {
         let _ = Bundle::parse(&bytes);
-        let mut begun = TITLE.as_bytes().to_vec();
+        let mut begun = TITLE_PREFIX.as_bytes().to_vec();
         begun.extend_from_slice(&bytes);
         prop_assert!(Bundle::parse(&begun).is_err());
     }

@@ -12,8 +12,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use wardroom_keys::failpoint::reach;
-use wardroom_keys::{Dek, Random, SecretBytes, SharedKeyring, node_key_epoch};
+use wardroom_keys::{Dek, Random, SecretBytes, SharedKeyring, failpoint, node_key_epoch};
 
 use crate::credentials::{key_fingerprint, key_matches_certificate};
 use crate::durable_file::{self, overwrite, sync_parent_dir, temporary_path, write_new};
@@ -120,7 +119,7 @@ pub(crate) fn stage(dir: &Path, key: &SecretBytes, storage: &KeyStorage<'_>) -> 
         }
     };
     result.map_err(|source| FilesError::Write { path, source })?;
-    reach("node-key.written");
+    failpoint::reach("node-key.written");
     Ok(())
 }
 
@@ -253,7 +252,7 @@ fn rename_and_wipe_old(from: &Path, to: &Path) -> io::Result<()> {
     let old_file = open_if_exists(to)?;
     fs::rename(from, to)?;
     sync_parent_dir(to)?;
-    reach("node-key.renamed");
+    failpoint::reach("node-key.renamed");
     if let Some(old_file) = old_file {
         overwrite(&old_file)?;
     }
