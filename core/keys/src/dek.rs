@@ -36,8 +36,8 @@ impl Dek {
         let number = segment_no.to_le_bytes();
         let parts: [&[u8]; 4] = [cluster.as_bytes(), node.as_bytes(), &epoch, &number];
         SegmentCipher {
-            record: Key::derive_from(self.key.bytes(), &segment_id, "wardroom/wal-record/v1", &parts),
-            chain: Key::derive_from(self.key.bytes(), &segment_id, "wardroom/wal-chain/v1", &parts),
+            record_key: Key::derive_from(self.key.bytes(), &segment_id, "wardroom/wal-record/v1", &parts),
+            chain_key: Key::derive_from(self.key.bytes(), &segment_id, "wardroom/wal-chain/v1", &parts),
         }
     }
 
@@ -57,35 +57,35 @@ impl Dek {
 /// Encrypts the records of one log segment. It also links them in a chain of MACs, so that removing a record from the
 /// middle or reordering records is detected.
 pub struct SegmentCipher {
-    record: Key,
-    chain: Key,
+    record_key: Key,
+    chain_key: Key,
 }
 
 impl SegmentCipher {
     /// Encrypts one record, and returns the ciphertext followed by the 16-byte tag.
     pub fn encrypt(&self, nonce: &Nonce, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
-        encrypt(self.record.bytes(), nonce, aad, plaintext)
+        encrypt(self.record_key.bytes(), nonce, aad, plaintext)
     }
 
     /// Decrypts one record, and checks that neither it nor `aad` was changed.
     pub fn decrypt(&self, nonce: &Nonce, aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
-        decrypt(self.record.bytes(), nonce, aad, encrypted)
+        decrypt(self.record_key.bytes(), nonce, aad, encrypted)
     }
 
     /// Computes the chain value after a record from the previous chain value and the record's header and tag. The
     /// result therefore depends on all earlier records.
     pub fn chain(&self, previous: &[u8; 32], header: &[u8], tag: &[u8]) -> [u8; 32] {
-        mac(self.chain.bytes(), &[b"record", previous, header, tag])
+        mac(self.chain_key.bytes(), &[b"record", previous, header, tag])
     }
 
     /// Computes the MAC of the segment's header, which is also the segment's first chain value.
     pub fn header_mac(&self, header: &[u8]) -> [u8; 32] {
-        mac(self.chain.bytes(), &[b"header", header])
+        mac(self.chain_key.bytes(), &[b"header", header])
     }
 
     #[cfg(test)]
     pub(crate) fn keys(&self) -> [&[u8; 32]; 2] {
-        [self.record.bytes(), self.chain.bytes()]
+        [self.record_key.bytes(), self.chain_key.bytes()]
     }
 
     /// Returns whether `tag` is the [`Self::header_mac`] of `header`. Compares in constant time.

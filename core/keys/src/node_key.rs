@@ -13,8 +13,6 @@ use crate::secret_bytes::SecretBytes;
 
 const MAGIC: &[u8; 8] = b"WRDNODEK";
 const FORMAT: u16 = 1;
-/// The header consists of the magic (8 bytes), the format (u16) and the DEK's epoch (u32).
-const HEADER_LEN: usize = 14;
 
 /// Why an encrypted node key cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -73,19 +71,17 @@ impl Dek {
 
 /// Checks the header of a node key file, and returns the DEK's epoch and the ciphertext after the header.
 fn parse_header(bytes: &[u8]) -> Result<(u32, &[u8]), NodeKeyError> {
-    if !bytes.starts_with(MAGIC) {
-        return Err(NodeKeyError::NotANodeKey);
-    }
-    let (header, ciphertext) = bytes.split_first_chunk::<HEADER_LEN>().ok_or(NodeKeyError::Damaged)?;
-    let format = u16::from_le_bytes([header[8], header[9]]);
+    let after_magic = bytes.strip_prefix(MAGIC).ok_or(NodeKeyError::NotANodeKey)?;
+    let (format, after_format) = after_magic.split_first_chunk().ok_or(NodeKeyError::Damaged)?;
+    let (epoch, ciphertext) = after_format.split_first_chunk().ok_or(NodeKeyError::Damaged)?;
+    let format = u16::from_le_bytes(*format);
     if format > FORMAT {
         return Err(NodeKeyError::Newer { format });
     }
     if format < FORMAT {
         return Err(NodeKeyError::Damaged);
     }
-    let epoch = u32::from_le_bytes([header[10], header[11], header[12], header[13]]);
-    Ok((epoch, ciphertext))
+    Ok((u32::from_le_bytes(*epoch), ciphertext))
 }
 
 #[cfg(test)]

@@ -89,7 +89,8 @@ impl Arena {
         self.free.pop().expect("a mapping has places")
     }
 
-    /// Maps more memory, and adds all of its slots to the pool.
+    /// Maps more memory, and adds all of its 32-byte slots to the pool. They are added in reverse, so that the lowest
+    /// address is taken first.
     fn grow(&mut self, preferred: KeyMemory) {
         let (start, memory) = map_key_memory(preferred);
         let slots = (0..MAPPING_LEN / 32).rev().map(|index| SlotLocation {
@@ -125,7 +126,7 @@ fn map_key_memory(preferred: KeyMemory) -> (NonNull<u8>, KeyMemory) {
         let _ = mprotect(start.add(MAPPING_LEN).as_ptr(), guard_len, MprotectFlags::empty());
         let _ = madvise(start.as_ptr(), MAPPING_LEN, Advice::LinuxDontDump);
         let _ = madvise(start.as_ptr(), MAPPING_LEN, Advice::LinuxDontFork);
-        let should_lock = memory == KeyMemory::Plain && preferred >= KeyMemory::Locked;
+        let should_lock = memory == KeyMemory::Plain && preferred != KeyMemory::Plain;
         if should_lock && mlock(start.as_ptr(), MAPPING_LEN).is_ok() {
             memory = KeyMemory::Locked;
         }

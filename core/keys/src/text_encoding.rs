@@ -33,9 +33,10 @@ pub fn normalize_to_utf8(bytes: &[u8]) -> Option<SecretBytes> {
 
 /// Converts UTF-16 that starts with a byte order mark to UTF-8. Returns `None` if it is invalid.
 fn decode_utf16(bytes: &[u8]) -> Option<SecretBytes> {
-    let is_little_endian = bytes[0] == 0xff;
+    let (byte_order_mark, content) = bytes.split_at(2);
+    let is_little_endian = byte_order_mark == [0xff, 0xfe];
     let to_code_unit: fn([u8; 2]) -> u16 = if is_little_endian { u16::from_le_bytes } else { u16::from_be_bytes };
-    let (pairs, odd_byte) = bytes[2..].as_chunks::<2>();
+    let (pairs, odd_byte) = content.as_chunks::<2>();
 
     // Allocate the full size at once: two bytes of UTF-16 become at most three bytes of UTF-8. A vector that grows
     // leaves unwiped copies of the text in freed memory.

@@ -19,6 +19,8 @@ use crate::secret_bytes::SecretBytes;
 /// The length of the key with which a worker confirms a delivery. In each message's plaintext, this key comes before
 /// the secret value.
 const RECEIPT_KEY_LEN: usize = 32;
+/// All messages can have the same nonce, because each key encrypts only one of them.
+const NONCE_FOR_ONE_TIME_KEY: [u8; NONCE_LEN] = [0; NONCE_LEN];
 
 /// Why a stream cannot transfer values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -103,8 +105,7 @@ impl TransitEncryptor {
         let mut plain = Zeroizing::new(Vec::with_capacity(RECEIPT_KEY_LEN + decrypted.value.len()));
         plain.extend_from_slice(decrypted.digest_key.expose());
         plain.extend_from_slice(decrypted.value.expose());
-        // The nonce may be constant, because each key encrypts only one message.
-        encrypt(self.keys.next_key().bytes(), &[0; NONCE_LEN], &version_aad(version), &plain)
+        encrypt(self.keys.next_key().bytes(), &NONCE_FOR_ONE_TIME_KEY, &version_aad(version), &plain)
     }
 }
 
@@ -116,7 +117,7 @@ pub struct TransitDecryptor {
 impl TransitDecryptor {
     /// Decrypts the next value of the stream and its receipt key. `version` is the id of the value's version.
     pub fn decrypt(&mut self, version: &str, encrypted: &[u8]) -> Result<Decrypted, TransitError> {
-        let plain = decrypt(self.keys.next_key().bytes(), &[0; NONCE_LEN], &version_aad(version), encrypted)
+        let plain = decrypt(self.keys.next_key().bytes(), &NONCE_FOR_ONE_TIME_KEY, &version_aad(version), encrypted)
             .map(Zeroizing::new)
             .map_err(TransitError::Value)?;
         let (digest_key, value) =

@@ -53,8 +53,8 @@ impl KeyringFile {
         self.clear_kek.is_none()
     }
 
-    /// Checks that `key` is this file's unlock key and that the file is intact, by verifying the file's MAC. Trying to
-    /// decrypt the file would not be enough, because a crafted ciphertext can be valid under several keys.
+    /// Checks that `key` is this file's unlock key and that the file is intact, by verifying the file's MAC (its
+    /// commitment). Decrypting would not be enough, because a crafted ciphertext can be valid under several keys.
     pub fn check_key(&self, key: &UnlockKey) -> Result<(), KeyringError> {
         if key.check() != self.kek_check {
             return Err(KeyringError::WrongKey);
@@ -102,7 +102,8 @@ impl KeyringFile {
             });
         }
         file.commitment = reader.take()?;
-        if autolock == 0 {
+        let has_clear_kek = autolock == 0;
+        if has_clear_kek {
             file.clear_kek = Some(Arc::new(UnlockKey::copy_from(reader.take_ref()?)));
         }
 

@@ -223,11 +223,11 @@ impl Keyring {
     /// Returns `false`, and changes nothing, if a rotation is already in progress.
     ///
     /// `dek_order` is the number of the cluster-wide rotation that asked for the new DEK. If only this manager rotates,
-    /// pass the previous DEK's number.
+    /// pass the `dek_order` that [`Self::status`] reports.
     ///
     /// Save the keyring before anything is written under the new key.
     pub fn begin_dek_rotation(&mut self, random: &dyn Random, dek_order: u64, now_ms: i64) -> bool {
-        if self.deks.len() > 1 {
+        if self.is_rotating_dek() {
             return false;
         }
         let dek = Dek::generate(random, self.dek().epoch + 1, dek_order, now_ms);
@@ -240,12 +240,16 @@ impl Keyring {
     ///
     /// Call it only when no file on the disk needs the old DEK any more, and save the keyring afterwards.
     pub fn finish_dek_rotation(&mut self, random: &dyn Random) -> bool {
-        if self.deks.len() < 2 {
+        if !self.is_rotating_dek() {
             return false;
         }
         self.deks.remove(0);
         self.encrypt_keys(random);
         true
+    }
+
+    fn is_rotating_dek(&self) -> bool {
+        self.deks.len() > 1
     }
 
     /// Returns the memory protection of the least protected key in the keyring.
@@ -268,7 +272,7 @@ impl Keyring {
     }
 
     /// Encrypts the master key and the DEKs under the unlock key, stores the results in `self.file`, and recomputes its
-    /// MAC. Nothing is written to the disk.
+    /// MAC (the commitment). Nothing is written to the disk.
     fn encrypt_keys(&mut self, random: &dyn Random) {
         let wrap_key = derive_wrap_key(&self.kek);
         self.file.wrapped_master_key =

@@ -84,6 +84,7 @@ impl ShareCollection {
         Ok(self.progress())
     }
 
+    /// Returns how many shares there are and how many are needed. `need` is 0 until a share has told us the threshold.
     pub fn progress(&self) -> Progress {
         let have = u8::try_from(self.0.len()).expect("share numbers are unique and at most 255");
         let need = match self.0.first() {

@@ -36,6 +36,8 @@ impl Polynomials {
     pub(super) fn evaluate(&self, key: &[u8; 32], number: u8, out: &mut [u8; 32]) {
         assert_ne!(number, 0, "the value at 0 is the key");
         out.fill(0);
+        // Each byte of the key has its own polynomial. A row has their coefficients of one degree, from the highest
+        // degree down to the constant terms, which are the key.
         let rows = self.coefficients.iter().rev().chain(std::iter::once(key));
         for row in rows {
             for (value, coefficient) in out.iter_mut().zip(row) {
