@@ -93,8 +93,8 @@ pub(crate) struct EncryptedBatch {
 impl Log {
     /// Opens the log under `log/` of the disk, or creates one if there is none.
     ///
-    /// If a power cut interrupted the last batch, that batch is erased and its location is returned. Any other damage
-    /// causes an error, and no record is changed.
+    /// If a power cut interrupted the last batch, that batch is erased from its first invalid record on, and the erased
+    /// range is returned. Any other damage causes an error, and no record is changed.
     pub fn open(
         disk: Arc<dyn Disk>,
         identity: Identity,
@@ -144,8 +144,11 @@ impl Log {
         // then be removed without losing them.
         let marks = if self.is_segment_empty() { self.marks.records() } else { Vec::new() };
         let marks_and_records = marks.iter().chain(records.iter().copied());
-        let plaintexts =
-            marks_and_records.map(|record| (record.kind(), record.encode(self.oldest_segment_kept_by(record))));
+        let plaintexts = marks_and_records.map(|record| {
+            // A purge also stores which segments are still needed after it. Other records ignore this number.
+            let keep_from = self.oldest_segment_kept_by(record);
+            (record.kind(), record.encode(keep_from))
+        });
         let batch = self.encrypt_batch(plaintexts);
         let mut positions = self.write_batch(batch)?;
         // Drop the positions of those copies, so that the result has one position for each of `records`.
@@ -202,9 +205,9 @@ impl Log {
         index.stats.appends += 1;
         index.stats.bytes += byte_count;
         index.current_segment_space = index.current_segment_space.saturating_sub(byte_count);
-        if let Some(usage) = index.epoch_usage.last_mut() {
-            usage.bytes += byte_count;
-            usage.records += record_count;
+        if let Some(current_epoch_usage) = index.epoch_usage.last_mut() {
+            current_epoch_usage.bytes += byte_count;
+            current_epoch_usage.records += record_count;
         }
         if let Some(started_at) = started_at {
             index.sync_times.add(started_at.elapsed());

@@ -60,9 +60,9 @@ impl Record {
     pub(crate) fn plaintext_len(&self) -> usize {
         match self {
             Self::Vote(bytes) | Self::Committed(bytes) => bytes.len(),
-            Self::Entry { payload, .. } => 16 + payload.len(),
-            Self::TruncateFrom(_) => 8,
-            Self::PurgeUpTo(purged) => 16 + purged.id.len(),
+            Self::Entry { payload, .. } => 2 * size_of::<u64>() + payload.len(), // term, index, payload
+            Self::TruncateFrom(_) => size_of::<u64>(),
+            Self::PurgeUpTo(purged) => 2 * size_of::<u64>() + purged.id.len(), // index, `keep_from`, id
         }
     }
 
@@ -99,6 +99,7 @@ impl Record {
             },
             TRUNCATE if plaintext.len() == 8 => Self::TruncateFrom(u64_at(plaintext, 0)?),
             PURGE => Self::PurgeUpTo(Purged { index: u64_at(plaintext, 0)?, id: plaintext.get(16..)?.to_vec() }),
+            // The log writes this kind for its own use, so it has no `Record`. It contains only `keep_from`.
             KEEP if plaintext.len() == 8 => {
                 return Some(Decoded { record: None, keep_from: u64_at(plaintext, 0) });
             }

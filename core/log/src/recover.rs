@@ -112,7 +112,7 @@ impl Log {
     }
 
     /// Replays the segments with these numbers, or creates the first segment if there is none. If the last batch is
-    /// unfinished, erases it and returns its location.
+    /// unfinished, erases it from its first invalid record on, and returns the erased range.
     fn recover(&mut self, numbers: &[u64]) -> Result<Option<ErasedBatch>, RecoverError> {
         let mut torn_batch: Option<TornBatch> = None;
         for (position, number) in numbers.iter().enumerate() {
@@ -243,6 +243,7 @@ impl Log {
             // There is no earlier segment to compare with, so continue from the header's sequence number.
             self.chain_end.seq = header.first_seq.saturating_sub(1);
         } else if header.chain_before != self.chain_end.chain || header.first_seq != self.chain_end.seq + 1 {
+            // Report the end of the previous segment's valid records, which is still in `write_offset`.
             return Err(RecoverError::Damaged {
                 segment: on_disk.number - 1,
                 offset: self.write_offset,
@@ -270,6 +271,7 @@ impl Log {
             self.marks.raise_keep_from(keep_from);
         }
 
+        // A record of the kind `KEEP` contains nothing but `keep_from`.
         let Some(record) = &decoded.record else { return };
         self.marks.apply(record);
         self.update_max_indices(record);

@@ -49,8 +49,8 @@ impl Log {
 
         let has_old_segments = self.segments.iter().any(|stored| stored.segment.epoch != epoch);
         let can_remove_more = self.oldest_needed_segment(self.marks.purged.as_ref()) > self.marks.keep_from;
-        // Old segments may be removed only once a durable record says so. An empty segment gets that batch in any case,
-        // because it also copies the latest vote, commit mark and purge under the new DEK.
+        // Segments may be removed only up to `keep_from`, and the keep batch raises that number durably. It also copies
+        // the latest vote, commit mark and purge under the new DEK, so an empty segment needs it in any case.
         if has_old_segments && (self.is_segment_empty() || can_remove_more) {
             self.write_keep_batch()?;
         }

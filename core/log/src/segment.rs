@@ -153,7 +153,7 @@ fn damaged_header(segment: u64, why: Damage) -> RecoverError {
     RecoverError::Damaged { segment, offset: 0, why }
 }
 
-fn field_at<const N: usize>(header: &[u8; HEADER_LEN], offset: usize) -> [u8; N] {
+pub(crate) fn field_at<const N: usize>(header: &[u8], offset: usize) -> [u8; N] {
     *header[offset..].first_chunk().expect("the offsets are constants within the header")
 }
 

@@ -106,6 +106,7 @@ impl Log {
 
         let segment = Arc::new(segment);
         self.index.lock().segments.insert(segment.number, Arc::clone(&segment));
+        // The MAC chain that links the segment's records starts with the MAC of its header.
         self.chain_end.chain = header_mac;
         self.write_offset = HEADER_LEN as u64;
         self.segments.push_back(StoredSegment { segment, max_index: None, records: 0 });
@@ -113,7 +114,8 @@ impl Log {
     }
 
     /// Does the work that can wait until a batch is acknowledged: removes unneeded segments, and prepares the next
-    /// segment once the current one is half full. After a full disk, it retries every [`RETRY_AFTER_BATCHES`] batches.
+    /// segment once the current one is half full or the disk is low on space. If preparing fails, it waits for
+    /// [`RETRY_AFTER_BATCHES`] batches before it tries again.
     pub(crate) fn maintain_segments(&mut self) {
         if self.poisoned.is_some() {
             return;
@@ -135,6 +137,7 @@ impl Log {
     fn prepare_next_segment(&mut self) {
         let number = self.current().segment.number + 1;
         let prepared = prepare_segment(&*self.disk, number, self.options.segment_bytes);
+        // This matters only after a failure. After a success, there is no attempt until a new segment resets the count.
         self.batches_until_retry = RETRY_AFTER_BATCHES;
         // Only a full disk matters here. Any other error is ignored for now; if it persists, it is reported when a
         // write needs the segment.

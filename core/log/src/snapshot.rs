@@ -12,7 +12,7 @@ use crate::disk::{
     Disk, DiskFile, NumberedFiles, overwrite_with_zeros, read_exact_at, remove_if_exists, write_file_with,
 };
 use crate::error::{SnapshotError, is_no_space};
-use crate::segment::{has_valid_id_lengths, read_identity};
+use crate::segment::{field_at, has_valid_id_lengths, read_identity};
 
 /// The newest snapshot format that this build reads, and the one that it writes.
 pub const SNAPSHOT_FORMAT: u16 = 3;
@@ -29,6 +29,10 @@ const FIRST_FORMAT_WITH_DATA_LEN: u16 = 2;
 const PIECE_LEN: usize = 64 << 10;
 /// A generous estimate of the space that a snapshot needs for its header and its metadata.
 const HEADER_AND_META_BYTES: u64 = 64 << 10;
+// The offsets of fields in the header; see `Snapshots::encode_header`.
+const FORMAT_AT: usize = 8;
+const EPOCH_AT: usize = 10;
+const ID_AT: usize = 22;
 /// The length of the header's fields before the cluster id and the node id.
 const FIXED_HEADER_LEN: usize = 38;
 /// The size of the longest possible header, in which the cluster id and the node id have 255 bytes each.
@@ -117,6 +121,7 @@ impl Snapshots {
     /// disk give `true`.
     pub fn has_space_for(&self, bytes: u64) -> bool {
         let probe_path = format!("{}/room.tmp", FILES.dir);
+        // Each chunk gets an authentication tag. 1/64 of the data's size is a generous estimate for these.
         let space_for_tags = bytes / 64;
         let result = self.write_probe_file(&probe_path, bytes + space_for_tags + HEADER_AND_META_BYTES);
         // If the file cannot be removed here, the next save removes it.
@@ -237,12 +242,11 @@ impl Snapshots {
     /// Parses the header at the start of `bytes`. Fails if the snapshot has a newer format or belongs to another
     /// manager.
     fn parse_header(&self, number: u64, bytes: &[u8]) -> Result<SnapshotHeader, SnapshotError> {
-        // The layout is `magic 8 | format u16 | epoch u32 | number u64 | id 16`, followed by the owner.
         let fixed: &[u8; FIXED_HEADER_LEN] = bytes.first_chunk().ok_or_else(|| damaged_snapshot(number))?;
-        if &fixed[..8] != MAGIC {
+        if !fixed.starts_with(MAGIC) {
             return Err(damaged_snapshot(number));
         }
-        let format = u16::from_le_bytes([fixed[8], fixed[9]]);
+        let format = u16::from_le_bytes(field_at(fixed, FORMAT_AT));
         if format > SNAPSHOT_FORMAT {
             return Err(SnapshotError::Newer { number, format });
         }
@@ -252,9 +256,8 @@ impl Snapshots {
             return Err(SnapshotError::Foreign { number, cluster: owner.cluster, node: owner.node });
         }
 
-        let epoch = u32::from_le_bytes([fixed[10], fixed[11], fixed[12], fixed[13]]);
-        let id = *fixed[22..].first_chunk().ok_or_else(|| damaged_snapshot(number))?;
-        Ok(SnapshotHeader { format, epoch, id })
+        let epoch = u32::from_le_bytes(field_at(fixed, EPOCH_AT));
+        Ok(SnapshotHeader { format, epoch, id: field_at(fixed, ID_AT) })
     }
 }
 
@@ -362,6 +365,7 @@ impl SnapshotReader {
             Some(end) if end <= plaintext_len => end,
             _ => return Err(damaged_snapshot(chunks.number)),
         };
+        // `unread` extends beyond the data, so that reading also checks the rest of the file for damage.
         Ok(Self { meta, bytes: data_len, unread: data_start..plaintext_len, data_end, chunks })
     }
 
@@ -439,6 +443,7 @@ impl Chunks {
 
     /// Reads a range of the plaintext. A range beyond the end of the plaintext is reported as damage.
     fn read(&self, range: Range<u64>) -> Result<Vec<u8>, SnapshotError> {
+        // The range may come from a length in the file, so never allocate more than the file's size.
         let capacity = range.end.saturating_sub(range.start).min(self.file_size);
         let mut plaintext = Vec::with_capacity(usize::try_from(capacity).unwrap_or_default());
 

@@ -10,6 +10,8 @@ use crate::record::{KEEP, VOTE};
 use crate::segment::is_zero;
 
 const SECTOR: usize = 512;
+/// The length of a record's head up to and including its sequence number, which is enough to recognize the head.
+const HEAD_PREFIX_LEN: usize = SEQ_FIELD.end;
 /// How many zero bytes in a row are taken to mean that the written data has ended. Ciphertext practically never
 /// contains that many.
 const ZERO_RUN_LEN: usize = 12;
@@ -65,7 +67,7 @@ pub(crate) fn classify_tail(
 
     // Search the remaining bytes for the heads of other records. A head's sequence number may end with zero bytes, so
     // include a few bytes after the last nonzero one.
-    let data = &bytes[start..(data_end + SEQ_FIELD.end).min(bytes.len())];
+    let data = &bytes[start..(data_end + HEAD_PREFIX_LEN).min(bytes.len())];
     let reliable_len = if is_length_field_written(bytes, start) { claimed_len } else { None };
     if has_unexpected_record(data, reliable_len, expected) {
         return Tail::Damaged;
@@ -102,8 +104,8 @@ fn is_length_field_written(bytes: &[u8], offset: usize) -> bool {
 
 /// Returns whether `from..to` contains a disk sector that an interrupted write has left out.
 ///
-/// A sector counts as left out if it is all zeros, and either comes first or follows a sector that is filled to its
-/// end. After a sector that ends in zeros, further zeros are just unused space.
+/// A sector counts as left out if its part within `from..to` is all zeros, and it either comes first or follows a
+/// sector that is filled to its end. After a sector that ends in a run of zeros, further zeros are just unused space.
 fn has_missing_sector(bytes: &[u8], from: usize, to: usize) -> bool {
     let mut offset = from;
     let mut is_data_expected = true;
@@ -129,7 +131,7 @@ fn has_missing_sector(bytes: &[u8], from: usize, to: usize) -> bool {
 ///   claims, so its length field was changed. With `None`, the length is unknown and this check is skipped.
 fn has_unexpected_record(data: &[u8], first_record_len: Option<usize>, expected: &Expected) -> bool {
     let epoch = expected.epoch.to_le_bytes();
-    for (offset, head) in data.windows(SEQ_FIELD.end).enumerate() {
+    for (offset, head) in data.windows(HEAD_PREFIX_LEN).enumerate() {
         let kind = head[KIND_AT];
         let is_known_kind = (VOTE..=KEEP).contains(&(kind & !BATCH_START));
         if head[EPOCH_FIELD] != epoch || !is_known_kind {
@@ -137,6 +139,7 @@ fn has_unexpected_record(data: &[u8], first_record_len: Option<usize>, expected:
         }
         let Some(seq) = head[SEQ_FIELD].first_chunk() else { continue };
 
+        // An earlier sequence number wraps around to a huge distance, which meets neither condition.
         let records_ahead = u64::from_le_bytes(*seq).wrapping_sub(expected.seq);
         let starts_later_batch = kind & BATCH_START != 0 && (1..BATCH_SEQS_MAX).contains(&records_ahead);
         let is_misplaced = records_ahead == 1 && first_record_len.is_some_and(|len| len != offset);

@@ -69,6 +69,7 @@ impl Writer {
     pub fn spawn(mut log: Log, mode: Spawn) -> Self {
         let (queue, messages) = mpsc::unbounded_channel();
         let reader = log.reader();
+        // `Spawn::Task` is for simulations, which must not depend on real time.
         log.measures_syncs = mode == Spawn::Thread;
 
         let write_loop = run(log, messages);
@@ -144,8 +145,8 @@ fn spawn_thread(write_loop: impl Future<Output = ()> + Send + 'static) -> std::i
     Ok(())
 }
 
-/// Writes one batch after another until the writer is stopped or dropped. Between batches, it answers requests, removes
-/// unneeded segments and prepares the next one.
+/// Writes one batch after another until the writer is stopped or dropped. After each batch, it performs the [`Request`]
+/// that was queued next, if any. Then it removes unneeded segments, and prepares the next segment if that is due.
 async fn run(mut log: Log, mut messages: mpsc::UnboundedReceiver<Message>) {
     log.maintain_segments();
     let mut simulated_sync_time = Duration::ZERO;
