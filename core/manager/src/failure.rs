@@ -12,6 +12,7 @@ pub(crate) struct ManagerFailure(watch::Sender<Option<String>>);
 impl ManagerFailure {
     /// Reports a fatal error. Only the first reason is kept, because later errors are consequences of the first.
     pub(crate) fn report(&self, reason: String) {
+        // Only a test plants this bug, to check that it would be noticed.
         if is_planted("manager.hidden-failure") {
             return;
         }

@@ -26,7 +26,8 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// Creates an issuer for `cluster`. `root` must be the cluster's newest root.
+    /// Creates an issuer for `cluster`. `root` must be the cluster's newest root. The certificates carry the Raft index
+    /// 0, as is right for the first nodes of a cluster.
     pub fn new(root: Root, cluster: &Cluster) -> Self {
         let mut roots_pem = cluster.root_certificate.clone();
         let mut intermediates_pem = String::new();
@@ -42,7 +43,7 @@ impl Issuer {
     ///
     /// The index tells a lagging manager that the certificate is newer than its own copy of the state. Without it, a
     /// manager that has missed the node's promotion would treat the node as a worker, and refuse its log entries.
-    fn with_state_index_of(mut self, current: Option<&CertificateInfo>) -> Self {
+    fn with_raft_index_from(mut self, current: Option<&CertificateInfo>) -> Self {
         self.state_index = match current {
             Some(certificate) => certificate.state_index,
             None => 0,
@@ -87,7 +88,7 @@ pub fn reissue_if_refused(
     }
 
     let root = manager.root(&cluster)?;
-    let issuer = Issuer::new(root, &cluster).with_state_index_of(current);
+    let issuer = Issuer::new(root, &cluster).with_raft_index_from(current);
     Ok(Some(issuer.issue(node_id, role, now_ms, random)?))
 }
 
@@ -137,6 +138,6 @@ mod tests {
                 .certificate_info()
         };
         let at_promotion = issue(issuer(41));
-        assert_eq!(issue(issuer(0).with_state_index_of(Some(&at_promotion))).state_index, 41);
+        assert_eq!(issue(issuer(0).with_raft_index_from(Some(&at_promotion))).state_index, 41);
     }
 }

@@ -130,7 +130,8 @@ fn resources_of_task(state: &State, task: &Task) -> Option<Vec<Resource>> {
 }
 
 /// Returns the resources that a running task of `service` occupies on `node`: its ports, its networks and the node
-/// itself.
+/// itself. The ports come from `run`, the task's own run spec, which may be outdated. The networks come from the
+/// service's current spec.
 fn live_task_resources(state: &State, service: &Service, run: &RunSpec, node: &NodeId) -> Vec<Resource> {
     let engine = engine_id(state, node);
     let mut resources = port_resources(run, engine);
@@ -383,6 +384,7 @@ impl<'a> Placement<'a> {
         let tasks_of_service = self.count_tasks_of_service(service, node);
         NodeRank {
             last_swarm_attempt_ms: last_swarm_attempt_ms(self.state, service, node),
+            // `tasks_on_network` includes the service's own tasks, so only a surplus belongs to other services.
             lacks_other_services_on_network: tasks_on_network <= tasks_of_service,
             lacks_tasks_on_network: tasks_on_network == 0,
             tasks_of_service,

@@ -66,9 +66,14 @@ impl StatusTable {
             .map(|(node_id, (_, entry))| (node_id.as_str(), entry))
     }
 
+    /// Returns every entry with its node id.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&str, &StatusEntry)> {
+        self.since(0)
+    }
+
     /// Returns the status of each reachable manager, with its node id.
     pub(crate) fn statuses(&self) -> impl Iterator<Item = (&str, &v1::ManagerStatus)> {
-        self.since(0).filter_map(|(node_id, entry)| match entry {
+        self.all().filter_map(|(node_id, entry)| match entry {
             StatusEntry::Status(status) => Some((node_id, &**status)),
             StatusEntry::Unreachable(_) => None,
         })

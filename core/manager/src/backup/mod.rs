@@ -58,7 +58,8 @@ pub struct DecryptedBackup {
 
 impl DecryptedBackup {
     /// Decrypts the current value of each secret, one at a time, and returns it with the secret's name. Configs and the
-    /// credentials of sources are included, under names with their internal prefix.
+    /// credentials of sources are included, under names with their internal prefix. Secrets without a current value are
+    /// skipped.
     pub fn current_values(&self) -> impl Iterator<Item = Result<(&str, SecretBytes), BackupError>> {
         let master_key = MasterKey::from_bytes(&self.master_key);
         self.state.secrets().values().filter_map(move |secret| {

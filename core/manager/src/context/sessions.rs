@@ -224,7 +224,8 @@ impl Sessions {
         if let Some(old_period) = term.period
             && old_period != period
         {
-            term.previous_period = Some((old_period, Instant::now() + old_period));
+            let used_until = Instant::now() + old_period;
+            term.previous_period = Some((old_period, used_until));
         }
         term.period = Some(period);
 

@@ -13,8 +13,7 @@ const CHECKS_KEPT: usize = 48;
 /// Checks with the same result within this time count as one. Otherwise, a source with many secrets would make the
 /// manager publish a new status for each of them.
 const SAME_CHECK_MS: i64 = 60_000;
-/// The placeholder that replaces the error message of older failed checks. Only the newest check keeps its full
-/// message, so that the manager's status stays small.
+/// The placeholder that replaces the error message of older failed checks.
 const FAILED: &str = "failed";
 
 /// The status of each source, by its name in lower case.
@@ -33,8 +32,8 @@ impl SourceStatuses {
         self.0.borrow().values().cloned().collect()
     }
 
-    /// Records the result of a request to a source, unless the previous check had the same result a moment ago. A
-    /// success also clears any error about the source's credentials.
+    /// Records the result of a request to a source, unless the previous check has likewise succeeded or failed a moment
+    /// ago. A success also clears any error about the source's credentials.
     pub(crate) fn record_check(&self, source: &str, check: SourceCheck) {
         self.edit(source, |status| {
             let has_succeeded = check.error.is_empty();
@@ -50,6 +49,7 @@ impl SourceStatuses {
                     return;
                 }
                 if !previous_has_succeeded {
+                    // Only the newest check keeps its full error message, so that the status stays small.
                     FAILED.clone_into(&mut previous.error);
                 }
             }

@@ -53,6 +53,7 @@ impl Call {
     /// caller's team forbid the request.
     pub(crate) fn new<R: RpcRequest>(context: Context, caller: Caller, request: &R) -> Result<Self, Failure> {
         let call = Self { context, caller, method: R::RPC.path(), rehearsal: None };
+        // A caller without an id, such as root, cannot be removed and is in no team.
         let Some(subject) = &call.caller.subject else { return Ok(call) };
         // The caller was already authorized when the request arrived. But this manager may have been behind the leader
         // then, and may not have known yet that the caller was removed. So check again.

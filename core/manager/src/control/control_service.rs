@@ -161,10 +161,11 @@ impl Control for ControlHandler {
             answered_by: context.config.node_id.clone(),
             leader: context.leadership.borrow().leader.clone().map(|peer| peer.node_id).unwrap_or_default(),
             clocks_ms: context.replica.read(|state| context.time.clocks_ms(state, Instant::now())),
+            // Tells clients that this manager has the `Rehearse` call for dry runs.
             rehearses: true,
             ..Default::default()
         };
-        for (node_id, entry) in context.managers.subscribe().borrow().since(0) {
+        for (node_id, entry) in context.managers.subscribe().borrow().all() {
             match entry {
                 StatusEntry::Status(entry) => status.managers.push(v1::ManagerStatus::clone(entry)),
                 StatusEntry::Unreachable(reason) => {

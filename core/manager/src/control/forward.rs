@@ -58,7 +58,7 @@ where
     if caller.forwarded || !can_handle_write(context).await {
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
     }
-    // If there is no leader, fail now with the same error that `write_on_leader` would return.
+    // Only check that there is a leader. Without one, fail now with the error that `write_on_leader` would return.
     find_leader(context, caller.forwarded).await?;
     if context.proposer.catch_up(CATCH_UP_TIMEOUT).await.is_err() {
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
@@ -154,6 +154,7 @@ where
             Some(leader) => {
                 let remaining = deadline.saturating_duration_since(Instant::now());
                 let mut request = caller.add_forwarding_headers(channel::request(message.clone(), remaining));
+                // Secret values in the request and in the answer travel encrypted with the master key.
                 encrypt_plaintext(context, request.get_mut());
                 let answer = tokio::select! {
                     biased;

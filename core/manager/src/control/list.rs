@@ -19,6 +19,9 @@ use crate::control::teams::hidden::hide_from_member;
 use crate::wire;
 use crate::wire::error::Failure;
 
+/// An `after_sequence` that omits no audit record. Other kinds of object ignore it.
+const ALL_AUDIT_RECORDS: u64 = 0;
+
 /// Answers a `List` request from the state. A team `member` sees only part of other teams' objects. `now_ms` is the
 /// cluster time.
 pub(crate) fn list(
@@ -69,7 +72,7 @@ pub(crate) fn list(
 /// The cluster object is added first. It contains the hashes that the client needs to verify both chains against the
 /// same state.
 fn add_earlier_changes(state: &State, after_sequence: u64, filter: &ListFilter, list: &mut EncodedList) {
-    for cluster in wire::objects_of_kind(state, v1::Kind::Cluster, 0) {
+    for cluster in wire::objects_of_kind(state, v1::Kind::Cluster, ALL_AUDIT_RECORDS) {
         list.push(&cluster);
     }
     for record in state.earlier_changes().records.iter().filter(|record| record.sequence > after_sequence) {
@@ -152,7 +155,7 @@ fn objects_after<'a>(
             Box::new(records.map(|(key, record)| wire::file_record_to_proto(state, key, record)))
         }
         v1::Kind::Cluster | v1::Kind::Monitoring | v1::Kind::Teams | v1::Kind::Audit | v1::Kind::Unspecified => {
-            wire::objects_of_kind(state, kind, 0)
+            wire::objects_of_kind(state, kind, ALL_AUDIT_RECORDS)
         }
     })
 }
@@ -281,6 +284,7 @@ impl ListFilter {
                 self.matches_secret(&record.secret_id) && self.matches_node(&record.node_id)
             }
             Some(Body::Audit(record)) => {
+                // The filter uses the closure to look up the hostname for a node id.
                 self.audit.matches(record, |id| Some(state.nodes().get(&NodeId::new(id))?.hostname.as_str()))
             }
             Some(Body::Rotation(rotation)) => self.matches_secret(&rotation.secret_id),

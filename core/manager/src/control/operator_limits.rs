@@ -51,11 +51,13 @@ pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &Serv
 
 /// Refuses to let an operator change a config that a program on a manager reads.
 pub(super) fn check_config(call: &Call, secret: &SecretId) -> Result<(), Failure> {
-    let result = call.replica.read(|state| may_change_config(state, &call.caller, secret));
+    let result = call.replica.read(|state| check_config_change(state, &call.caller, secret));
     result.map_err(|reason| call.deny(reason))
 }
 
-fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Result<(), Denial> {
+/// A config can be a script, so changing it is denied if that would run the caller's code outside the caller's team, or
+/// on a manager that the caller must not take over. Passes if `secret` is not a config.
+fn check_config_change(state: &State, caller: &Caller, secret: &SecretId) -> Result<(), Denial> {
     if let Some(member) = Member::for_caller(state, caller) {
         service_limits::check_config(member, secret)?;
     }
@@ -250,7 +252,7 @@ mod tests {
         }
         cluster.service("web", Mode::Replicated(1), vec![grant("config/job", "job"), grant("db", "db")]);
         let may = |cluster: &TestCluster, role, secret: &str| {
-            may_change_config(&cluster.state, &caller(role), &SecretId::new(secret))
+            check_config_change(&cluster.state, &caller(role), &SecretId::new(secret))
         };
         let denied = may(&cluster, OperatorRole::Operator, "config/job").unwrap_err().to_string();
         assert!(denied.contains("may not change config job, because service web"), "{denied}");

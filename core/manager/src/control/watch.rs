@@ -86,6 +86,7 @@ impl Watcher {
                 self.has_only_summary = false;
                 tokio::time::sleep(SNAPSHOT_DELAY).await;
             }
+            // Mark the index as seen before reading the state, so that any later change ends the wait below.
             self.applied_index.mark_unchanged();
             self.queue_changes().await;
             self.queue_manager_statuses();
@@ -111,22 +112,24 @@ impl Watcher {
         }
 
         let kinds = &self.kinds;
+        let no_summary = None;
         // `events` is `None` if the client has no cursor or is too far behind, and so needs a snapshot.
         let converted = self.replica.read_since(self.cursor, |state, events| match events {
             Some(events) => Ok(kinds.changes_message(state, &events)),
             None if kinds.includes_many_secrets(state) => Err(TooLargeToConvert(Box::new(state.clone()))),
-            None => Ok(kinds.snapshot_message(state, None)),
+            None => Ok(kinds.snapshot_message(state, no_summary)),
         });
         let message = match converted {
             Ok(message) => message,
             Err(TooLargeToConvert(state)) => {
                 let kinds = kinds.clone();
-                let conversion = tokio::task::spawn_blocking(move || kinds.snapshot_message(&state, None));
+                let conversion = tokio::task::spawn_blocking(move || kinds.snapshot_message(&state, no_summary));
                 let Ok(message) = conversion.await else { return };
                 message
             }
         };
         self.cursor = Some(message.index);
+        // The message has no body if none of the changes concerns the kinds that the client wants.
         if message.body.is_some() {
             self.pending.push_back(message);
         }
@@ -188,7 +191,7 @@ impl Kinds {
     /// Converts all objects of the requested kinds. If `summary_at_ms` is set, the secrets are replaced by their
     /// summary at that cluster time.
     fn snapshot_message(&self, state: &State, summary_at_ms: Option<i64>) -> v1::WatchMessage {
-        let from_audit = state.audit_length().saturating_sub(AUDIT_IN_SNAPSHOT);
+        let last_omitted_audit_sequence = state.audit_length().saturating_sub(AUDIT_IN_SNAPSHOT);
         let kinds = [
             v1::Kind::Cluster,
             v1::Kind::Node,
@@ -210,7 +213,7 @@ impl Kinds {
                     snapshot.objects.extend(secrets);
                     snapshot.left_out = Some(left_out);
                 }
-                _ => snapshot.objects.extend(wire::objects_of_kind(state, kind, from_audit)),
+                _ => snapshot.objects.extend(wire::objects_of_kind(state, kind, last_omitted_audit_sequence)),
             }
         }
         v1::WatchMessage { index: state.index(), body: Some(v1::watch_message::Body::Snapshot(snapshot)) }

@@ -120,6 +120,7 @@ impl Proposer {
     pub(crate) fn other_leader(&self) -> Option<Peer> {
         let leadership = self.leadership.borrow();
         let leader = leadership.leader.as_ref()?;
+        // This manager can be the leader without `leads_here`, which also requires a recent confirmation by a quorum.
         if leadership.leads_here || self.is_this_manager(leader) {
             return None;
         }
@@ -415,6 +416,7 @@ impl Proposer {
             taken: read_index.is_some(),
             index: read_index.unwrap_or(0),
             at_ms: self.local.now_ms(),
+            // Tells the follower that it may send proposals in batches, and without catching up.
             takes_more: true,
             ..v1::ProposeResponse::default()
         }

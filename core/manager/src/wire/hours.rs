@@ -51,7 +51,7 @@ impl Hours {
     }
 
     /// Whether the time `at_ms` falls within these weekly hours. A range such as `22:00-06:00`, whose end is not after
-    /// its start, continues into the next day.
+    /// its start, continues into the next day. A time beyond the range of the calendar counts as within the hours.
     pub(crate) fn contain(&self, at_ms: i64) -> bool {
         let Ok(at) = Timestamp::from_millisecond(at_ms) else { return true };
         let at = self.zone.to_datetime(at);

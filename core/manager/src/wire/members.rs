@@ -50,6 +50,7 @@ pub(super) fn cluster_to_proto(state: &State) -> Option<v1::Object> {
     Some(proto.into())
 }
 
+/// Converts a suspect machine. In the values that were written off, version 0 stands for all versions of the secret.
 fn suspect_machine_to_proto((id, machine): (&NodeId, &SuspectMachine)) -> v1::SuspectMachine {
     let written_off = machine
         .written_off

@@ -2,11 +2,12 @@
 
 use std::borrow::Borrow;
 
-use wardroom_api::{SOURCE, v1};
+use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
 use wardroom_state::event::{Event, ObjectKey};
 use wardroom_state::model::audit::AuditRecord;
+use wardroom_state::validate::SOURCE_PREFIX;
 
 use super::members::{cluster_to_proto, node_to_proto, operator_to_proto, teams_to_proto};
 use super::monitoring::monitoring_to_proto;
@@ -127,9 +128,11 @@ pub(crate) fn secret_summary(state: &State, now_ms: i64) -> (Vec<v1::Object>, v1
     let left_out = v1::SecretsLeftOut {
         all: count_to_proto(summary.left_out),
         current: count_to_proto(summary.left_out_current),
+        // For an included secret, the number of omitted secrets with the same problem.
         alike: summary.alike.into_iter().map(|(id, others)| (id.to_string(), count_to_proto(others))).collect(),
     };
-    let secrets = summary.included.into_iter().chain(state.secrets_by_name(SOURCE, ""));
+    let from_start = "";
+    let secrets = summary.included.into_iter().chain(state.secrets_by_name(SOURCE_PREFIX, from_start));
     (secrets.map(|secret| secret_to_proto(state, secret)).collect(), left_out)
 }
 

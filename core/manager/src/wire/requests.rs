@@ -96,7 +96,8 @@ pub(crate) fn granted_reference(grant: &v1::Grant) -> &str {
     if grant.secret_id.is_empty() { &grant.secret_name } else { &grant.secret_id }
 }
 
-/// Converts a grant and resolves its secret. `before` contains the service's current grants.
+/// Converts a grant and resolves its secret. `before` contains the service's current grants. In the request, 0 or an
+/// empty text means that a setting was not specified.
 pub(crate) fn requested_grant(state: &State, grant: &v1::Grant, before: &[Grant]) -> Result<Grant, Failure> {
     let reference = granted_reference(grant);
     limits::check_target(&grant.target)?;

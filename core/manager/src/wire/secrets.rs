@@ -28,6 +28,7 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
     // Two values count as the same if they differ only in what `--trim` removes, such as a final newline. If a version
     // matches an earlier one in this way, record the number of the first such version.
     for (version, stored) in proto.versions.iter_mut().zip(secret.versions.values()) {
+        // The identity is the fingerprint of the earlier version if there is one, and otherwise the version's own.
         let identity = state.value_identity(&secret.id, stored);
         let matches_earlier_version = identity != stored.fingerprint;
         if matches_earlier_version {
@@ -45,6 +46,8 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
     proto.into()
 }
 
+/// Converts a secret's retire hook, with the versions that it has yet to retire and the last error for each. The error
+/// is in the key's credential record or, if an earlier release made no such record, in the hook's own attempts.
 fn retire_hook_to_proto(state: &State, id: &SecretId) -> Option<v1::RetireHook> {
     let hook = state.retire_hooks().get(id)?;
     let pending = state.unretired_versions(id).into_iter().map(|number| {
@@ -115,7 +118,7 @@ fn versions_to_proto(secret: &Secret) -> Vec<v1::Version> {
 }
 
 /// Converts one version of a secret. `same_as` is the number of the oldest earlier version with the same value, or 0 if
-/// there is none.
+/// there is none. The fields that the version itself does not store stay empty, for [`secret_to_proto`] to fill in.
 fn version_to_proto(version: &Version, same_as: u32) -> v1::Version {
     copied!(version => v1::Version [number size created_at_ms state_since_ms] {
         id: version.id.as_str().to_owned(),
@@ -184,6 +187,7 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
         task_name: task_name(state, key),
         reading: reading.into(),
         read_at_ms,
+        // Only the records for a Docker Swarm are assumed. Ours rest on the workers' receipts.
         assumed: false,
         never_confirmed: is_unconfirmed,
         copy,

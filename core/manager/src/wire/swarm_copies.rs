@@ -14,11 +14,10 @@ use super::limits;
 const PROGRESS_CHARS_MAX: usize = 400;
 
 pub(super) fn swarm_copy_to_proto(copy: &SwarmCopy) -> v1::SwarmCopy {
-    let services = copy.services.iter().map(|service| {
-        copied!(service => v1::SwarmService [
-        name tasks hostnames reverted_at_ms problem
-    ] {})
-    });
+    let services = copy
+        .services
+        .iter()
+        .map(|service| copied!(service => v1::SwarmService [name tasks hostnames reverted_at_ms problem] {}));
     copied!(copy => v1::SwarmCopy [service swarm_id names ids unreachable revoked] {
         services: services.collect(),
     })
@@ -27,7 +26,8 @@ pub(super) fn swarm_copy_to_proto(copy: &SwarmCopy) -> v1::SwarmCopy {
 /// Lists the values that the managers know `service` to have synced into its Docker Swarm, to be sent to its task.
 ///
 /// The task learns most of this from the Swarm itself. But only our records can tell it about Swarm nodes that had a
-/// value and were removed before the task started.
+/// value and were removed before the task started. So the names of Docker's secrets and services are left out, and only
+/// the hostnames of the services are sent.
 pub(crate) fn assigned_swarm_values(state: &State, service: &str) -> Vec<v1::SwarmValue> {
     let copies = state.swarm_copies().filter(|(_, copy)| copy.service == service);
     let values = copies.map(|(key, copy)| v1::SwarmValue {
@@ -35,7 +35,7 @@ pub(crate) fn assigned_swarm_values(state: &State, service: &str) -> Vec<v1::Swa
         version: key.version,
         copy: Some(v1::SwarmCopy {
             names: Vec::new(),
-            services: vec![all_hostnames(copy)],
+            services: vec![nameless_service_with_all_hostnames(copy)],
             ..swarm_copy_to_proto(copy)
         }),
         destroyed: state.version_with_value(&key.secret, key.version).is_none(),
@@ -43,8 +43,7 @@ pub(crate) fn assigned_swarm_values(state: &State, service: &str) -> Vec<v1::Swa
     values.collect()
 }
 
-/// Merges the hostnames of all Swarm services that use the copy into one entry without a name.
-fn all_hostnames(copy: &SwarmCopy) -> v1::SwarmService {
+fn nameless_service_with_all_hostnames(copy: &SwarmCopy) -> v1::SwarmService {
     let hostnames: BTreeSet<&String> = copy.services.iter().flat_map(|service| &service.hostnames).collect();
     v1::SwarmService { hostnames: hostnames.into_iter().cloned().collect(), ..v1::SwarmService::default() }
 }
@@ -74,11 +73,9 @@ pub(super) fn swarm_report_from_proto(task: &str, report: v1::SwarmReport) -> Re
 fn swarm_value_from_proto(value: v1::SwarmValue) -> Result<((SecretId, u32), SwarmCopy), Failure> {
     limits::check_id("secret", &value.secret_id)?;
     let v1::SwarmCopy { names, ids, services, unreachable, .. } = value.copy.unwrap_or_default();
-    let services = services.into_iter().map(|service| {
-        copied!(service => SwarmService [
-        name tasks hostnames reverted_at_ms problem
-    ] {})
-    });
+    let services = services
+        .into_iter()
+        .map(|service| copied!(service => SwarmService [name tasks hostnames reverted_at_ms problem] {}));
     let copy = SwarmCopy { names, ids, services: services.collect(), unreachable, ..SwarmCopy::default() };
     Ok(((SecretId::new(value.secret_id), value.version), copy))
 }

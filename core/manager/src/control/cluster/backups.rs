@@ -151,6 +151,7 @@ fn requested_encryption(mut request: v1::BackupRequest) -> Result<BackupEncrypti
         && !passphrase.is_empty()
     {
         if !request.recipients.is_empty() {
+            // The text of this error asks for exactly one of the two.
             return Err(BackupError::NoKey);
         }
         return BackupEncryption::to_passphrase(&passphrase);

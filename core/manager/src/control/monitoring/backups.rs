@@ -57,6 +57,7 @@ fn requested_schedule(schedule: v1::BackupSchedule) -> Result<BackupSchedule, Fa
             KEEP_COUNTS.end()
         )));
     }
+    // The state machine sets `since_ms` and `index`.
     Ok(BackupSchedule { every_ms, recipients, directory: folder, keep, since_ms: 0, index: 0, failure: None })
 }
 
@@ -67,6 +68,7 @@ pub(crate) async fn record(call: Call, request: v1::RecordBackupRequest) -> Call
         check_text("the hostname", &hostname)?;
         check_text("the file path", &file)?;
         let file = BackupFile { hostname, path: file };
+        // The state machine sets `at_ms` and `by`.
         let backup =
             Backup { index, file, bytes, is_scheduled: false, at_ms: 0, by: String::new(), verified_at_ms: None };
         MonitoringChange::RecordBackup(backup)

@@ -96,8 +96,8 @@ fn requested_destination(
     let key = request.key.take().map(|mut key| SecretBytes::new(key.take()));
     check_destination_input(address.as_ref(), key.as_ref(), &request.ca_pem)?;
     let existing = existing.filter(|existing| existing.kind == kind);
-    // The target is what users see: the name of the hook, or the host of the URL. A hook has no URL to keep secret.
 
+    // The target is what users see: the name of the hook, or the host of the URL. A hook has no URL to keep secret.
     let (target, encrypted_address) = match (address, &existing) {
         (Some(program), _) if kind == ReceiverKind::Hook => {
             (String::from_utf8_lossy(program.expose()).into_owned(), encrypt(call, &SecretBytes::default()))

@@ -196,14 +196,15 @@ fn prepare_node(call: &Call, request: &v1::AdmitRequest, admission: &Admission) 
         None => (NodeId::new(call.new_id()), new_raft_id(call, admission.role)),
     };
 
-    let role = match &admission.existing_node {
+    // A node that joins again while it is being demoted still needs a manager's certificate, whatever its token says.
+    let role_in_certificate = match &admission.existing_node {
         Some(node) => certified_role(node),
         None => admission.role,
     };
     let issuer = Issuer::load(call)?;
     let lifetime = admission.runner.as_ref().map(|(_, runner)| runners::certificate_lifetime(runner, call.now_ms()));
     let (certificate_pem, certificate) =
-        issuer.issue(&request.csr_pem, id.as_str(), node_certificate_role(role), lifetime)?;
+        issuer.issue(&request.csr_pem, id.as_str(), node_certificate_role(role_in_certificate), lifetime)?;
 
     let node = Node {
         id,

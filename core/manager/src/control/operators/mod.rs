@@ -40,6 +40,7 @@ pub(super) async fn add(call: Call, mut request: v1::AddOperatorRequest) -> Call
     // The name of a runner whose token has expired can be used again.
     let is_name_taken =
         call.replica.read(|state| state.operator_named(&request.name, now_ms).is_some_and(|(_, expired)| !expired));
+    // A renewal first removes the old operator, in the same change that adds the new one.
     let mut commands = Vec::new();
     if request.renews {
         commands = call.replica.read(|state| renewal::prepare(state, &mut request, role))?;
@@ -49,6 +50,7 @@ pub(super) async fn add(call: Call, mut request: v1::AddOperatorRequest) -> Call
     check_team_and_unix_user(&call, &request, role)?;
 
     let Some(certified_role) = certified_role(role) else {
+        // Only a runner has no certificate.
         return runners::add(call, request, commands).await;
     };
     if !request.unix_user.is_empty() {
@@ -89,7 +91,8 @@ async fn add_unix_user(
     Ok(v1::AddOperatorResponse { id, index, ..Default::default() })
 }
 
-/// Builds the operator that the request describes, with an empty certificate.
+/// Builds the operator that the request describes, with an empty certificate. The state machine fills in when and by
+/// whom it was created, and its `version_index`.
 fn new_operator(id: &str, request: &v1::AddOperatorRequest, role: OperatorRole) -> Operator {
     Operator {
         id: OperatorId::new(id),
@@ -208,8 +211,8 @@ fn former_access_command(state: &State, operator: &Operator) -> Option<Command> 
     };
     let mut shared = Vec::new();
     if let Some(member) = Member::for_operator(state, &operator.id) {
-        // The team limits what the role allows. An operator can also read what an admin has shared with the team's
-        // services, but a runner cannot.
+        // In a team, "all secrets" means the team's. A runner's narrower patterns are recorded as they are. An operator
+        // can also read what an admin has shared with the team's services, but a runner cannot.
         if patterns == all_secrets {
             patterns = member.patterns.to_vec();
         }
@@ -225,6 +228,7 @@ fn former_access_command(state: &State, operator: &Operator) -> Option<Command> 
     let former = FormerOperator {
         name: operator.name.clone(),
         actor: identity.actor_name(),
+        // The state machine sets the time.
         removed_at_ms: 0,
         patterns,
         shared,

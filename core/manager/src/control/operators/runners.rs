@@ -186,6 +186,7 @@ enum LendRequest {
 ///
 /// If the request has a name prefix, this creates nothing, and only lists the matching secrets that the runner may get.
 pub(crate) async fn lend(mut call: Call, request: v1::LendSecretsRequest) -> CallResult<v1::LendSecretsResponse> {
+    // A caller that is not a node gets an empty id, which belongs to no runner, and is denied below.
     let node = NodeId::new(call.caller.identity.node_id().unwrap_or_default());
     let now_ms = call.now_ms();
     let exposes_env = request.exposes_env;
@@ -240,8 +241,9 @@ fn resolve_lend_request(
     let runner = state.check_runner(operator, now_ms).map_err(|refusal| Failure::Denied(refusal.to_string()))?;
     let member = Member::for_operator(state, &operator.id);
     if let Some(prefix) = &request.prefix {
+        let from_start = "";
         let names = state
-            .secrets_by_name(&prefix.to_lowercase(), "")
+            .secrets_by_name(&prefix.to_lowercase(), from_start)
             .map(|secret| &secret.name)
             .filter(|name| name.starts_with(prefix) && runner.allows(name))
             .filter(|name| member.is_none_or(|member| member.owns(name)))
@@ -260,7 +262,8 @@ fn resolve_lend_request(
             member.check_secret("get", name).map_err(|denial| Failure::Denied(denial.to_string()))?;
         }
     }
-    let spec = wire::requested_service_spec(state, runner_service_spec(node, request), &[])?;
+    let no_old_grants = &[];
+    let spec = wire::requested_service_spec(state, runner_service_spec(node, request), no_old_grants)?;
     Ok(LendRequest::Service(Box::new(spec)))
 }
 

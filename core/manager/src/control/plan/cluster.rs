@@ -185,6 +185,7 @@ pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Resu
         plan.add_check(CheckLevel::Warn, text);
     }
 
+    // List the hosts on which the old root stays, and those at which the new one arrives.
     plan.proto.stays = hostnames(&unreachable);
     plan.proto.arrives = hostnames(&reachable);
     Ok(plan.finish("rotate root", [cluster.id.to_string(), cluster.version_index.to_string()]))

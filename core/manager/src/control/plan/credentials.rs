@@ -37,7 +37,7 @@ pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, e
     for reason in uses::holders_of_version(state, &secret.id, current, kind, state.at_ms()) {
         let outlasts_rotation = match &reason {
             Use::Pin { .. } | Use::PreviousPin { .. } | Use::NodeDown { .. } | Use::SwarmNode { .. } => true,
-            Use::RenderedFile { location } => !is_watched(state, secret, location),
+            Use::RenderedFile { location } => !is_rerendered_on_change(state, secret, location),
             _ => false,
         };
         if outlasts_rotation {
@@ -67,7 +67,7 @@ fn warn_about_old_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
 
 /// Whether a `render --watch` command is still running for the rendered files at `location`. If so, it will rewrite
 /// them with the new value.
-fn is_watched(state: &State, secret: &Secret, location: &str) -> bool {
+fn is_rerendered_on_change(state: &State, secret: &Secret, location: &str) -> bool {
     state.file_records_of_secret(&secret.id).any(|(key, _)| {
         let is_at_location = state.unconfirmed_copy(key).is_some_and(|copy| copy.location() == location);
         is_at_location && state.tasks().get(&key.task).is_some_and(Task::is_live)

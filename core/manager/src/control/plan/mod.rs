@@ -79,7 +79,7 @@ impl Plan {
     }
 
     /// Adds checks to a finished plan, and decides again whether it can run.
-    pub(crate) fn amend_checks(&mut self, checks: Vec<v1::PlanCheck>) {
+    pub(crate) fn add_checks_that_may_block(&mut self, checks: Vec<v1::PlanCheck>) {
         self.proto.checks.extend(checks);
         self.proto.runnable = self.check_runnable().is_ok();
     }
@@ -115,9 +115,10 @@ impl Health {
     /// Fails with [`Failure::NoLeader`] if an election has begun since the request arrived. That error tells scripts to
     /// try again.
     pub(crate) fn current(context: &Context) -> Result<Self, Failure> {
-        let (leader, confirmed) = {
+        let (leader, is_leader_confirmed) = {
             let leadership = context.leadership.borrow();
-            // A follower gets a forwarding proposer only after it has caught up with a leader that has a quorum.
+            // A follower runs a handler that makes a plan only after catching up with a leader that has a quorum. That
+            // handler then has a forwarding proposer.
             (leadership.leader.clone(), leadership.leads_here || context.proposer.is_forwarding())
         };
         let leader_id = NodeId::new(leader.ok_or(Failure::NoLeader)?.node_id);
@@ -126,11 +127,11 @@ impl Health {
         let statuses = context.managers.subscribe();
         let unreachable = statuses
             .borrow()
-            .since(0)
+            .all()
             .filter(|(_, entry)| matches!(entry, StatusEntry::Unreachable(_)))
             .map(|(node_id, _)| node_id.to_owned())
             .collect();
-        Ok(Self { leader, unreachable, confirmed })
+        Ok(Self { leader, unreachable, confirmed: is_leader_confirmed })
     }
 
     /// Fails if too few managers are reachable for a quorum. The error is `Unavailable`, as for any other request
@@ -229,6 +230,12 @@ impl Holders {
         let (connected, unreachable) =
             nodes.into_iter().partition(|id| state.nodes().get(id).is_some_and(|node| node.state == NodeState::Ready));
         Self { connected: hostnames(state, &connected), unreachable: hostnames(state, &unreachable) }
+    }
+
+    /// Lists in the plan the hosts that the value leaves at once, and those on which it stays until they reconnect.
+    fn list_in_plan(self, plan: &mut Plan) {
+        plan.proto.leaves = self.connected;
+        plan.proto.stays = self.unreachable;
     }
 
     /// Adds a check that says whether all of these workers can erase the value at once.

@@ -96,6 +96,7 @@ pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Hea
             node.hostname
         );
         plan.add_check(CheckLevel::Warn, text);
+        // `stays` lists the hosts on which the values remain.
         plan.proto.stays = vec![node.hostname.clone()];
     }
     if let Some(machine) = state.suspect_machines().get(&node.id) {
@@ -190,6 +191,7 @@ fn add_promotion(plan: &mut Plan, state: &State, node: &Node) {
             "an even number of managers tolerates no more failures than the odd number below it",
         );
     }
+    // A promotion is planned only if the desired role is worker, so a manager's demotion has not finished yet.
     let is_still_being_demoted = node.role == Role::Manager;
     if is_still_being_demoted {
         let refusal = Refusal::StillDemoting { node: node.hostname.clone() };
@@ -222,7 +224,8 @@ fn add_demotion(plan: &mut Plan, state: &State, node: &Node, risk: Option<&Quoru
     let detail = "loses its vote, then its keys and its copy of the state, and becomes a worker";
     plan.add_step(PlanAction::Cut, subject, detail);
     let before = count_managers(state);
-    let after = if node.desired_role == Role::Manager { before.saturating_sub(1) } else { before };
+    let is_counted = node.desired_role == Role::Manager;
+    let after = if is_counted { before.saturating_sub(1) } else { before };
     plan.proto.checks.push(tolerance_check(before, after));
     if after == 0 {
         plan.add_check(CheckLevel::Blocked, Refusal::LastManager.to_string());

@@ -73,8 +73,7 @@ pub(crate) fn rotation(
     }
     credentials::add_to_rotation(&mut plan, state, secret, erase_old);
 
-    plan.proto.leaves = holders.connected;
-    plan.proto.stays = holders.unreachable;
+    holders.list_in_plan(&mut plan);
     plan.proto.arrives = hostnames(state, &receiving_nodes);
     Ok(plan.finish("rotate", secret_inputs(state, secret)))
 }
@@ -280,8 +279,7 @@ pub(crate) fn revocation(
         Some(number) => format!("{verb} {number}"),
         None => verb.to_owned(),
     };
-    plan.proto.leaves = holders.connected;
-    plan.proto.stays = holders.unreachable;
+    holders.list_in_plan(&mut plan);
     Ok(plan.finish(&subject, secret_inputs(state, secret)))
 }
 
@@ -435,6 +433,7 @@ pub(crate) fn pruning(
 ) -> Result<(Plan, Vec<Pruned>), Failure> {
     let mut plan = Plan::new(state, health);
     let mut pruned = Vec::new();
+    // The plan's fingerprint is computed from these texts. If they change, the user has to confirm a new plan.
     let mut inputs = Vec::new();
     for id in secrets {
         let secret = state.find_secret(id.as_str())?;

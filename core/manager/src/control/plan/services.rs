@@ -118,7 +118,7 @@ impl<'a> SpecUpdate<'a> {
     }
 
     /// Adds a step for each file that stays with new settings, is removed or is added. Also lists the hosts that lose
-    /// or receive files.
+    /// or receive files. `suffix` is appended to the detail of each step.
     fn add_grant_steps(&self, plan: &mut Plan, suffix: &str) {
         let tasks = counted(self.tasks.len(), "task");
         let (reconfigured, new_files): (Vec<&Grant>, Vec<&Grant>) =
@@ -176,6 +176,7 @@ impl<'a> SpecUpdate<'a> {
             return;
         }
 
+        // These are the files with `on-change=auto` that get a new value, directly or through a template.
         let mut auto_targets = Vec::new();
         for grant in self.added_grants.iter().filter(|grant| self.brings_new_value(grant)) {
             if grant.on_change == OnChange::Auto {
@@ -230,16 +231,17 @@ impl<'a> SpecUpdate<'a> {
     fn has_read_ungranted_version(&self, task: &Task, target: &str) -> bool {
         let state = self.state;
         // These are the records of the file itself and, if it is a template, of each value that it inserts.
-        let mut keys =
-            state.file_records_of_task(&task.id).map(|(key, _)| key).filter(|key| key.file_target() == target);
-        keys.any(|key| {
-            let VersionInUse::Earlier(last_read, _) = version_in_use_after_swap(state, task, &key.target) else {
-                return false;
-            };
-            let grants = self.new_spec.grants.iter().filter(|grant| grant.secret == last_read.secret);
-            let mut granted_versions = grants.filter_map(|grant| state.granted_version(grant));
-            !granted_versions.any(|version| version.number == last_read.version)
-        })
+        for (key, _) in state.file_records_of_task(&task.id).filter(|(key, _)| key.file_target() == target) {
+            if let VersionInUse::Earlier(last_read, _) = version_in_use_after_swap(state, task, &key.target) {
+                let grants = self.new_spec.grants.iter().filter(|grant| grant.secret == last_read.secret);
+                let mut granted_versions = grants.filter_map(|grant| state.granted_version(grant));
+                let is_still_granted = granted_versions.any(|version| version.number == last_read.version);
+                if !is_still_granted {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Adds a step for the tasks whose nodes do not meet the new constraints.
@@ -270,6 +272,7 @@ impl<'a> SpecUpdate<'a> {
             return;
         }
         for grant in self.removed_grants.iter().filter(|grant| !has_target(self.new_spec, &grant.target)) {
+            // Once the file is gone, every version that a program has read counts as an earlier one.
             let readers: Vec<String> = self
                 .tasks
                 .iter()

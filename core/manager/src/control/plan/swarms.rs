@@ -46,7 +46,8 @@ pub(super) fn add_rotation_step(plan: &mut Plan, state: &State, service: &Servic
 
 /// Warns about each problem that would keep a Swarm service from getting a new version of the secret.
 pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &SecretId) {
-    let problems: BTreeSet<&String> = synced_copies(state, secret, None)
+    let all_versions = None;
+    let problems: BTreeSet<&String> = synced_copies(state, secret, all_versions)
         .into_iter()
         .filter(|copy| !copy.revoked)
         .flat_map(|copy| &copy.services)

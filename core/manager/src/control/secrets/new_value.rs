@@ -27,6 +27,8 @@ pub(super) fn plan_checks(
     erase_old: bool,
 ) -> Vec<PlanCheck> {
     let mut checks = Vec::new();
+    // Keys are recorded by the fingerprint of the trimmed value, and versions by that of the exact value. The variants
+    // also match a version that differs from the new value only in its line ending.
     let trimmed_fingerprint = key_fingerprint(context, id, new_value);
     let fingerprints = fingerprint_variants(context, id, new_value);
     let [exact_fingerprint, ..] = fingerprints;

@@ -165,7 +165,7 @@ fn plan_rotation(
         for text in new_value_warnings(state, secret, &value.bytes, value.expires_at_ms.is_some(), now_ms) {
             plan.add_check(v1::CheckLevel::Warn, text);
         }
-        plan.amend_checks(value_checks);
+        plan.add_checks_that_may_block(value_checks);
         if let Some(number) = value.earlier_version {
             earlier_value::add_to_plan(&mut plan, state, secret, number);
         }

@@ -24,12 +24,14 @@ struct RevokedSecret {
     success_note: String,
     /// The source path of the secret's database, if this request has to disable the accounts itself instead of leaving
     /// that to the leader. See [`accounts::database_without_records`].
-    database: Option<String>,
+    untracked_database: Option<String>,
     /// Whether the value is already revoked, so that the call only retries the withdrawal of its credentials.
     is_retry: bool,
 }
 
 impl RevokedSecret {
+    /// Fails if the secret holds the credentials with which a source is currently used. The version is the one that the
+    /// request gives by number, or else by a name such as `db_v2`. Without either, all versions are revoked.
     fn read(state: &State, request: &v1::RevokeSecretRequest) -> Result<Self, Failure> {
         let secret = state.find_secret(&request.reference)?;
         let version = match request.version {
@@ -43,7 +45,11 @@ impl RevokedSecret {
             version,
             version_index: secret.version_index,
             success_note: format!("{}{version_suffix} is revoked", secret.name),
-            database: if version.is_none() { accounts::database_without_records(state, secret) } else { None },
+            untracked_database: if version.is_none() {
+                accounts::database_without_records(state, secret)
+            } else {
+                None
+            },
             is_retry: plan::repeats_revocation(state, secret, version),
         })
     }
@@ -55,12 +61,13 @@ impl RevokedSecret {
 /// (`follows_credentials`).
 pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
     check_may_change(&call, &request.reference)?;
-    let RevokedSecret { id: secret, version, version_index, success_note, database, is_retry } =
+    let RevokedSecret { id: secret, version, version_index, success_note, untracked_database, is_retry } =
         call.replica.read(|state| RevokedSecret::read(state, &request))?;
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         plan::revocation(state, state.find_secret(secret.as_str())?, version, request.shred, health)
     })?;
 
+    // If the user has confirmed a plan, the revocation must fail if the secret has changed since we read it.
     let expected = if request.plan_basis.is_empty() { None } else { Some(version_index) };
     // First record the accounts and keys that have no record yet, because they cannot be identified without the values.
     let mut commands = match version {
@@ -82,7 +89,8 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
 
     let index = call.propose_all(commands).await?;
     let dek_order = if request.shred { dek_order_at(&call, index) } else { 0 };
-    if let Some(from) = database {
+    // The leader disables the accounts, unless the state's format is too old to record them.
+    if let Some(from) = untracked_database {
         accounts::close_without_record(&call, &from, &success_note).await?;
     } else if !request.follows_credentials {
         withdrawals::await_closed(&call, &secret, version, &success_note).await?;
@@ -100,20 +108,20 @@ struct RemovedSecret {
     source_path: Option<String>,
     /// The source path of the secret's database, if this request has to disable the accounts itself instead of leaving
     /// that to the leader. See [`accounts::database_without_records`].
-    database: Option<String>,
+    untracked_database: Option<String>,
 }
 
 /// Removes a secret, and waits until its accounts and keys are withdrawn.
 pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> CallResult<v1::RemoveSecretResponse> {
     check_may_change(&call, &request.reference)?;
-    let RemovedSecret { id: secret, success_note, source_path, database } = call.replica.read(|state| {
+    let RemovedSecret { id: secret, success_note, source_path, untracked_database } = call.replica.read(|state| {
         let secret = find_whole_secret(state, &request.reference)?;
         source_checks::check_is_unused(state, secret)?;
         Ok::<_, Failure>(RemovedSecret {
             id: secret.id.clone(),
             success_note: format!("{} is removed", secret.name),
             source_path: sources::issuing_path(secret).map(str::to_owned),
-            database: accounts::database_without_records(state, secret),
+            untracked_database: accounts::database_without_records(state, secret),
         })
     })?;
     if let Some(from) = &source_path {
@@ -125,7 +133,8 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
     let mut commands = identities::track_before_revoke(&call, &secret);
     commands.push(Command::RemoveSecret { secret: secret.clone() });
     let index = call.propose_all(commands).await?;
-    match database {
+    // The leader disables the accounts, unless the state's format is too old to record them.
+    match untracked_database {
         Some(from) => accounts::close_without_record(&call, &from, &success_note).await?,
         None => withdrawals::await_closed(&call, &secret, None, &success_note).await?,
     }

@@ -22,9 +22,9 @@ use crate::control::secrets::StoredVersion;
 use crate::wire::SameNames;
 use crate::wire::error::Failure;
 
-/// Sets the rate of false positives in a scan. Random text matches the hash of some secret value at about one position
-/// in 2 to the power of this number.
-const RARITY: u32 = 12;
+/// The length of a short hash if there is only one. This sets the rate of false positives in a scan: random text
+/// matches the hash of some secret value at about one position in 2 to the power of this number.
+const MARK_BITS_MIN: u32 = 12;
 /// The maximum length of the short hashes that clients search for.
 const MARK_BITS_MAX: u32 = 28;
 /// The minimum delay before each answer to a scan request, which slows down attempts to guess a value.
@@ -46,12 +46,13 @@ pub(crate) async fn scan(call: Call, request: v1::ScanRequest) -> CallResult<v1:
         return Err(Failure::invalid(format!("a passage is limited to {PASSAGE_BYTES_MAX} bytes")));
     }
 
+    // A caller could guess values by submitting them. To slow that down, scans run one at a time, each after a delay.
     let _permit = call.tables.scan_permit.acquire().await;
     let delay = DELAY_PER_PASSAGE * u32::try_from(passages.len()).unwrap_or(u32::MAX);
     tokio::time::sleep(DELAY_MIN.max(delay)).await;
     let mut answer = v1::ScanResponse::default();
-    let detail = search(&call, &passages, &mut answer)?;
-    answer.index = call.record_access("secret.scan", "text from elsewhere", detail).await?;
+    let summary = search(&call, &passages, &mut answer)?;
+    answer.index = call.record_access("secret.scan", "text from elsewhere", summary).await?;
     Ok(answer)
 }
 
@@ -127,6 +128,7 @@ fn is_searchable(secret: &Secret, member: Option<Member<'_>>) -> bool {
 /// Adds to `answer` the short hashes (marks) that the client searches for, together with the hash key and the hash
 /// length in bits. Also lists the secrets whose values are too simple to search for.
 fn add_marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanResponse) {
+    // A value has secret parts (pieces), such as a password. Only a few bytes of each, its window, are hashed.
     let windows: BTreeSet<[u8; WINDOW]> =
         values.iter().flat_map(|value| &value.pieces).map(|piece| piece.window).collect();
     // Derive the hash key from the master key, so that it is the same in every request. With a new key each time,
@@ -136,7 +138,7 @@ fn add_marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanR
     answer.key = u64::from_le_bytes(key[..8].try_into().unwrap_or_default());
     // Each doubling of the number of marks needs one more bit, to keep the rate of false positives the same.
     let doublings = windows.len().next_power_of_two().ilog2();
-    answer.bits = (RARITY + doublings).min(MARK_BITS_MAX);
+    answer.bits = (MARK_BITS_MIN + doublings).min(MARK_BITS_MAX);
     let marks = windows.iter().map(|window| mark(*window, answer.key, answer.bits));
     answer.marks = marks.collect::<BTreeSet<u32>>().into_iter().collect();
     answer.only_ascii = windows.iter().all(|window| window.is_ascii());

@@ -23,6 +23,7 @@ use crate::wire::error::Failure;
 pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Result<v1::TestSourceResponse, Failure> {
     // We record the result as the source's status only if the request tests the stored source without a path. A new
     // definition or a mistyped path could fail although the stored credentials work.
+    // `from` has the form `SOURCE` or `SOURCE:PATH`.
     let has_path = request.from.contains(':');
     let tests_credentials = request.definition.is_none() && !has_path;
     let source_path = match request.definition.as_mut().and_then(|value| value.source.take()) {
@@ -41,6 +42,7 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
         source_path.request(&call, operation).await?
     };
 
+    // If the value is a JSON object, the response has the names of its fields. `RawValue` avoids copying their values.
     let fields: Option<BTreeMap<String, &RawValue>> = serde_json::from_slice(answer.value.expose()).ok();
     let mut paths: Vec<String> = answer.paths.iter().map(|path| format!("{source}:{path}")).collect();
     // Some stores list every path that starts with the directory's name, which can include the paths of other teams.

@@ -63,6 +63,7 @@ fn select_for_write_off(state: &State, request: &v1::WriteOffCopiesRequest) -> R
     if reference.is_empty() && hostname.is_empty() {
         return Err(Failure::invalid("specify a secret, a machine, or both"));
     }
+    // An unknown secret is not an error yet, because the copies of a removed secret are found by its name.
     let secret = if reference.is_empty() { None } else { state.find_secret(reference).ok().map(|secret| &secret.id) };
     let version = if *version == 0 { None } else { Some(*version) };
     let selector = Selector { reference, secret, version, hostname };
@@ -166,7 +167,8 @@ impl Selector<'_> {
     }
 }
 
-/// Records that the caller has erased unconfirmed copies. Ignores ids that are not those of unconfirmed copies.
+/// Records that the caller has erased unconfirmed copies. Ignores ids that are not those of unconfirmed copies, and all
+/// copies after the first [`COPIES_MAX`].
 pub(crate) async fn confirm_erasure(
     call: Call,
     request: v1::ConfirmErasureRequest,

@@ -17,7 +17,8 @@ use crate::secret_values;
 use crate::wire;
 use crate::wire::error::Failure;
 
-/// Applies the deployment's secrets and services to a copy of the state, and fails with the first refusal.
+/// Applies the deployment's secrets and services to a copy of the state, and fails with the first refusal. Yields after
+/// each one, so that a large deployment does not hold up other calls.
 pub(crate) async fn check(call: &Call, request: v1::CheckDeploymentRequest) -> CallResult<v1::CheckDeploymentResponse> {
     let mut state = call.replica.read(State::clone);
     for secret in request.secrets {

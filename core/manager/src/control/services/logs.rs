@@ -102,6 +102,7 @@ fn denial_reason(state: &State, caller: &Caller, request: &v1::LogsRequest) -> O
     }
     match team_rules::check(state, &caller, request) {
         Err(TeamRuleError::Denied(denial)) => Some(denial.to_string()),
+        // A service or task that has been removed meanwhile is no reason to cut off its remaining output.
         Ok(()) | Err(TeamRuleError::Unresolved(_)) => None,
     }
 }
@@ -344,6 +345,7 @@ impl LogReader {
             let line = v1::LogLine {
                 task_id: id.clone(),
                 at_ms: self.context.clock.now_ms(),
+                // The line appears on standard error. Its number, 0, marks it as a message from the manager.
                 error: true,
                 text: format!("wardroom: the logs of {name} are not available: {reason}").into_bytes(),
                 lost: false,

@@ -34,10 +34,12 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
         if let Some(run) = &mut requested_spec.run {
             wire::complete_networks(state, run);
         }
-        wire::requested_service_spec(state, requested_spec, &[])
+        let no_old_grants = &[];
+        wire::requested_service_spec(state, requested_spec, no_old_grants)
     })?;
-    let spec = operator_limits::restrict(&call, spec, None)?;
-    check_new_settings(&spec, None)?;
+    let no_old_spec = None;
+    let spec = operator_limits::restrict(&call, spec, no_old_spec)?;
+    check_new_settings(&spec, no_old_spec)?;
     let id = ServiceId::new(call.new_id());
     let committed = call.propose(Command::CreateService { id: id.clone(), spec }).await?;
     Ok(v1::CreateServiceResponse { id: id.to_string(), index: committed.index })
