@@ -70,6 +70,7 @@ impl DirectoryHooks {
     /// Runs a hook that generates a value for the secret named `secret`, and returns that value.
     async fn run_value_hook(&self, hook: &str, secret: &str) -> io::Result<SecretBytes> {
         let program = self.trusted_program(hook)?;
+        // The shell connects the hook's file descriptor 3, to which it writes the value, to our pipe.
         let child = host_command("/bin/sh")
             .args(["-c", EXEC_WITH_VALUE_FD])
             .arg(&program)

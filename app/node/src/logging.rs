@@ -35,6 +35,7 @@ pub fn to_stderr() {
 pub fn to_journal() {
     let layer = fmt::layer().with_ansi(false).with_target(false).with_writer(io::stderr);
     let registry = registry().with(level_filter(Level::INFO));
+    // This only fails if logging is already set up.
     let _ = if std::env::var_os("JOURNAL_STREAM").is_some() {
         registry.with(layer.without_time()).try_init()
     } else {

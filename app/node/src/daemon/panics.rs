@@ -19,6 +19,7 @@ pub fn first_panic() -> impl Future<Output = String> {
     let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         previous_hook(panic);
+        // The hook runs on the thread that panics, so the agent can tell whether it will catch this panic.
         if wardroom_agent::recovers_from_panic() {
             return;
         }

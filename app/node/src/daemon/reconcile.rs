@@ -102,7 +102,8 @@ impl Supervisor {
     /// Stops and erases the node if the cluster has removed it. Otherwise starts its manager and its agent if they
     /// should run, and requests a new certificate if it needs one.
     ///
-    /// The response to a request arrives as an event, after which this function is called again.
+    /// A removal that another cluster has reported is ignored. The response to a request for a certificate or for keys
+    /// arrives as an event, after which this function is called again.
     pub async fn reconcile(&mut self) {
         let Node::Member(member) = &self.node else { return };
         let action = needed_action(certificate_state(member), &member.instructions());
@@ -218,7 +219,8 @@ impl Supervisor {
 
         match keys {
             Ok(keys) => {
-                // We call this for its side effect: with autolock, it encrypts the node's TLS key on disk.
+                // We call this for its side effect: with autolock, it encrypts the node's TLS key on disk. A failure
+                // delays the manager's start, but the keys are kept, because they are already saved.
                 if let Err(error) = keys.load_node_files() {
                     retry_manager_later(member, explain(&error));
                 }
@@ -335,7 +337,7 @@ fn retry_manager_later(member: &mut Member, report: Report) {
 /// manifest is saved when the certificate arrives.
 fn avoid_taken_port(manifest: &mut Manifest) {
     let Ok(listen) = manifest.listen.parse::<SocketAddr>() else { return };
-    // Leave the port alone if the node advertises another one than the default.
+    // Change nothing unless the node advertises the default port.
     let Some(host) = manifest.advertise.strip_suffix(&format!(":{PORT}")) else { return };
     if listen.port() == PORT
         && address::is_taken(listen)

@@ -71,6 +71,7 @@ pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
     let mut environment = DaemonEnvironment::real()?;
     environment.service_paths = Some(service_paths_dir(&absolute(socket)?));
     let mut host = environment.host(&manifest);
+    // Prefer the container engine that the daemon has recorded to the one that this process's environment selects.
     if let Some(engine) = engine_file::read(state_dir.dir()).map_err(|error| cannot_use(state_dir.dir(), &error))? {
         host.engine = engine;
     }
@@ -134,10 +135,11 @@ async fn bind_docker_sockets(
     group: Option<SocketGroup>,
     state_dir: &StateDir,
 ) -> Result<Vec<(Socket, Access)>, Report> {
-    local_server::check_engine(socket_path)?;
+    local_server::check_engine_is_not_own_socket(socket_path)?;
     let full = socket::bind_unused(&local_server::docker_socket(socket_path), group.clone()).await?;
     let full = full.refusing_renamed_users(state_dir.manager_dir());
 
+    // Roles do not apply on the read-only socket, so it needs no check for accounts that have lost theirs by a rename.
     let read_only_group = socket::find_read_only_group().or(group);
     let read_only = socket::bind_unused(&local_server::read_only_socket(socket_path), read_only_group).await?;
     Ok(vec![(full, Access::Full), (read_only, Access::ReadOnly)])

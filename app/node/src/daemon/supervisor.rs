@@ -124,6 +124,7 @@ impl Supervisor {
             self.environment.locks.clone(),
             self.router.clone(),
             self.request_sender(),
+            // Builds the request that the service sends to this supervisor for `swarm lock`.
             |actor, reply| DaemonRequest::Lock(Some(actor), reply),
         );
         let routes = Routes::new(daemon_service).add_service(lock_service);
@@ -182,6 +183,7 @@ impl Supervisor {
         match &mut self.node {
             Node::Member(member) if member.agent.is_some() => stop_agent(member).await,
             Node::Locked { kept_tasks, .. } => {
+                // A locked node's status shows how many tasks still run, so that number is updated too.
                 let result = host.end_tasks();
                 if result.is_ok() {
                     *kept_tasks = 0;
@@ -215,6 +217,7 @@ impl Supervisor {
         tls: wardroom_ca::NodeTls,
         keys: Option<OpenManagerKeys>,
     ) -> Member {
+        // With a new generation, the supervisor ignores any events of the previous member that are still queued.
         self.generation += 1;
         let events = EventSender { generation: self.generation, channel: self.event_sender.clone() };
         let mut member = Member::new(manifest, tls, events);

@@ -19,7 +19,7 @@ use wardroom_report::private_file::LOST_AND_FOUND;
 use super::create_cluster::{self, LEGACY_CREATION_MARKER, NewCluster, cannot_write};
 use super::earlier_clock::EarlierClock;
 use super::manifest::Manifest;
-use super::temp_dir::EPHEMERAL;
+use super::temp_dir::TEMPORARY_MARKER;
 use crate::daemon::state_dir::{IDENTITY_DIR, MANAGER_DIR};
 use crate::files::dir_lock::{self, LOCK_FILE, Lock, LockOutcome};
 use crate::files::key_store::KEYRING;
@@ -205,7 +205,7 @@ fn check_unused(dir: &Path) -> Result<(), Report> {
         return Ok(());
     }
     let temporary_manifest = format!("{CLUSTER_MANIFEST}.new");
-    let expected_names = [LOCK_FILE, EPHEMERAL, LOST_AND_FOUND, &temporary_manifest];
+    let expected_names = [LOCK_FILE, TEMPORARY_MARKER, LOST_AND_FOUND, &temporary_manifest];
     match dir_lock::find_unexpected_file(dir, &expected_names).map_err(|error| cannot_write(dir, &error))? {
         None => Ok(()),
         Some(name) => {

@@ -93,6 +93,7 @@ impl ClusterNode {
     /// again.
     pub async fn start(&mut self) -> Result<(), Report> {
         let mut supervisor = Supervisor::new(self.environment.clone(), StateDir::open(&self.dir)?);
+        // All nodes of the cluster share one router, which replaces the supervisor's own.
         supervisor.router = self.router.clone();
         self.has_failed = false;
         let running = self.running.insert(supervisor.start());

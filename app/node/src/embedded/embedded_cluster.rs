@@ -118,6 +118,7 @@ async fn start_with_clock(
         return Err(report);
     }
 
+    // This is the clock that `clock_setter` moves. Except in tests, `clock` is a clone of it.
     let demo_clock = cluster.dir.clock.clone();
     let stop = CancellationToken::new();
     let (failure_sender, failure) = oneshot::channel();
@@ -340,7 +341,7 @@ impl Cluster {
     /// Creates the sockets, and starts to serve clients in this process and in others. Does nothing the second time.
     fn start_server(&mut self) -> Result<(), Report> {
         let path = self.dir.socket();
-        local_server::check_engine(&path)?;
+        local_server::check_engine_is_not_own_socket(&path)?;
         let Some((connections, routes)) = self.server_setup.take() else { return Ok(()) };
         let socket = self.bind_socket(&path)?;
         let docker_socket = self.bind_socket(&local_server::docker_socket(&path))?;

@@ -54,14 +54,14 @@ impl EmbeddedCluster {
     pub async fn state_is(&self, what: &str, condition: impl Fn(&State) -> bool) {
         let managers = self.managers();
         let replica = managers[0].replica();
-        let mut moving = replica.subscribe_index();
-        let settles = async {
+        let mut state_changes = replica.subscribe_index();
+        let wait = async {
             // Do not read the state while the index is borrowed: an apply locks the state and then waits for the index.
             while !replica.read(&condition) {
-                moving.changed().await.unwrap();
+                state_changes.changed().await.unwrap();
             }
         };
-        let settled = tokio::time::timeout(DEADLINE, settles).await;
-        assert!(settled.is_ok(), "waited in vain until {what}: {:?}", replica.read(|state| state.keys().clone()));
+        let result = tokio::time::timeout(DEADLINE, wait).await;
+        assert!(result.is_ok(), "waited in vain until {what}: {:?}", replica.read(|state| state.keys().clone()));
     }
 }

@@ -56,6 +56,7 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> I
     if untried_epochs.is_empty() {
         return pending().await;
     }
+    // Any running manager will do, because they all replicate the same state.
     let Some(manager) = router.managers().pop() else { return pending().await };
 
     let mut state_changes = manager.replica().subscribe_index();

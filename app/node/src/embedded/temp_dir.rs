@@ -20,7 +20,7 @@ const PREFIX: &str = "wardroom-";
 ///
 /// Other demos delete a marked directory if it is not locked. So the owner must lock the directory before it creates
 /// the marker.
-pub const EPHEMERAL: &str = "ephemeral";
+pub const TEMPORARY_MARKER: &str = "ephemeral";
 
 /// A temporary directory, removed when it is dropped.
 pub struct TempClusterDir {
@@ -39,6 +39,8 @@ impl TempClusterDir {
         Self::create_in(&parent, keep).map_err(|error| cannot_write(&parent, &error))
     }
 
+    /// Creates a private directory in `parent`, and locks it unless another process was faster. Without `keep`, it is
+    /// removed on drop, and gets a marker file so that a later demo removes it if this process is killed.
     fn create_in(parent: &Path, keep: bool) -> io::Result<Self> {
         let mut dir = Builder::new()
             .prefix(PREFIX)
@@ -50,7 +52,7 @@ impl TempClusterDir {
             LockOutcome::Held(_) => None,
         };
         if !keep {
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(dir.path().join(EPHEMERAL))?;
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(dir.path().join(TEMPORARY_MARKER))?;
         }
         dir.disable_cleanup(keep);
         Ok(Self { dir, lock })
@@ -70,7 +72,7 @@ impl TempClusterDir {
 
 /// Marks a temporary directory as permanent. The caller must hold its lock.
 pub fn make_permanent(dir: &Path) -> io::Result<()> {
-    durable_file::remove(&dir.join(EPHEMERAL))
+    durable_file::remove(&dir.join(TEMPORARY_MARKER))
 }
 
 /// Removes the directories that killed processes of this user have left in `parent`.
@@ -89,12 +91,12 @@ fn remove_abandoned_dirs(parent: &Path) -> io::Result<()> {
 fn remove_if_abandoned(dir: &Path) -> io::Result<()> {
     let metadata = fs::symlink_metadata(dir)?;
     let is_ours = metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw();
-    if !is_ours || !dir.join(EPHEMERAL).exists() {
+    if !is_ours || !dir.join(TEMPORARY_MARKER).exists() {
         return Ok(());
     }
     match dir_lock::try_lock(dir)? {
         // Check again under the lock, because the owner may have marked the directory as permanent.
-        LockOutcome::Acquired(_lock) if dir.join(EPHEMERAL).exists() => fs::remove_dir_all(dir),
+        LockOutcome::Acquired(_lock) if dir.join(TEMPORARY_MARKER).exists() => fs::remove_dir_all(dir),
         LockOutcome::Acquired(_) | LockOutcome::Held(_) => Ok(()),
     }
 }
@@ -144,7 +146,7 @@ mod tests {
         fs::create_dir(&foreign).unwrap();
         let elsewhere = parent.path().join("elsewhere");
         fs::create_dir(&elsewhere).unwrap();
-        fs::write(elsewhere.join(EPHEMERAL), "").unwrap();
+        fs::write(elsewhere.join(TEMPORARY_MARKER), "").unwrap();
         std::os::unix::fs::symlink(&elsewhere, parent.path().join("wardroom-link")).unwrap();
         remove_abandoned_dirs(parent.path()).unwrap();
         assert!(!dead.exists());

@@ -69,7 +69,7 @@ pub struct ControlRouter {
 }
 
 impl ControlRouter {
-    /// Creates a router that has no manager yet.
+    /// Creates a router that has no manager yet. Its node has an empty name; [`Self::for_node`] sets another.
     ///
     /// The arguments decide what happens to a call while no manager is available. The call waits, for a limited time,
     /// as long as `is_transient` is true for the current `state`. It then fails with the error from `error_for_state`.
@@ -121,7 +121,8 @@ impl ControlRouter {
         self.managers.send_modify(|managers| managers.retain(|entry| entry.node != self.node));
     }
 
-    /// Removes the node's entry from the list of managers, and appends a new one.
+    /// Removes the node's entry from the list of managers, and appends a new one that counts as reachable. The manager
+    /// gets no calls while `routes`, its API, is `None`.
     fn replace_entry(&self, manager: Option<Manager>, routes: Option<AxumRouter>) {
         self.managers.send_modify(|managers| {
             managers.retain(|entry| entry.node != self.node);
@@ -208,6 +209,7 @@ impl ControlRouter {
             // A manager is available, so `current_target` below normally succeeds. This error is only used if that
             // manager is removed again in between.
             Ok(_) = managers.wait_for(|entries| entries.iter().any(LocalManager::accepts_calls)) => Refusal::stopping(),
+            // This future waits as long as a manager may be starting, and has the timeout.
             refusal = (self.no_manager_error)() => refusal,
         };
         self.current_target().ok_or(refusal)

@@ -55,7 +55,8 @@ fn authorize(request: &mut Request, router: &ControlRouter, marker: &Path) -> Re
     }
 }
 
-/// Waits until the cluster has group members who are not admins, then writes the marker file.
+/// Waits until some members of the socket's Unix group are not admins, then records that in a marker file. The daemon
+/// consults the file while its manager is locked and cannot look up roles.
 pub async fn write_marker_when_needed(replica: Replica, manager_dir: PathBuf) {
     let mut state_changes = replica.subscribe_index();
     while !replica.read(|state| state.teams().restricts_group_admins()) {

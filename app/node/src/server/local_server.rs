@@ -98,7 +98,7 @@ pub fn read_only_socket(socket: &Path) -> PathBuf {
 
 /// Refuses to start if `DOCKER_HOST` names this cluster's own Docker socket. The cluster would send its requests for
 /// containers to itself, in an endless loop.
-pub fn check_engine(socket: &Path) -> Result<(), Report> {
+pub fn check_engine_is_not_own_socket(socket: &Path) -> Result<(), Report> {
     let Some(engine_socket) = LocalEngine::from_environment().socket() else { return Ok(()) };
     let own_sockets = [docker_socket(socket), read_only_socket(socket)];
     let Some(own_socket) = own_sockets.iter().find(|path| is_same_path(&engine_socket, path)) else {
@@ -162,7 +162,10 @@ async fn connect_in_memory(
     let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
     match api_queue.send(LocalConnection { stream: Box::new(server_end), user }).await {
         Ok(()) => Ok(client_end),
-        Err(_closed) => Err(ConnectFailure::new("the cluster", "the cluster has stopped", "")),
+        Err(_closed) => {
+            let no_hint = "";
+            Err(ConnectFailure::new("the cluster", "the cluster has stopped", no_hint))
+        }
     }
 }
 

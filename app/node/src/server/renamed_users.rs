@@ -2,7 +2,8 @@
 //! name would have no role, and members of the socket's group who have no role are admins.
 //!
 //! The cluster knows Unix accounts by name, because their ids differ between machines. So each manager records in a
-//! file the user id of each account that has a role. It refuses a user who has one of these ids, but another name.
+//! file the user id of each account that has a role. It refuses a user who has one of these ids, but a name that is not
+//! in the file.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -75,7 +76,8 @@ pub async fn keep_uids_recorded(replica: Replica, manager_dir: PathBuf) {
     }
 }
 
-/// Looks up the user id of each name, and updates the file. A name that no longer exists keeps its last id.
+/// Looks up the user id of each name, and updates the file. A name that no longer exists on this machine keeps its last
+/// id, and one that never existed is recorded without an id.
 fn record_uids(manager_dir: &Path, names: Vec<String>, look_up_uid: impl Fn(&str) -> Option<u32>) -> io::Result<()> {
     let old_uids = read_uids(manager_dir)?;
     let mut uids = old_uids.clone();

@@ -124,7 +124,8 @@ impl UnlockAttempts {
         }
     }
 
-    /// Accepts `key` if it decrypts at least one locked keyring.
+    /// Accepts `key` and resets the rate limit if the key decrypts at least one locked keyring. `method` says for the
+    /// audit log how the key was entered.
     ///
     /// Otherwise fails, and counts the attempt towards the rate limit. It is not counted if a keyring is damaged,
     /// because the key may then be right.

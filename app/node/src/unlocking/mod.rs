@@ -111,6 +111,7 @@ impl Locks {
     /// Also returns `Ok` if a share was accepted but more are needed. `audit_prefix` starts the text of the audit
     /// record, for example `by the systemd credential, `.
     pub async fn unlock(&self, text: &SecretBytes, actor: Actor, audit_prefix: &str) -> Result<(), Refusal> {
+        // `send_modify` cannot return a value, so the closure overwrites this placeholder.
         let mut result = Ok(None);
         self.attempts.send_modify(|attempts| result = attempts.attempt(text, self.clock.now_ms()));
         if let Some(AcceptedKey { key, method, wrong_keys }) = result? {

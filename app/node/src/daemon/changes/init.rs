@@ -23,7 +23,7 @@ use crate::daemon::address::{self, AddressError};
 use crate::daemon::start_node::DaemonEnvironment;
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::key_store::OpenManagerKeys;
-use crate::files::manifest::{Manifest, NO_RAFT_ID, NodeRole, Phase};
+use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::initial_state::{new_cluster, new_node, random_id};
 use crate::messages;
 use crate::refusal::Refusal;
@@ -79,6 +79,7 @@ impl RequestedAddresses {
         let advertise = if !advertise_arg.is_empty() {
             Some(address::resolve_advertise(advertise_arg, listen, &interfaces)?)
         } else if listen.ip().is_unspecified() {
+            // The node listens on all interfaces, so the arguments do not say which address to advertise.
             None
         } else {
             Some(listen)
@@ -154,7 +155,8 @@ impl Supervisor {
         let random = &*environment.random;
         let cluster_id = random_id(random);
         let node_id = random_id(random);
-        let raft_id = random.next_u64().max(NO_RAFT_ID + 1);
+        // Any id will do, except `NO_RAFT_ID`, which is 0.
+        let raft_id = random.next_u64().max(1);
         let manifest = addresses.first_manager_manifest(cluster_id, node_id, raft_id);
         self.state_dir.save_manifest(&manifest)?;
 
@@ -183,9 +185,14 @@ impl Supervisor {
         if request.autolock {
             response.unlock_key = Some(self.enable_autolock(&manager, &keys, actor).await?);
         }
-        let cluster = manifest.cluster_id.clone();
+        let cluster_id = manifest.cluster_id.clone();
         self.activate_cluster(manifest)?;
-        tracing::info!(cluster, node = response.node_id, address = response.address, "a cluster was created");
+        tracing::info!(
+            cluster = cluster_id,
+            node = response.node_id,
+            address = response.address,
+            "a cluster was created"
+        );
         Ok(response)
     }
 
@@ -225,6 +232,7 @@ impl Supervisor {
     pub fn activate_cluster(&mut self, mut manifest: Manifest) -> Result<(), Refusal> {
         manifest.phase = Phase::Member;
         self.state_dir.save_manifest(&manifest)?;
+        // The member is taken out while it is updated, and put back at the end.
         let Node::Member(mut member) = std::mem::replace(&mut self.node, Node::None) else {
             return Err(Refusal::wrong_state(messages::NOT_IN_CLUSTER));
         };

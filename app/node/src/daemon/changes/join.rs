@@ -41,6 +41,7 @@ impl JoinAddresses {
         let requested = RequestedAddresses::resolve(listen_arg, advertise_arg, port)?;
         let advertise = match requested.advertise {
             Some(address) => address.to_string(),
+            // Given only a port, the managers use the host from which the join request comes.
             None => format!(":{}", requested.listen.port()),
         };
         Ok(Self { listen: requested.listen.to_string(), advertise })
@@ -139,7 +140,8 @@ impl Supervisor {
     /// Checks that `root_pem` is a root certificate of the cluster that this node already belongs to.
     fn check_own_cluster(&self, root_pem: &str) -> Result<(), tonic::Status> {
         let files = self.load_own_files().map_err(Refusal::from)?;
-        // Try the root on a throwaway TLS configuration, so that the running node's trusted roots stay as they are.
+        // `set_trusted_roots` refuses a root of another cluster. Call it on a throwaway TLS configuration, so that the
+        // running node's trusted roots stay as they are.
         let tls = self.environment.tls(&files).map_err(Refusal::from)?;
         if tls.set_trusted_roots(root_pem).is_ok() {
             Ok(())
@@ -151,7 +153,8 @@ impl Supervisor {
     /// Checks and saves the certificate that a manager has issued, and starts the node with it.
     ///
     /// `old_manifest` is set if the node is rejoining, in which case the running node is stopped first. If the daemon
-    /// crashes before all files are saved, its next start either completes the join or undoes it.
+    /// crashes before all files are saved, its next start either completes the join or undoes it. `remotes` are the
+    /// managers' addresses that the user has specified.
     async fn install_identity(
         &mut self,
         old_manifest: Option<Manifest>,
@@ -162,6 +165,7 @@ impl Supervisor {
     ) -> Result<v1::JoinResponse, Refusal> {
         let identity = self.environment.tls(&files)?.identity();
         let role = certified_role(&identity, &admission.cluster_id, &admission.node_id)?;
+        // Only a new node is marked as joining, because only its join may be undone after a crash.
         let phase = if old_manifest.is_some() { Phase::Member } else { Phase::Joining };
         let manifest = Manifest {
             raft_id: admission.raft_id,

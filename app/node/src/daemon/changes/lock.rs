@@ -88,6 +88,7 @@ impl Supervisor {
         }
         if !still_has_autolock {
             // Autolock was turned off while the manager was stopping, so the node starts again instead of locking.
+            // It gets no keys, and so reads its keyring from disk.
             self.start_node(manifest, None).await;
             return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
         }

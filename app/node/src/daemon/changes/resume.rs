@@ -104,6 +104,7 @@ impl Supervisor {
         }
 
         let tls = self.environment.load_identity(&self.state_dir, keys.as_ref())?;
+        // The last run stopped in the middle of `--force-new-cluster`.
         if manifest.phase == Phase::Refounding {
             self.resume_force_new_cluster(manifest.clone(), tls, keys).await;
             return Ok(());
