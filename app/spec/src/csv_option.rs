@@ -14,12 +14,13 @@ pub fn split_fields(record: &str) -> Result<Vec<String>, CsvError> {
     let mut fields = Vec::new();
     let mut remaining = record;
     loop {
-        let column = record.len() - remaining.len() + 1;
+        let field_column = record.len() - remaining.len() + 1;
         let (field, after_field) = match remaining.strip_prefix('"') {
             Some(after_quote) => {
-                read_quoted_field(after_quote).ok_or(CsvError::UnbalancedQuote { column: record.len() + 1 })?
+                let end_column = record.len() + 1;
+                read_quoted_field(after_quote).ok_or(CsvError::UnbalancedQuote { column: end_column })?
             }
-            None => read_unquoted_field(remaining, column)?,
+            None => read_unquoted_field(remaining, field_column)?,
         };
         fields.push(field);
 
@@ -27,6 +28,7 @@ pub fn split_fields(record: &str) -> Result<Vec<String>, CsvError> {
             return Ok(fields);
         }
         let Some(after_comma) = after_field.strip_prefix(',') else {
+            // Other text follows a closing quote. The error points to that text.
             return Err(CsvError::UnbalancedQuote { column: record.len() - after_field.len() + 1 });
         };
         remaining = after_comma;

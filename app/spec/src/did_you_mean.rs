@@ -16,8 +16,8 @@ const SUGGESTIONS_MAX: usize = 3;
 /// Lower ranks win, so such a name is suggested only if there is no likely misspelling.
 const WORST_RANK: usize = usize::MAX;
 
-/// Returns the name that is most similar to `typed`, ignoring case. A name qualifies if at most a third of the letters
-/// differ, or if `typed` has at least three letters and is a prefix of it.
+/// Returns the name that is most similar to `typed`, ignoring case. A name qualifies if it differs in one letter or in
+/// at most a third of them, or if `typed` has at least three letters and is a prefix of it.
 pub fn suggest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let typed = typed.to_lowercase();
     let max_distance = (typed.chars().count() / 3).max(1);

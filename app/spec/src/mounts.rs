@@ -31,8 +31,10 @@ pub fn parse_short_mount(text: &str) -> Result<(v1::Mount, Vec<&str>), MountSynt
     for option in options.split(',').filter(|option| !option.is_empty()) {
         match option {
             "ro" => mount.read_only = true,
+            // `rw` is the default, and the others only affect Docker Desktop.
             "rw" | "cached" | "delegated" | "consistent" => {}
             "nocopy" => mount.no_copy = true,
+            // These ask the engine to relabel the files for SELinux.
             "z" | "Z" => option.clone_into(&mut mount.relabel),
             _ if PROPAGATIONS.contains(&option) => option.clone_into(&mut mount.propagation),
             _ => unknown_options.push(option),

@@ -45,8 +45,8 @@ pub enum SettingError {
 /// Parses `text` as the value of a setting, and stores it in `object`. `form` gives the type of the setting, and a
 /// function `field` that returns the setting's field in the object.
 ///
-/// If the setting is a list, the value is added to it. The last argument of `add_or_replace` returns what identifies an
-/// entry, so that the value replaces an entry with the same identity.
+/// If the setting is a list, the value is added to it, or replaces the entry with the same key. That key is the whole
+/// entry, or a part such as the name of a ulimit, and is what the function passed to `add_or_replace` returns.
 pub fn set_value<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), SettingError> {
     match form {
         Form::Text(field) => text.clone_into(field(object)),

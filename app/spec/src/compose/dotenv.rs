@@ -249,6 +249,7 @@ fn parse_assignment<'t>(remaining: &mut &'t str, escaped_dollar: &str) -> Result
     }
 
     // A quoted value may continue on later lines, so it is read from the whole text and not only from this line.
+    // `raw_value` reaches to the end of `full_line`, so the difference in length is the offset of the opening quote.
     let quote_index = full_line.len() - raw_value.trim_start().len();
     let (value, after_quote) =
         read_quoted(&from_line_start[quote_index..], escaped_dollar).ok_or(LineError::UnclosedQuote)?;
@@ -313,6 +314,7 @@ fn read_quoted<'t>(text: &'t str, escaped_dollar: &str) -> Option<(Value, &'t st
 /// Reads the text that follows an opening double quote, and decodes its backslash escapes. Returns the value and the
 /// text after the closing quote, or `None` if there is no closing quote.
 fn read_double_quoted<'t>(text: &'t str, escaped_dollar: &str) -> Option<(Value, &'t str)> {
+    // Reserve the space up to the next quote, because a buffer that grows leaves copies of the value in memory.
     let mut value = Zeroizing::new(String::with_capacity(text.find('"')?));
     let mut quoting = Quoting::Double;
     let mut characters = text.chars();
@@ -341,6 +343,7 @@ fn read_double_quoted<'t>(text: &'t str, escaped_dollar: &str) -> Option<(Value,
 /// Reads the text that follows an opening single quote, in which `\'` is the only backslash escape. Returns the value
 /// and the text after the closing quote, or `None` if there is no closing quote.
 fn read_single_quoted(text: &str) -> Option<(Value, &str)> {
+    // Reserve the space up to the next quote, because a buffer that grows leaves copies of the value in memory.
     let mut value = Zeroizing::new(String::with_capacity(text.find('\'')?));
     let mut characters = text.chars();
     loop {

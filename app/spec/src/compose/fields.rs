@@ -45,9 +45,9 @@ pub struct KeyReason {
 
 pub type KeyReasons<'t> = &'t [KeyReason];
 
-/// Splits each `KeyReason` that lists several keys into one `KeyReason` per key, all with the same reason.
-pub fn one_key_per_row(rows: KeyReasons<'_>) -> impl Iterator<Item = KeyReason> {
-    rows.iter().flat_map(|&row| row.keys.split(' ').map(move |key| KeyReason { keys: key, ..row }))
+/// Returns each single key that the `rows` list, together with the reason of its row.
+pub fn keys_with_reasons(rows: KeyReasons<'_>) -> impl Iterator<Item = (&'static str, &'static str)> {
+    rows.iter().flat_map(|&row| row.keys.split(' ').map(move |key| (key, row.reason)))
 }
 
 /// Reads the entries of a YAML map. It remembers which keys the caller has asked for, so that
@@ -153,7 +153,7 @@ impl<'a, 'p> Fields<'a, 'p> {
     /// Accepts the `ignored` keys without applying them, as `docker stack` does. If one of them is set in the file,
     /// this warns that it has no effect, unless its `reason` is empty.
     pub fn ignore(&mut self, ignored: KeyReasons<'_>) {
-        for KeyReason { keys: key, reason } in one_key_per_row(ignored) {
+        for (key, reason) in keys_with_reasons(ignored) {
             let Some(entry) = self.take_entry(key) else { continue };
             if !entry.node.is_null() && !reason.is_empty() {
                 let message = format!("{}: `{key}` has no effect here: {reason}", self.subject);
@@ -163,9 +163,14 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     /// Reports an error for every key in the map that the caller has not asked for, except other programs' `x-` keys.
+    pub fn refuse_remaining(self) {
+        self.refuse_remaining_with_reasons(&[]);
+    }
+
+    /// Reports an error for every key in the map that the caller has not asked for, except other programs' `x-` keys.
     ///
     /// `unsupported` lists keys that are valid in Compose but not in wardroom. Their errors say what to do instead.
-    pub fn refuse_remaining(self, unsupported: KeyReasons<'_>) {
+    pub fn refuse_remaining_with_reasons(self, unsupported: KeyReasons<'_>) {
         for entry in self.entries {
             let key = entry.key.as_str();
             if !is_foreign_extension(key) && !self.taken_keys.contains(key) {
@@ -177,8 +182,8 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     fn unexpected_key_message(&self, key: &str, unsupported: KeyReasons<'_>) -> String {
         let subject = &self.subject;
-        if let Some(row) = one_key_per_row(unsupported).find(|row| row.keys == key) {
-            return format!("{subject}: `{key}` is not supported; {}", row.reason);
+        if let Some((_, reason)) = keys_with_reasons(unsupported).find(|(listed_key, _)| *listed_key == key) {
+            return format!("{subject}: `{key}` is not supported; {reason}");
         }
         match did_you_mean::suggest(key, self.taken_keys.iter().copied()) {
             Some(suggestion) => format!("{subject}: `{key}` is not a valid key; did you mean {suggestion}?"),

@@ -19,6 +19,7 @@ pub fn read_as_octal(node: &Node, subject: &str, max_mode: u32, problems: &mut P
     // It does not matter whether the number is quoted, because Docker converts a quoted number in the same way.
     let original = read_located_text(node, subject, problems)?;
     let text = &original.value;
+    // A leading zero already determines the base. A sign is left to the caller, like any text that is not just digits.
     if text.starts_with(['0', '+']) {
         return Some(original);
     }

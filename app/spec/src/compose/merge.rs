@@ -91,6 +91,7 @@ fn merge_nodes(earlier: Node, later: Node, path: &[&str], problems: &mut Problem
         (Value::List(earlier), Value::List(later)) => Value::List(merge_lists(earlier, later, rule)),
         (_, later_value) => later_value,
     };
+    // The merged value has the later location, and keeps an `!override` tag of the earlier value.
     Node { value, directive: earlier.directive, ..later }
 }
 

@@ -66,6 +66,7 @@ fn find_version<'a>(
 fn override_declaration(original: &Node, directory: &Path, version: &Version) -> Node {
     let mut declaration = MapBuilder::default();
     let Some(version_labels) = &version.labels else {
+        // A version without labels already exists in the Swarm, so Docker must use it instead of creating it.
         declaration.set("external", plain_node(true));
         declaration.set("name", text_node(&version.name));
         return declaration.into_node();

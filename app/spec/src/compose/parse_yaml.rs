@@ -216,6 +216,7 @@ impl<'t> TreeBuilder<'t, '_> {
                 size = aliased_size;
                 (NO_ANCHOR, node)
             }
+            // No other event can begin a node, so the parser does not send one here.
             _ => return Err(Stopped),
         };
 

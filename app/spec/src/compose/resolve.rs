@@ -25,6 +25,7 @@ pub fn resolve_networks(
     context: &DeployContext<'_>,
     problems: &mut Problems,
 ) -> Vec<v1::NetworkUse> {
+    // A `network_mode` such as `host` names the service's only network, and overrides `networks:`.
     if !service.network_mode.is_empty() {
         return vec![v1::NetworkUse { name: service.network_mode.clone(), ..v1::NetworkUse::default() }];
     }
@@ -126,6 +127,7 @@ pub fn resolve_mounts(
                 };
                 apply_volume_declaration(&mut mount, volume, context.stack);
             }
+            // A tmpfs and an anonymous volume have no source to resolve.
             _ => {}
         }
         mounts.push(mount);
@@ -177,6 +179,7 @@ fn resolve_host_path(path: &str, context: &DeployContext<'_>) -> Result<String, 
         let home = (context.lookup_variable)("HOME").ok_or(HostPathError::NoHome)?;
         return Ok(normalize_path(&format!("{home}{below_home}")));
     }
+    // If the compose text does not come from a file, there is no directory to which a path could be relative.
     if context.directory.is_empty() && !path.starts_with('/') {
         // A path that still starts with `~` has the form `~user`.
         return Err(if path.starts_with('~') { HostPathError::NoHome } else { HostPathError::NoDirectory });

@@ -7,7 +7,7 @@ use wardroom_api::v1::Ulimit;
 use wardroom_engine::settings::{Form, Setting};
 
 use super::fields::{
-    Fields, KeyReason, KeyReasons, Located, one_key_per_row, read_located_text, read_pairs, read_text, read_text_list,
+    Fields, KeyReason, KeyReasons, Located, keys_with_reasons, read_located_text, read_pairs, read_text, read_text_list,
 };
 use super::file_mode;
 use super::problem::Problems;
@@ -70,7 +70,7 @@ impl<O> KeyTable<O> {
     /// Like [`Self::check_remaining`], for the map at the path `prefix`.
     fn check_remaining_below(&self, prefix: &str, mut fields: Fields<'_, '_>) {
         fields.ignore(&keys_directly_below(prefix, self.ignored));
-        fields.refuse_remaining(&keys_directly_below(prefix, self.refused));
+        fields.refuse_remaining_with_reasons(&keys_directly_below(prefix, self.refused));
     }
 
     /// Reads a map into `object`, and refuses every key that the table does not list.
@@ -84,11 +84,11 @@ impl<O> KeyTable<O> {
 /// `deploy.mode` into `mode`, and omits `deploy.placement.preferences`.
 fn keys_directly_below(prefix: &str, rows: KeyReasons<'static>) -> Vec<KeyReason> {
     let mut selected = Vec::new();
-    for row in one_key_per_row(rows) {
-        if let Some(key) = row.keys.strip_prefix(prefix)
+    for (path, reason) in keys_with_reasons(rows) {
+        if let Some(key) = path.strip_prefix(prefix)
             && !key.contains('.')
         {
-            selected.push(KeyReason { keys: key, reason: row.reason });
+            selected.push(KeyReason { keys: key, reason });
         }
     }
     selected
@@ -114,7 +114,8 @@ pub fn read_setting<O>(form: &Form<O>, node: &Node, subject: &str, object: &mut 
 }
 
 /// Converts the YAML value of a setting to the texts that its command-line option would take, so that the same parser
-/// handles both. For example, the map `{a: 1, b: 2}` becomes `a=1` and `b=2`.
+/// handles both. For example, the map `{a: 1, b: 2}` becomes `a=1` and `b=2`. A value of the wrong type is reported and
+/// yields no text.
 fn read_as_option_values<O>(
     form: &Form<O>,
     node: &Node,
@@ -175,7 +176,7 @@ fn read_soft_and_hard_limit(node: &Node, subject: &str, problems: &mut Problems)
     let mut fields = Fields::nested(node, subject, problems);
     let soft = fields.take_text("soft");
     let hard = fields.take_text("hard");
-    fields.refuse_remaining(&[]);
+    fields.refuse_remaining();
     match (soft, hard) {
         (Some(soft), Some(hard)) => Some(format!("{soft}:{hard}")),
         (Some(limit), None) | (None, Some(limit)) => Some(format!("{limit}:{limit}")),
@@ -183,7 +184,7 @@ fn read_soft_and_hard_limit(node: &Node, subject: &str, problems: &mut Problems)
     }
 }
 
-/// Builds a YAML map with those settings of `object` that differ from their default values.
+/// Builds a YAML map with those settings of `object` that have a key in stack files and differ from their defaults.
 pub fn write_settings<O: Default + Clone>(settings: &[Setting<O>], object: &O) -> MapBuilder {
     // The accessors of the settings need a mutable object, even for reading.
     let mut object = object.clone();
@@ -198,6 +199,7 @@ pub fn write_settings<O: Default + Clone>(settings: &[Setting<O>], object: &O) -
 }
 
 /// Builds the YAML value of a setting. `texts` is its formatted value, which has only one element unless it is a list.
+/// Maps are read from `object` instead, which is mutable only because the accessors in [`Form`] require that.
 fn setting_node<O>(form: &Form<O>, texts: &[String], object: &mut O) -> Node {
     match form {
         Form::Text(_)

@@ -333,6 +333,7 @@ fn services_by_stack_network(services: &[Located<v1::ServiceSpec>]) -> BTreeMap<
     for service in services {
         let Some(run) = &service.value.run else { continue };
         let Some(options) = &run.options else { continue };
+        // `own` holds the settings for creating the network. An external or built-in network has none.
         for network in options.networks.iter().filter(|network| network.own.is_some()) {
             members.entry(&network.name).or_default().push(service);
         }

@@ -79,7 +79,7 @@ pub fn read_compose(root: &Node, problems: &mut Problems) -> Compose {
         networks: read_section(&mut fields, "networks", networks::read_declaration),
         volumes: read_section(&mut fields, "volumes", volumes::read_declaration),
     };
-    fields.refuse_remaining(unsupported::REFUSED_TOP_LEVEL_KEYS);
+    fields.refuse_remaining_with_reasons(unsupported::REFUSED_TOP_LEVEL_KEYS);
 
     if compose.services.is_empty() && problems.has_no_errors() {
         problems.refuse(&root.location, "the file has no services; define at least one under `services:`");
@@ -120,12 +120,13 @@ struct Identity {
 fn read_identity(fields: &mut Fields<'_, '_>) -> Identity {
     let name = fields.take_text("name");
     let Some(external @ Node { value: Value::Map(_), .. }) = fields.take("external") else {
+        // It is not a map, so read the same key again as a boolean.
         return Identity { name, is_external: fields.take_bool("external") };
     };
 
     let mut external_fields = Fields::nested(external, fields.key_subject("external"), fields.problems);
     let external_name = external_fields.take_text("name");
-    external_fields.refuse_remaining(&[]);
+    external_fields.refuse_remaining();
     if name.is_some() && external_name.is_some() {
         let message = format!("{}: external.name and name mean the same; use only name", fields.subject);
         fields.problems.refuse(&external.location, message);

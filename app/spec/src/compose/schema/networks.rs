@@ -13,6 +13,7 @@ use crate::compose::yaml_tree::{Entry, Node, SourceLocation, Value};
 const IGNORED_DECLARATION_KEYS: KeyReasons<'static> = &[KeyReason { keys: "attachable enable_ipv4 scope", reason: "" }];
 const IGNORED_IPAM_KEYS: KeyReasons<'static> = &[KeyReason { keys: "driver options", reason: "" }];
 const IGNORED_SUBNET_KEYS: KeyReasons<'static> = &[KeyReason { keys: "aux_addresses", reason: "" }];
+const NO_REFUSED_KEYS: KeyReasons<'static> = &[];
 const IGNORED_REFERENCE_KEYS: KeyReasons<'static> = &[KeyReason {
     keys: "priority gw_priority mac_address link_local_ips interface_name",
     reason: "the engine chooses this setting",
@@ -34,7 +35,7 @@ pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v
     let Identity { name, is_external } = read_identity(&mut fields);
 
     let mut network = v1::Network::default();
-    let table = KeyTable::new(NETWORK, IGNORED_DECLARATION_KEYS, &[]);
+    let table = KeyTable::new(NETWORK, IGNORED_DECLARATION_KEYS, NO_REFUSED_KEYS);
     table.read_settings(&mut fields, &mut network);
     // wardroom's networks do not span machines, so `overlay` gets the same as `bridge`. An empty driver selects
     // Docker's default, which is a bridge.
@@ -55,11 +56,11 @@ fn read_subnets(mut ipam: Fields<'_, '_>) -> Vec<v1::Subnet> {
     for node in ipam.take_list("config") {
         let mut subnet = v1::Subnet::default();
         let fields = Fields::nested(node, &subject, ipam.problems);
-        KeyTable::new(SUBNET, IGNORED_SUBNET_KEYS, &[]).read_whole_map(fields, &mut subnet);
+        KeyTable::new(SUBNET, IGNORED_SUBNET_KEYS, NO_REFUSED_KEYS).read_whole_map(fields, &mut subnet);
         subnets.push(subnet);
     }
     ipam.ignore(IGNORED_IPAM_KEYS);
-    ipam.refuse_remaining(&[]);
+    ipam.refuse_remaining();
     subnets
 }
 
@@ -71,7 +72,7 @@ pub fn read_references(node: &Node, service_key: &str, problems: &mut Problems) 
         for entry in entries {
             let mut settings = v1::NetworkUse::default();
             let fields = Fields::nested(&entry.node, format!("{subject}: {}", entry.key), problems);
-            KeyTable::new(NETWORK_USE, IGNORED_REFERENCE_KEYS, &[]).read_whole_map(fields, &mut settings);
+            KeyTable::new(NETWORK_USE, IGNORED_REFERENCE_KEYS, NO_REFUSED_KEYS).read_whole_map(fields, &mut settings);
             references.push(NetworkReference { location: entry.location.clone(), key: entry.key.clone(), settings });
         }
     } else {

@@ -71,8 +71,9 @@ fn read_long_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v1
     // because Docker's clients expect to read it back.
     let on_host = fields.take_choice("mode", PUBLISH_MODES) == Some(HOST_MODE);
     let address = fields.take_text("host_ip").unwrap_or_default();
+    // These keys only describe the port. The empty reason means that they cause no warning.
     fields.ignore(&[KeyReason { keys: "name app_protocol", reason: "" }]);
-    fields.refuse_remaining(&[]);
+    fields.refuse_remaining();
 
     let Some((target, published)) = parse_target_and_published(target.as_deref(), published.as_deref()) else {
         let message = format!("{subject}: target is required; target and published must be between 1 and 65535");

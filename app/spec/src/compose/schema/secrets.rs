@@ -97,7 +97,7 @@ pub fn read_declaration(entry: &Entry, kind: Kind, problems: &mut Problems) -> S
     let template_driver = if is_template { "golang".to_owned() } else { String::new() };
     let labels = fields.take_labels("labels");
 
-    fields.refuse_remaining(&[
+    fields.refuse_remaining_with_reasons(&[
         KeyReason { keys: "driver driver_opts", reason: "the value must come from a file or a variable" },
         KeyReason { keys: "content", reason: "a value in a compose file is not secret; put it in a file" },
     ]);
@@ -172,7 +172,7 @@ fn read_long_form(node: &Node, kind: Kind, subject: &str, problems: &mut Problem
     let source = fields.take_located_text("source");
     let target = fields.take_located_text("target");
     let mut grant = read_grant_settings(&mut fields);
-    fields.refuse_remaining(&[]);
+    fields.refuse_remaining();
 
     let Some(source) = source else {
         let message = format!("{subject}: source is missing; specify one of the top-level `{}s:`", kind.noun());

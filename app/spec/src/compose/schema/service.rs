@@ -49,7 +49,8 @@ pub struct Service {
     pub secrets: Vec<SecretReference>,
 }
 
-/// Reads an entry under `services:`.
+/// Reads an entry under `services:`. What depends on the rest of the file or on the user's environment, such as the
+/// references to secrets and networks, is returned unresolved next to the spec.
 pub fn read_service(entry: &Entry, problems: &mut Problems) -> Service {
     let key = entry.key.as_str();
     let mut fields = Fields::top_level(&entry.node, format!("service {key}"), problems);
@@ -195,7 +196,7 @@ fn read_wardroom_extension(service_fields: &mut Fields<'_, '_>, run: &mut v1::Ru
             fields.problems.refuse(&node.location, message);
         }
     }
-    fields.refuse_remaining(&[]);
+    fields.refuse_remaining();
 }
 
 /// Reads `x-wardroom.reload`, which says how programs on the host are told that their files have changed. It must have
@@ -218,7 +219,7 @@ fn read_reload(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1
     if let Some(command) = read_reload_command(&mut fields) {
         methods.push(reload::How::Command(command));
     }
-    fields.refuse_remaining(&[]);
+    fields.refuse_remaining();
 
     if methods.len() != 1 {
         let message = format!("{subject}: exactly one of pidfile, unit, restart_unit and command is required");

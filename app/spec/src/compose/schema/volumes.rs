@@ -31,10 +31,11 @@ pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v
         volume_labels: fields.take_labels("labels"),
         ..v1::Mount::default()
     };
+    // In the API, the default driver is the empty one.
     if settings.driver == "default" {
         settings.driver.clear();
     }
-    fields.refuse_remaining(&[]);
+    fields.refuse_remaining();
     Declaration { name, is_external, settings }
 }
 
