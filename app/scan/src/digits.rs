@@ -42,6 +42,7 @@ pub(crate) fn decode_runs(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8]
         let run = &text[range];
         sextets.clear();
         sextets.extend(run.iter().map(|byte| BASE64_VALUES[usize::from(*byte)]));
+        // A run may be wrapped over several lines. Most are not, and `contains` is faster than `retain`.
         if sextets.contains(&LINE_BREAK) {
             sextets.retain(|sextet| *sextet != LINE_BREAK);
         }

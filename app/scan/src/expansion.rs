@@ -42,6 +42,7 @@ impl ExpansionBudget {
     pub(crate) fn wrap_unpacked(&self, reader: impl Read) -> impl Read {
         InspectingReader::new(reader, |bytes| {
             if let Some(remaining) = self.remaining_bytes.get() {
+                // If the subtraction fails, `None` marks the limit as exceeded.
                 self.remaining_bytes.set(remaining.checked_sub(bytes.len() as u64));
             }
             self.check()
@@ -68,6 +69,7 @@ impl HeaderRecorder {
     /// Wraps the reader of a tar file, so that [`Self::record`] can see its bytes. Reads fail if a header is too large.
     pub(crate) fn wrap(&self, tar: impl Read) -> impl Read {
         InspectingReader::new(tar, |bytes| {
+            // Outside of `record`, the bytes are the contents of an entry, and are not kept.
             let Some(header) = &mut *self.header.borrow_mut() else { return Ok(()) };
             header.extend_from_slice(bytes);
             if header.len() > HEADER_BYTES_MAX {

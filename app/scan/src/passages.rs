@@ -39,6 +39,7 @@ pub struct Marks {
 }
 
 impl Marks {
+    /// Builds the filter from the marks in `response`: short hashes of parts of the secrets, computed by the managers.
     pub fn new(response: &ScanResponse) -> Self {
         let bits_per_mark = response.bits.clamp(MARK_BITS_MIN, MARK_BITS_MAX);
         // The bitset has one bit for each possible mark, and 64 bits in each element.
@@ -49,6 +50,7 @@ impl Marks {
                 *element |= 1 << (mark % 64);
             }
         }
+        // Only bytes that are not ASCII have their high bit set.
         let non_ascii_mask = if response.only_ascii { u64::from_le_bytes([0x80; WINDOW]) } else { 0 };
         Self { hash_key: response.key, bits_per_mark, bitset, non_ascii_mask }
     }
@@ -96,6 +98,7 @@ impl PassageCollector<'_> {
     fn scan_chunk(&mut self, location: &str, chunk: &[u8]) -> io::Result<()> {
         for_each_decoding(chunk, &mut |encodings, text| {
             for (index, window) in text.windows(WINDOW).enumerate() {
+                // The conversion to an array cannot fail. A match means that these bytes hash like part of a secret.
                 if window.try_into().is_ok_and(|window| self.marks.matches(window)) {
                     let start = index.saturating_sub(CONTEXT_BYTES);
                     let end = (index + WINDOW + CONTEXT_BYTES).min(text.len());
@@ -168,8 +171,8 @@ pub struct PassageSearch {
     pub target_labels: Vec<String>,
 }
 
-/// Searches the `staged` files and the `targets` for text that may be a secret according to `marks`, and passes the
-/// candidates to `send` in batches.
+/// Searches the `staged` files and the `targets` for passages that may contain a secret, because they match one of the
+/// short hashes in `marks`. Passes them to `send` in batches, so that the managers can check them.
 ///
 /// A target is a path, the name of a Docker image, or `-` for `stdin`. `progress` counts the bytes searched so far.
 pub fn find_passages<'a>(

@@ -39,6 +39,7 @@ pub fn staged_files() -> io::Result<Vec<StagedFile>> {
         let columns: Vec<&str> = change.split(' ').collect();
         let blob_id = match columns[..] {
             [_, SUBMODULE_MODE, ..] => continue,
+            // A file with a merge conflict has no single staged version.
             [_, _, _, _, UNMERGED_STATUS] => None,
             [_, _, _, new_id, _] => Some(new_id.to_owned()),
             _ => return Err(io::Error::other("unexpected output from git")),

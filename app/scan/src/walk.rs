@@ -171,7 +171,8 @@ impl<'a> Search<'a> {
                 continue;
             };
             writeln!(git_input, "{blob_id}")?;
-            self.search_git_object(&mut git_output, |_, _| name.clone())?;
+            // Report a match under the file's name, not under the type and id of its object.
+            self.search_git_object(&mut git_output, |_kind, _id| name.clone())?;
         }
         // Git exits when its input is closed.
         drop(git_input);
