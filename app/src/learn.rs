@@ -17,6 +17,8 @@ use crate::open_demo;
 /// The programs that the services in the built-in lessons run.
 const REQUIRED_PROGRAMS: [&str; 3] = ["sh", "sleep", "grep"];
 
+/// Implements `wardroom learn`: checks a lesson file, lists the lessons, or opens a lesson on an empty demo cluster.
+/// Without a terminal and without a lesson, it lists them. Returns the exit code.
 pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
     let output = standard_output(arguments);
     if let Some(path) = &learn.check {

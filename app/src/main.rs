@@ -91,6 +91,7 @@ fn parse_command_line() -> Result<CommandLine, ExitCode> {
     let mut raw_args = std::env::args_os();
     let program = raw_args.next();
     let typed_args: Vec<OsString> = raw_args.collect();
+    // Rewrite the commands and options of other tools, such as Docker, to our own spelling.
     let args = grammar::translate(&parser, &typed_args).map_err(|report| print_usage_error(&report))?;
 
     let matches = parser
@@ -235,7 +236,7 @@ fn exec_wardroom(command: &str, arguments: &Arguments) -> Report {
 /// Runs the console on the selected cluster until it is closed. Starts the user's own cluster first if necessary, but
 /// offers this machine's Docker Swarm instead of creating a new cluster.
 ///
-/// Unless a signal has closed the console, then waits for the rotations that it has started on a Docker Swarm.
+/// Afterwards, waits for the rotations that the console has started on a Docker Swarm, unless a signal has closed it.
 fn run_console_on(selection: &Selection, arguments: &Arguments) -> Result<ConsoleExit, Report> {
     let selected_cluster = ClusterEndpoint::choose(selection, &endpoint::environment)?;
     let (target, advice) = match offer_docker_swarm::offer(&selected_cluster)? {
@@ -293,7 +294,8 @@ fn run_daemon(_: &arguments::Daemon) -> Result<u8, Report> {
         .hint("use a build with the feature `embedded`"))
 }
 
-/// Runs a demo cluster, and opens the console on it unless the demo is headless. Returns the exit code.
+/// Runs a demo cluster, and opens the console on it unless the demo is headless. Returns the exit code. The console
+/// shows the `lesson`, if there is one, and has no context.
 #[cfg(feature = "embedded")]
 fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<OpenedLesson>) -> Result<u8, Report> {
     if !demo.headless {
@@ -330,7 +332,8 @@ fn check_terminal() -> Result<(), Report> {
     ))
 }
 
-/// Returns the options of the console. The command line takes precedence over the settings file.
+/// Returns the options of the console. The command line takes precedence over the settings file. `context` is the name
+/// of the selected context, if any, to which the settings may assign a colour.
 fn console_options(arguments: &Arguments, context: Option<String>) -> Result<TuiOptions, Report> {
     let settings = settings::load(&endpoint::environment)?;
     Ok(TuiOptions {

@@ -25,6 +25,7 @@ pub fn offer(selected_cluster: &ClusterEndpoint) -> Result<Option<ClusterEndpoin
     }
 
     let answer = prompt().map_err(|error| Report::failure(format!("cannot read from the terminal: {error}")))?;
+    // Choice 2 is a separate cluster. Any other answer selects the default, the Docker Swarm.
     if answer.trim() == "2" {
         return Ok(None);
     }

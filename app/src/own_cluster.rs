@@ -43,7 +43,8 @@ pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(console: impl FnOnce(C
             two_thread_runtime()?.block_on(run_with_console(cluster_dir, options, samples, shared_dir, console))
         }
         OpenOutcome::Running { socket, .. } => {
-            two_thread_runtime()?.block_on(async { console(Client::unix(socket), false).await })
+            let hosts_cluster = false;
+            two_thread_runtime()?.block_on(async { console(Client::unix(socket), hosts_cluster).await })
         }
     }
 }
@@ -108,6 +109,7 @@ fn open_demo_dir(
     };
     match cluster_dir::open(dir, new_cluster, random)? {
         OpenOutcome::Acquired(cluster_dir) => {
+            // The directory may be one that a killed demo has left. Keep later demos from removing it.
             temp_dir::make_permanent(&cluster_dir.dir).map_err(|error| cannot_write(&cluster_dir.dir, &error))?;
             Ok((cluster_dir, None))
         }
@@ -245,6 +247,7 @@ async fn run_headless(
     let stop_signal = shutdown_signal()?;
     tokio::pin!(stop_signal);
     let address = format!("unix://{}", cluster_dir.socket().display());
+    // Without a console, nothing uses the in-process client, but the cluster still needs its queue of connections.
     let (_client, connections) = in_process_client::open(address.clone());
     let mut cluster = embedded_cluster::start(cluster_dir, options, connections).await?;
     let failure = cluster.failure();
