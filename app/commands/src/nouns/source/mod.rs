@@ -1,6 +1,7 @@
 //! `wardroom source`: manages the external stores, databases and CAs that secrets take their values from. A source's
 //! credentials are tested first, and then stored as a secret whose name begins with [`SOURCE`].
 
+mod client_files;
 mod credentials;
 pub mod import;
 

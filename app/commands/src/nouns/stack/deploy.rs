@@ -1,31 +1,26 @@
 //! `wardroom stack deploy`: reads and checks all files first, then executes the changes step by step. If a step fails,
 //! the error lists the completed and the remaining steps, and the next deployment continues from there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use wardroom_api::ClusterView;
-use wardroom_api::v1::{self, Kind};
+use wardroom_api::v1;
 use wardroom_docker::earlier_values::{DEPLOYED_LABEL, last_deployed_version};
-use wardroom_report::{Exit, Report};
+use wardroom_report::Report;
 use wardroom_spec::compose::Stack;
-use wardroom_view::attention::placement_findings;
 
 use super::StepAction;
 use super::check::{Checked, check, label_request, unchecked_calls};
 use super::compare::{Comparison, summary};
 use super::completed::{CompletedAction, CompletedStep};
+use super::images::{read_credentials, resolve_images};
 use super::steps::{ExistingObjects, LabelChange, Step, list_steps, unknown_networks};
-use super::{StepRow, check_name, files, grant_rows, remove};
-use crate::connection::endpoint;
-use crate::follow::service::{ServiceChange, ServiceWatch};
+use super::{StepRow, check_name, files, grant_rows, remove, wait};
 use crate::nouns::secret::unconfirmed_copies;
-use crate::nouns::service::image;
 use crate::nouns::stack::StackDeploy;
+use crate::output::Ask;
 use crate::output::Plan;
-use crate::output::{Ask, Change};
 use crate::session::Session;
-use crate::verdict::State;
 use crate::{batch, follow};
 
 const STILL_IN_USE: &str = "a service uses it until its update finishes; the next deployment with --prune removes it";
@@ -93,41 +88,6 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
         errors.insert(0, report);
     }
     batch::combine_errors(errors)
-}
-
-/// Pins the image of each service to a digest. An image that several services use is resolved only once.
-async fn resolve_images(
-    stack: &mut Stack,
-    existing_services: &[v1::Service],
-    with_registry_auth: bool,
-    session: &mut Session,
-) -> Result<(), Report> {
-    let mut resolved_images: BTreeMap<String, String> = BTreeMap::new();
-    for service in &mut stack.services {
-        let current_image = current_image(existing_services, &service.value.name);
-        let Some(run) = &mut service.value.run else { continue };
-        let image_in_file = run.image.clone();
-        if let Some(resolved_image) = resolved_images.get(&image_in_file) {
-            run.image.clone_from(resolved_image);
-            continue;
-        }
-        let credentials = read_credentials(&image_in_file, with_registry_auth)?;
-        image::resolve(run, current_image, credentials.as_ref(), session).await;
-        resolved_images.insert(image_in_file, run.image.clone());
-    }
-    Ok(())
-}
-
-/// Returns the image of the service with this name, or an empty string if there is no such service.
-fn current_image<'a>(services: &'a [v1::Service], name: &str) -> &'a str {
-    for spec in services.iter().filter_map(|service| service.spec.as_ref()) {
-        if spec.name == name
-            && let Some(run) = &spec.run
-        {
-            return &run.image;
-        }
-    }
-    ""
 }
 
 /// A deployment of one stack, with its inputs and the steps that it has completed so far.
@@ -272,7 +232,8 @@ impl Deployment<'_> {
     async fn finish(&self, detach: bool, session: &mut Session) -> Result<(), Report> {
         let mut outcome = None;
         if session.waits(detach) {
-            outcome = Some(self.wait(session).await);
+            let Self { stack, completed, unchanged_service_ids, secrets, .. } = self;
+            outcome = Some(wait::for_deployment(stack, completed, unchanged_service_ids, secrets, session).await);
         } else if !self.completed.is_empty() {
             let command = format!("wardroom stack ps {}", self.name);
             follow::service::note_accepted(session, &command, false);
@@ -284,63 +245,6 @@ impl Deployment<'_> {
             session.output.json(&follow::service::with_outcome(document, outcome.as_ref()))?;
         }
         outcome.unwrap_or(Ok(()))
-    }
-
-    /// Waits until the tasks have the new versions of secrets, and then until the services run. After a failure, it
-    /// keeps waiting for the other changes, so that all failures are reported.
-    async fn wait(&self, session: &mut Session) -> Result<(), Report> {
-        let mut errors = Vec::new();
-        for step in self.completed.iter().filter(|step| !step.rotation_id.is_empty()) {
-            let secret = self.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(&step.name));
-            let secret_id = secret.map(|secret| secret.id.clone()).unwrap_or_default();
-            let change = Change::Rotation { id: step.rotation_id.clone(), secret_id, is_cancelled: false };
-            let command = format!("wardroom rotation inspect {}", step.rotation_id);
-            let (verdict, _) = follow::change::wait(&change, step.index, &command, session).await?;
-            batch::collect_error(&mut errors, rotation_result(verdict.state, &step.name))?;
-        }
-
-        let mut watch = ServiceWatch::default();
-        for change in self.services_to_wait_for() {
-            batch::collect_error(&mut errors, follow::service::wait(&change, &mut watch, false, session).await)?;
-        }
-        self.note_network_hosts(session).await?;
-        batch::combine_errors(errors)
-    }
-
-    /// Lists the services to wait for: first those that were created or updated, and then the unchanged ones. We
-    /// include the unchanged ones because they may not be running either.
-    fn services_to_wait_for(&self) -> Vec<ServiceChange> {
-        let mut changes = Vec::new();
-        for step in &self.completed {
-            if matches!(step.action, CompletedAction::ServiceCreated | CompletedAction::ServiceUpdated) {
-                let before = step.previous_update.clone();
-                changes.push(ServiceChange { service_id: step.id.clone(), index: step.index, before });
-            }
-        }
-        for id in &self.unchanged_service_ids {
-            // Index 0 means that there is no change to wait for, only the service's current state to check.
-            changes.push(ServiceChange { service_id: id.clone(), index: 0, before: None });
-        }
-        changes
-    }
-
-    /// Prints, for each of the stack's networks, the machines on which its services run. Also prints any problems with
-    /// their placement. This matters because services can only reach each other on the same machine.
-    async fn note_network_hosts(&self, session: &mut Session) -> Result<(), Report> {
-        let view = session.view(&[Kind::Cluster, Kind::Task, Kind::Node, Kind::Service]).await?;
-        let findings = placement_findings(&view);
-        for (network, hosts) in hosts_by_network(self.stack, &view) {
-            if !hosts.is_empty() {
-                let hosts = Vec::from_iter(hosts).join(", ");
-                session.output.info(&format!("network {network}: on {hosts}"));
-            }
-        }
-        for finding in findings {
-            if self.stack.services.iter().any(|service| finding.object_name() == Some(&service.value.name)) {
-                session.output.note(&format!("{} (`{}`)", finding.text(), finding.command));
-            }
-        }
-        Ok(())
     }
 
     /// Carries out one step of the deployment, and records any change in `self.completed`.
@@ -490,38 +394,6 @@ impl Deployment<'_> {
     }
 }
 
-/// Converts the final state of a secret's rotation into a result for the deployment.
-fn rotation_result(state: State, secret_name: &str) -> Result<(), Report> {
-    match state {
-        State::Failed(error) => Err(error.hint(format!(
-            "find the cause with `wardroom secret holders {secret_name}`, correct the file, then deploy again"
-        ))),
-        // A stalled or paused rotation can still succeed, so it is reported as a timeout.
-        State::Stalled(error) => Err(Report { exit: Exit::Timeout, ..error }),
-        State::UnderWay { .. } | State::Done => Ok(()),
-    }
-}
-
-/// For each network that the stack defines, collects the hostnames of the nodes that run a task on that network.
-fn hosts_by_network(stack: &Stack, view: &ClusterView) -> BTreeMap<String, BTreeSet<String>> {
-    let mut hosts_by_network: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for spec in stack.services.iter().map(|service| &service.value) {
-        let Some(run) = &spec.run else { continue };
-        let Some(options) = &run.options else { continue };
-        let Some(service) = view.service_named(&spec.name) else { continue };
-        let hosts: BTreeSet<String> = view
-            .tasks
-            .values()
-            .filter(|task| task.service_id == service.id && task.state() == v1::TaskState::Running)
-            .map(|task| view.hostname(&task.node_id).to_owned())
-            .collect();
-        for network in options.networks.iter().filter(|network| network.own.is_some()) {
-            hosts_by_network.entry(network.name.clone()).or_default().extend(hosts.clone());
-        }
-    }
-    hosts_by_network
-}
-
 fn update_request(spec: &v1::ServiceSpec, id: &str, expected: u64) -> v1::UpdateServiceRequest {
     v1::UpdateServiceRequest {
         reference: id.to_owned(),
@@ -546,22 +418,6 @@ pub async fn record_deployed_version(name: &str, version: u32, session: &Session
 /// Returns a function for `map_err` that puts Docker's `failed to ACTION NAME` before the manager's error.
 fn failed_to<E: Into<Report>>(action: &str, name: &str) -> impl Fn(E) -> Report {
     move |error| error.into().with_context(format!("failed to {action} {name}"))
-}
-
-/// Reads the caller's credentials for the registry of the image, if `--with-registry-auth` is set.
-fn read_credentials(image: &str, with_registry_auth: bool) -> Result<Option<v1::Confidential>, Report> {
-    if !with_registry_auth || image.is_empty() {
-        return Ok(None);
-    }
-    image::registry_credentials(image, &endpoint::environment)
-}
-
-impl LabelChange {
-    fn describe(&self) -> String {
-        let added = self.add.keys().map(|key| format!("+{key}"));
-        let removed = self.remove.iter().map(|key| format!("-{key}"));
-        added.chain(removed).collect::<Vec<_>>().join(", ")
-    }
 }
 
 #[cfg(test)]

@@ -8,10 +8,12 @@ mod deploy;
 mod deploy_docker_swarm;
 mod files;
 mod grant_rows;
+mod images;
 pub mod list;
 pub mod remove;
 mod steps;
 mod swarm_versions;
+mod wait;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -42,6 +42,14 @@ pub struct LabelChange {
     pub remove: Vec<String>,
 }
 
+impl LabelChange {
+    pub fn describe(&self) -> String {
+        let added = self.add.keys().map(|key| format!("+{key}"));
+        let removed = self.remove.iter().map(|key| format!("-{key}"));
+        added.chain(removed).collect::<Vec<_>>().join(", ")
+    }
+}
+
 pub struct ExistingObjects<'a> {
     pub services: &'a [v1::Service],
     pub secrets: &'a [v1::Secret],
