@@ -165,6 +165,7 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
         return Ok(());
     }
 
+    // A request without an address keeps the one that the receiver has.
     let same_address = if request.address.is_none() { " at the same address" } else { "" };
     let index = session.call(request).await?.index;
     let text = format!("{} accepted a test message{same_address} and now receives alerts", add.name);
@@ -343,7 +344,8 @@ pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report>
 
     let index = session.call(request).await?.index;
     let findings = status::read(session).await?.findings;
-    let mutes_any_finding = findings.iter().filter_map(|finding| finding.mute.as_ref()).any(|mute| mute.name == *name);
+    let mut mutes_in_effect = findings.iter().filter_map(|finding| finding.mute.as_ref());
+    let mutes_any_finding = mutes_in_effect.any(|in_effect| in_effect.name == *name);
     if !mutes_any_finding {
         session.output.note(&format!("no current finding is named {name}; `wardroom status --all` lists all findings"));
     }

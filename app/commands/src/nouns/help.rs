@@ -43,6 +43,7 @@ fn unknown_topic_error(args: &[String]) -> Report {
 fn suggest_topics(args: &[String], topic: &str) -> Vec<String> {
     let paths: Vec<String> = COMMANDS.iter().map(Command::path).collect();
     // The topic may be another tool's name for a command, or a command followed by its arguments.
+    // The trailing spaces make sure that only whole words match.
     let line = grammar::translate_typed(args).unwrap_or_default().join(" ") + " ";
     if let Some(path) = paths.iter().find(|path| line.starts_with(&format!("{path} "))) {
         return vec![path.clone()];

@@ -135,14 +135,15 @@ async fn search(
 ) -> Result<(BTreeSet<Leak>, PassageSearch), Report> {
     let (sender, passages) = mpsc::channel(2);
     let bytes_searched = Arc::new(AtomicU64::new(0));
-    let search = spawn_search(Marks::new(marks), targets.to_vec(), staged, &session.input, &bytes_searched, sender);
+    let search_thread =
+        spawn_search(Marks::new(marks), targets.to_vec(), staged, &session.input, &bytes_searched, sender);
     let confirmed = tokio::select! {
         confirmed = confirmed_leaks(passages, session) => confirmed,
         never = show_progress(&bytes_searched, &session.output) => match never {},
     };
     session.output.end_progress();
     let confirmed = confirmed?;
-    let search_result = search.await.map_err(|error| Report::failure(error.to_string()))?;
+    let search_result = search_thread.await.map_err(|error| Report::failure(error.to_string()))?;
     let coverage = search_result.map_err(|error| Report::failure(format!("the search failed: {error}")))?;
 
     let leaks = locate_leaks(&confirmed, &coverage.locations);
@@ -163,6 +164,7 @@ fn spawn_search(
     sender: mpsc::Sender<Vec<Vec<u8>>>,
 ) -> tokio::task::JoinHandle<io::Result<PassageSearch>> {
     let counter = Arc::clone(bytes_searched);
+    // In the console, the target `-` is the text of a form instead of standard input.
     let form_input = match input {
         Input::Standard => None,
         Input::Form(Some(typed)) => Some(Zeroizing::new(typed.bytes.clone())),
@@ -209,26 +211,25 @@ async fn show_progress(bytes_searched: &AtomicU64, output: &Output) -> Infallibl
     }
 }
 
-/// Works out where each confirmed leak was found. `places` has one entry for each passage, with the locations at which
-/// that passage occurs.
+/// Works out where each leak was found. `confirmed` has each leak with the index of its passage.
 ///
-/// The search also decodes data, such as base64, so it can find the same value in one place several times. For each
-/// place, we only report the matches that needed the fewest decoding steps.
-fn locate_leaks(confirmed: &[(usize, v1::Leak)], places: &[Vec<Location>]) -> BTreeSet<Leak> {
-    let mut matches_by_value_and_place: BTreeMap<_, Vec<(&v1::Leak, &Location)>> = BTreeMap::new();
+/// The search also decodes data, such as base64, so it can find the same value in one file several times. For each
+/// file, we only report the matches that needed the fewest decoding steps.
+fn locate_leaks(confirmed: &[(usize, v1::Leak)], locations_by_passage: &[Vec<Location>]) -> BTreeSet<Leak> {
+    let mut matches_by_value_and_file: BTreeMap<_, Vec<(&v1::Leak, &Location)>> = BTreeMap::new();
     for (passage_index, leak) in confirmed {
-        let Some(passage_places) = places.get(*passage_index) else { continue };
-        for place in passage_places {
-            let key = (&leak.secret, leak.version, &place.name);
-            matches_by_value_and_place.entry(key).or_default().push((leak, place));
+        let Some(locations) = locations_by_passage.get(*passage_index) else { continue };
+        for location in locations {
+            let key = (&leak.secret, leak.version, &location.name);
+            matches_by_value_and_file.entry(key).or_default().push((leak, location));
         }
     }
 
     let mut leaks = BTreeSet::new();
     // Finding out where a blob occurs in git's history is slow, so we cache the answers.
     let mut history_names = HashMap::new();
-    for matches in matches_by_value_and_place.values() {
-        let fewest_encodings = matches.iter().map(|(_, place)| place.encodings.len()).min().unwrap_or(0);
+    for matches in matches_by_value_and_file.values() {
+        let fewest_encodings = matches.iter().map(|(_, location)| location.encodings.len()).min().unwrap_or(0);
         for (leak, Location { name, encodings }) in matches {
             if encodings.len() > fewest_encodings {
                 continue;

@@ -26,6 +26,7 @@ pub async fn run(service_ref: &str, secret_ref: &str, session: &mut Session) -> 
         }
         Err(error) => return Err(error),
     };
+    // A failed lookup is handled below, because that needs the view.
     let subject = ServiceOrTask::of(service_ref, session).await;
     // Take the first complete view of the cluster. Raft index 0 means that any view is recent enough.
     let view = wait::until(&session.client, NEEDED_KINDS, 0, |view| Some(view.clone())).await;

@@ -33,12 +33,13 @@ impl Records {
     /// Splits `records` into the recent, consecutive records and the older records about operators' changes. `records`
     /// must be sorted by sequence number.
     pub fn new(cluster: Cluster, mut records: Vec<AuditRecord>) -> Self {
-        // An `audit_kept` of 0 means that the cluster reports no limit, so all records count as recent.
-        let first_newest = match u64::from(cluster.audit_kept) {
+        // `audit_kept` is the number of recent records that the cluster keeps. If it reports none (0), all records
+        // count as recent.
+        let first_recent_sequence = match u64::from(cluster.audit_kept) {
             0 => 0,
             limit => cluster.audit_length.saturating_sub(limit) + 1,
         };
-        let newest = records.split_off(records.partition_point(|record| record.sequence < first_newest));
+        let newest = records.split_off(records.partition_point(|record| record.sequence < first_recent_sequence));
         Self { cluster, earlier: records, newest }
     }
 
@@ -105,7 +106,8 @@ impl Records {
     /// more. Returns `None` if there are no records, or if the cluster doesn't report its limit.
     pub fn retention_note(&self) -> Option<String> {
         let max = self.cluster.audit_kept;
-        if max == 0 {
+        let is_limit_reported = max > 0;
+        if !is_limit_reported {
             return None;
         }
         let first = self.newest.first()?;

@@ -180,7 +180,13 @@ pub async fn newest_records(session: &Session) -> Result<(u64, Vec<v1::AuditReco
     Ok((index, records))
 }
 
-/// Prints the existing records, and then new ones until the command is interrupted.
+fn audit_feed(session: &Session) -> WatchFeed {
+    let with_managers = false;
+    WatchFeed::new(session.client.clone(), &[Kind::Audit], with_managers)
+}
+
+/// Prints the existing `records`, which were read at the Raft index `index`, and then new ones until the command is
+/// interrupted.
 async fn follow(
     index: u64,
     records: Vec<v1::AuditRecord>,
@@ -191,8 +197,9 @@ async fn follow(
     for record in records {
         print_next(&mut last, record, selection, session)?;
     }
-    let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Audit], false).resume_from(index);
+    let mut feed = audit_feed(session).resume_from(index);
     loop {
+        // Applied to an empty view, a message leaves only its own records in the view.
         let mut view = ClusterView::default();
         view.apply(&next_message(&mut feed, &session.output).await?);
         for record in view.audit.into_values() {

@@ -40,6 +40,7 @@ impl Terms {
             Some(("object", object)) => self.objects.push(object.to_owned()),
             Some(("since", time)) => {
                 let since_ms = parse_time(time, now_ms).ok_or_else(|| TermError::Time(time.to_owned()))?;
+                // A record may match any of several `since` terms, so the earliest one counts.
                 self.since_ms = Some(since_ms.min(self.since_ms.unwrap_or(since_ms)));
             }
             Some(("day", day)) => {
@@ -62,10 +63,11 @@ impl Terms {
     /// Converts the terms to the filter that we send to a manager. That filter can't express several names or separate
     /// days, so the manager may return too many records, and the caller has to filter them again.
     pub fn request(&self) -> AuditFilter {
+        // In the filter, an empty name or a time of 0 means no restriction.
         let who = if let [only] = self.who.as_slice() { only.clone() } else { String::new() };
         let object = if let [only] = self.objects.as_slice() { only.clone() } else { String::new() };
         let first_day_ms = self.days_ms.iter().copied().min();
-        let since_ms = first_day_ms.max(self.since_ms).unwrap_or(0);
+        let since_ms = [first_day_ms, self.since_ms].into_iter().flatten().max().unwrap_or(0);
         let before_ms = match self.days_ms.iter().max() {
             Some(last_day_ms) => last_day_ms + DAY_MS,
             None => 0,

@@ -50,6 +50,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
 
     let is_typed_later = session.is_typed_later(create.passphrase_file.as_deref().unwrap_or("-".as_ref()));
     let passphrase = if is_typed_later { None } else { read_passphrase(create, &session.input)? };
+    // The passphrase is added only after the approval, so that the managers' dry run doesn't receive it.
     let request = v1::BackupRequest { recipients: create.recipients.clone(), passphrase: None };
     if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan(create)) }).await? {
         return Ok(());
@@ -58,7 +59,8 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     let request = v1::BackupRequest { passphrase, ..request };
     let written = if is_stdout {
         let parts = request_stream(&session.client, request).await?;
-        let written = copy(parts, &mut tokio::io::stdout(), |_| {}, Report::from).await?;
+        let hide_progress = |_| {};
+        let written = copy(parts, &mut tokio::io::stdout(), hide_progress, Report::from).await?;
         // The file name is empty because the backup went to standard output.
         record_backup(&session.client, &written, "").await;
         written

@@ -33,6 +33,7 @@ pub const PASSPHRASE_BYTES_MAX: usize = 1024;
 const IDENTITY_BYTES_MAX: usize = 16 * 1024;
 const FIRST_LINE: &[u8] = b"age-encryption.org/v1\n";
 const ARMOR: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
+const ARMOR_LINE_LENGTH: usize = 64;
 /// How much of a backup we read to inspect its header. The header of every backup is shorter than this.
 const HEADER_BYTES: u64 = 4096;
 
@@ -168,7 +169,7 @@ fn decode_armor(header: Vec<u8>) -> Vec<u8> {
         return header;
     }
     // The last line may have been cut off, because only the start of the file was read.
-    let complete_lines = lines.filter(|line| line.len() == 64 || line.ends_with(b"="));
+    let complete_lines = lines.filter(|line| line.len() == ARMOR_LINE_LENGTH || line.ends_with(b"="));
     complete_lines.filter_map(|line| STANDARD.decode(line).ok()).flatten().collect()
 }
 

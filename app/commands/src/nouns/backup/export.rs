@@ -24,7 +24,7 @@ use crate::time;
 #[derive(Debug, Args)]
 pub struct BackupExport {
     #[command(flatten)]
-    pub opening: CredentialOptions,
+    pub credential: CredentialOptions,
     /// Backup file
     pub file: PathBuf,
     /// New directory to write the values to
@@ -62,7 +62,7 @@ pub fn run(export: &BackupExport, input: &Input, output: &Output) -> Result<(), 
     let mut write_value = |name: &str, value: &SecretBytes| {
         directory.write(name, value).map_err(|error| write_error(&display_path, &error))
     };
-    let contents = credential::decrypt(&export.opening, &export.file, input, Some(&mut write_value))?;
+    let contents = credential::decrypt(&export.credential, &export.file, input, Some(&mut write_value))?;
     directory.is_complete = true;
 
     let [configs, sources, secrets] = directory.files;

@@ -30,7 +30,7 @@ pub struct BackupVerify {
     #[arg(long)]
     pub record: bool,
     #[command(flatten)]
-    pub opening: CredentialOptions,
+    pub credential: CredentialOptions,
     /// Backup file
     pub file: PathBuf,
 }
@@ -38,7 +38,7 @@ pub struct BackupVerify {
 #[derive(Debug, Args)]
 pub struct BackupRestore {
     #[command(flatten)]
-    pub opening: CredentialOptions,
+    pub credential: CredentialOptions,
     #[command(flatten)]
     pub addresses: Addresses,
     /// Backup file
@@ -55,14 +55,15 @@ const QUEUED_CHUNKS: usize = 4;
 /// `wardroom backup verify`: decrypts a backup on this machine, without a cluster, and prints what it contains. The
 /// decrypted data is not stored.
 pub fn verify(verify: &BackupVerify, input: &Input, output: &Output) -> Result<(), Report> {
-    let contents = credential::decrypt(&verify.opening, &verify.file, input, None)?;
+    let contents = credential::decrypt(&verify.credential, &verify.file, input, None)?;
     print_contents(verify, &contents, output)
 }
 
 /// `wardroom backup verify --record`: verifies a backup, and marks it as verified in the cluster's list of backups.
 pub async fn verify_and_record(verify: &BackupVerify, session: &mut Session) -> Result<(), Report> {
-    let contents = credential::decrypt(&verify.opening, &verify.file, &session.input, None)?;
+    let contents = credential::decrypt(&verify.credential, &verify.file, &session.input, None)?;
     print_contents(verify, &contents, &session.output)?;
+    // The cluster id and the Raft index identify the backup.
     let backup = Some(v1::BackupRecord { index: contents.index, ..Default::default() });
     if let Err(error) = session.call(v1::RecordBackupRequest { backup, verified_cluster: contents.cluster_id }).await {
         session.output.warn(&format!("the backup is valid, but could not be marked as verified: {error}"));
@@ -98,7 +99,7 @@ fn print_contents(verify: &BackupVerify, contents: &BackupContents, output: &Out
 
 /// `wardroom backup restore`: sends the backup and its credential to this machine's daemon, which restores it.
 pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), Report> {
-    let credential = credential::read(&restore.opening, &restore.file, &session.input)?;
+    let credential = credential::read(&restore.credential, &restore.file, &session.input)?;
     let mut head = v1::RestoreHead {
         listen: restore.addresses.listen_addr.clone().unwrap_or_default(),
         advertise: restore.addresses.advertise_addr.clone().unwrap_or_default(),
@@ -141,6 +142,7 @@ fn send(path: &PathBuf, head: v1::RestoreHead, sender: &mpsc::Sender<v1::Restore
     loop {
         let mut data = Vec::with_capacity(CHUNK_BYTES);
         let length = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut data)?;
+        // Even an empty file needs one chunk, for the head.
         if length == 0 && head.is_none() {
             return Ok(());
         }

@@ -46,7 +46,8 @@ const DAY_MS: u64 = 86_400_000;
 const DEFAULT_KEEP: u32 = 7;
 const FIRST_BACKUP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// `wardroom backup schedule`: sets or changes the schedule, and waits for the first backup.
+/// `wardroom backup schedule`: sets or changes the schedule, and waits for the first backup. Without options, lists the
+/// backups instead if a schedule exists.
 pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<(), Report> {
     let monitoring = session.monitoring("scheduled backups").await?;
     if arguments.off {
@@ -60,6 +61,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     }
 
     let schedule = apply_options(arguments, old_schedule.clone())?;
+    // The managers set `since_ms`, so the new schedule doesn't have it yet.
     let is_unchanged = old_schedule.is_some_and(|old| v1::BackupSchedule { since_ms: 0, ..old } == schedule);
     if is_unchanged && let Some(last) = monitoring.backups.iter().rfind(|backup| backup.scheduled) {
         session
@@ -68,6 +70,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
         return print_backup(last, session);
     }
 
+    // This is set after a restore, until an operator confirms that the old cluster is gone.
     let held_since_ms = session.cluster().await?.outside_held_since_ms;
     let mut plan = Plan::new("Backup schedule", "set it", "");
     plan.step(PlanAction::Create, "backups", format!("one now, then {}", backups::describe_schedule(&schedule)));
@@ -181,7 +184,10 @@ fn apply_options(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>)
         ));
     }
     Ok(v1::BackupSchedule {
-        every_ms: arguments.every.map_or(before.every_ms, duration::millis),
+        every_ms: match arguments.every {
+            Some(interval) => duration::millis(interval),
+            None => before.every_ms,
+        },
         recipients,
         folder: arguments.folder.clone().unwrap_or(before.folder),
         keep: arguments.keep.unwrap_or(before.keep),
@@ -192,7 +198,8 @@ fn apply_options(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>)
 /// Waits for the first scheduled backup, which the leader writes as soon as a schedule is set. `index` is the Raft
 /// index at which the schedule was set. Fails if the leader reports that the backup failed.
 async fn wait_for_first_backup(index: u64, session: &mut Session) -> Result<v1::BackupRecord, Report> {
-    let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring], false);
+    let with_managers = false;
+    let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring], with_managers);
     let mut view = ClusterView::default();
     loop {
         view.apply_owned(next_message(&mut feed, &session.output).await?);

@@ -102,6 +102,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
     for change in grants.iter_mut().filter(|change| !change.add.is_empty()) {
         let result = grant(change.clone(), session).await;
         if result.is_err() {
+            // The final listing shows only the grants that were made.
             change.add.clear();
         }
         batch::collect_error(&mut errors, result)?;
@@ -287,6 +288,7 @@ async fn missing_grants(swarm: &Session, session: &Session) -> Result<Vec<v1::Gr
         for grant in swarm_spec.grants {
             let has_target = destination_spec.grants.iter().any(|existing| existing.target == grant.target);
             if !has_target {
+                // The destination finds the secret by name, and uses its own default for `on-change`.
                 add.push(v1::Grant { secret_id: String::new(), on_change: v1::OnChange::Unspecified.into(), ..grant });
             }
         }

@@ -64,15 +64,15 @@ pub const COMMANDS: &[Command] = &[
 ];
 
 pub fn run(command: &Context, selection: &Selection, output: &Output) -> Result<(), Report> {
-    let variable: EnvLookup<'_> = &endpoint::environment;
-    let directory = context_store::config_dir(variable).ok_or_else(endpoint::no_config_dir_error)?;
+    let environment: EnvLookup<'_> = &endpoint::environment;
+    let directory = context_store::config_dir(environment).ok_or_else(endpoint::no_config_dir_error)?;
     match command {
         Context::Create { name } => self::create(name, selection, &directory, output),
         Context::Use { name } => {
             context_store::change(&directory, |contexts| contexts.select(name))?;
             output.line(name)?;
             output.info(&format!("Current context is now \"{name}\""));
-            warn_if_overridden(name, variable, output);
+            warn_if_overridden(name, environment, output);
             Ok(())
         }
         Context::Ls { quiet } => self::list(*quiet, &directory, output),
@@ -127,9 +127,9 @@ fn create(name: &str, selection: &Selection, directory: &Path, output: &Output) 
 }
 
 /// Warns, with Docker's wording, if an environment variable overrides the current context.
-fn warn_if_overridden(name: &str, variable: EnvLookup<'_>, output: &Output) {
+fn warn_if_overridden(name: &str, environment: EnvLookup<'_>, output: &Output) {
     for variable_name in ["WARDROOM_HOST", "WARDROOM_CONTEXT"] {
-        if variable(variable_name).is_some_and(|text| !text.is_empty()) {
+        if environment(variable_name).is_some_and(|text| !text.is_empty()) {
             output.info(&format!(
                 "Warning: {variable_name} environment variable overrides the active context. To use \"{name}\", \
                  either set the global --context flag, or unset {variable_name} environment variable."
@@ -145,7 +145,8 @@ struct Row {
     name: String,
     is_current: bool,
     host: String,
-    role: String,
+    /// The operator's name and role, such as `ada (viewer)`.
+    operator: String,
     not_after_ms: i64,
     error: String,
 }
@@ -167,7 +168,7 @@ fn add_host_and_operator(row: &mut Row, contexts: &Contexts) -> Result<(), Repor
     if let Some(path) = &context.bundle {
         let bundle = remote::read_bundle(path)?;
         let identity = remote::tls_identity(&bundle, path)?;
-        row.role = format!("{} ({})", bundle.name, identity.identity().role.label());
+        row.operator = format!("{} ({})", bundle.name, identity.identity().role.label());
         row.not_after_ms = identity.certificate_info().not_after_ms;
     }
     Ok(())
@@ -191,7 +192,7 @@ fn document(row: &Row) -> Value {
         "name": row.name,
         "current": row.is_current,
         "host": row.host,
-        "operator": row.role,
+        "operator": row.operator,
         "certificate_not_after": time::rfc3339(row.not_after_ms),
         "error": row.error,
     })
@@ -201,7 +202,7 @@ fn table(rows: &[Row], now_ms: i64) -> Table {
     Table::with_rows(rows)
         .column("NAME", |row| if row.is_current { format!("{} *", row.name) } else { row.name.clone() })
         .column("HOST", |row| &row.host)
-        .column("OPERATOR", |row| &row.role)
+        .column("OPERATOR", |row| &row.operator)
         .column("CERTIFICATE", |row| time::validity(row.not_after_ms, now_ms))
         .column("ERROR", |row| &row.error)
         .build()
@@ -220,6 +221,7 @@ fn remove_one(contexts: &mut Contexts, name: &str, force: bool) -> Result<(), Re
     contexts.remove(name)
 }
 
+/// `context rm`: has the removal of each context approved, and removes it. A failure doesn't stop the other removals.
 fn remove(names: &[String], force: bool, directory: &Path, output: &Output) -> Result<(), Report> {
     let mut errors = Vec::new();
     for name in names {
@@ -257,7 +259,7 @@ mod tests {
             name: name.into(),
             is_current,
             host: "wardroom://a:2377".into(),
-            role: "ada (viewer)".into(),
+            operator: "ada (viewer)".into(),
             not_after_ms: 0,
             error: error.into(),
         };

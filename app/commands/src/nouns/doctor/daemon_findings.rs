@@ -104,14 +104,17 @@ fn ability_finding(self_test: &SelfTest, ability: Ability, success: &str) -> Fin
         if self_test.is_drained {
             return Finding::NotChecked(format!("this node is drained; it could not {}", ability.action()));
         }
+        // The API has one text for the cause and the advice, which the daemon separates with a semicolon.
         return match trial.problem.split_once("; ") {
             Some((cause, advice)) => Finding::problem(cause, advice),
             None => Finding::problem(&trial.problem, "see `journalctl -u wardroom`"),
         };
     }
 
+    // The daemon's own test has passed. Two of the checks also depend on what this command has found.
+    let may_swap_to_disk = !self_test.response.swap_free && !self_test.swap.is_empty();
     match (ability, &self_test.read_here) {
-        (Ability::Files, _) if !self_test.response.swap_free && !self_test.swap.is_empty() => Finding::problem(
+        (Ability::Files, _) if may_swap_to_disk => Finding::problem(
             format!("secret files may be swapped to {}", self_test.swap.join(", ")),
             "encrypt or disable swap, or use Linux 6.4 or later",
         ),
@@ -179,6 +182,7 @@ pub fn node(info: &InfoResponse) -> Finding {
             format!("this {role} has not connected to its cluster since the daemon started"),
             "a majority of the managers must be running and unlocked",
         ),
+        // The API has one text for the error. If the daemon has advice, it follows the last semicolon.
         LocalState::Error => match info.error.rsplit_once("; ") {
             Some((cause, advice)) => Finding::problem(cause, advice),
             None => Finding::problem(info.error.trim_end_matches('.'), "see `wardroom help recovery`"),

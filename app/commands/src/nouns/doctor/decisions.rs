@@ -34,13 +34,18 @@ impl Finding {
 /// Checks this machine's clock. `ahead_ms` is how far it is ahead of the managers' clocks, and is negative if it is
 /// behind.
 pub fn clock(ahead_ms: i64) -> Finding {
-    let seconds = format!("{}.{}", ahead_ms.unsigned_abs() / 1000, ahead_ms.unsigned_abs() % 1000 / 100);
+    let seconds = format_thousandths(ahead_ms.unsigned_abs());
     let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
     let what = format!("{seconds} s {direction} the managers' clocks");
     if ahead_ms.unsigned_abs() <= CLOCK_TOLERANCE_MS {
         return Finding::Ok(what);
     }
     Finding::problem(what, "synchronize the clock, for example with chrony; certificates depend on the correct time")
+}
+
+/// Divides by 1000 and keeps one decimal, so 1290 becomes `1.2`.
+fn format_thousandths(thousandths: u64) -> String {
+    format!("{}.{}", thousandths / 1000, thousandths % 1000 / 100)
 }
 
 /// The program that we expect to be listening on this machine's port for managers (2377 by default).
@@ -97,7 +102,7 @@ pub fn disk_space(directory: &str, free: u64) -> Finding {
 
 /// Checks the speed of the disk. `write_us` is the time for one synced write, in microseconds.
 pub fn disk_speed(directory: &str, write_us: u64) -> Finding {
-    let what = format!("a write to {directory} takes {}.{} ms", write_us / 1000, write_us % 1000 / 100);
+    let what = format!("a write to {directory} takes {} ms", format_thousandths(write_us));
     if write_us < SLOW_WRITE_MS * 1000 {
         return Finding::Ok(what);
     }
@@ -209,11 +214,12 @@ pub struct StateFile {
 /// Checks that all files belong to the daemon's `user`, and that other users cannot access them. The first of `files`
 /// is the state directory itself.
 pub fn state_dir(files: &[StateFile], user: u32) -> Finding {
+    let directory = files.first().map(|directory| directory.path.as_str()).unwrap_or_default();
     for file in files {
         let path = &file.path;
         if file.owner != user {
             let what = format!("{path} belongs to user {}, but the daemon runs as user {user}", file.owner);
-            return Finding::problem(what, format!("stop the daemon, then run `chown -R {user} {}`", files[0].path));
+            return Finding::problem(what, format!("stop the daemon, then run `chown -R {user} {directory}`"));
         }
         let is_open_to_others = file.mode & 0o077 != 0;
         if is_open_to_others && !file.is_public {
@@ -223,8 +229,7 @@ pub fn state_dir(files: &[StateFile], user: u32) -> Finding {
         }
     }
     let inside = if files.len() > 1 { ", including its keys," } else { "" };
-    let path = files.first().map_or("", |directory| &directory.path);
-    Finding::Ok(format!("{path}{inside} is not accessible to other users"))
+    Finding::Ok(format!("{directory}{inside} is not accessible to other users"))
 }
 
 #[cfg(test)]

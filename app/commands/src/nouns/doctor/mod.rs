@@ -36,6 +36,7 @@ use crate::time;
 /// The address on which a manager listens by default.
 const DEFAULT_LISTEN: &str = "0.0.0.0:2377";
 const ONLY_ROOT: &str = "only root can check this: run `sudo wardroom doctor`";
+const ROOT_UID: u32 = 0;
 /// The number of writes that are timed to measure the speed of the disk.
 const WRITES: usize = 15;
 /// How long the daemon's self-test may take. The limit is this high because a busy container engine can be very slow.
@@ -251,23 +252,27 @@ impl MachineInfo {
     /// Checks that the port for managers is either free or used by this machine's own manager. `manages_swarm` says
     /// whether this machine is a Docker Swarm manager, which uses the same default port.
     fn check_port(&self, manages_swarm: bool) -> Finding {
+        const DEFAULT_PORT_SUFFIX: &str = ":2377";
+
+        // A daemon that is not in a cluster has no node, and therefore no listen address.
         let node = match &self.daemon {
             Ok(info) if !info.listen.is_empty() => Some(info),
             _ => None,
         };
-        let address = node.map_or(DEFAULT_LISTEN, |node| node.listen.as_str());
+        let address = if let Some(node) = node { node.listen.as_str() } else { DEFAULT_LISTEN };
         let runs_manager = node.is_some_and(|node| node.role() == Role::Manager && node.state() != LocalState::Locked);
         let expected = if runs_manager {
             ExpectedListener::OwnManager
-        } else if manages_swarm && address.ends_with(":2377") {
+        } else if manages_swarm && address.ends_with(DEFAULT_PORT_SUFFIX) {
             ExpectedListener::DockerSwarm
         } else {
             ExpectedListener::Nobody
         };
 
         // A manager keeps its port. A new node or a promoted worker chooses a spare port if the default one is in use.
-        let can_change_port = node.is_none_or(|node| node.role() == Role::Worker && node.address.ends_with(":2377"));
-        let spare = match address.strip_suffix(":2377") {
+        let can_change_port =
+            node.is_none_or(|node| node.role() == Role::Worker && node.address.ends_with(DEFAULT_PORT_SUFFIX));
+        let spare = match address.strip_suffix(DEFAULT_PORT_SUFFIX) {
             Some(host) if can_change_port => {
                 SPARE_PORTS.into_iter().find(|port| try_listen(&format!("{host}:{port}")).is_ok())
             }
@@ -334,7 +339,10 @@ fn try_listen(address: &str) -> Result<(), io::ErrorKind> {
 /// Returns the id of the user that the daemon runs as, which is the owner of its socket. If there is no socket, we
 /// assume root, as in the packaged systemd unit.
 fn daemon_user(socket: &Path) -> u32 {
-    fs::metadata(socket).map_or(0, |metadata| metadata.uid())
+    match fs::metadata(socket) {
+        Ok(metadata) => metadata.uid(),
+        Err(_) => ROOT_UID,
+    }
 }
 
 /// Reads the owner and the mode of a file that other users must not access.
@@ -425,6 +433,7 @@ fn median_write_time(directory: &Path) -> io::Result<Duration> {
 /// The disks and files to which this machine swaps without encryption.
 fn unencrypted_swap() -> Vec<String> {
     let swaps = fs::read_to_string("/proc/swaps").unwrap_or_default();
+    // After the heading, each line starts with the path of a swap area.
     let paths = swaps.lines().skip(1).filter_map(|line| line.split_whitespace().next());
     paths.filter(|path| !is_safe_swap(path)).map(str::to_owned).collect()
 }
@@ -456,7 +465,7 @@ async fn run_self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     let response = answers.message().await.map_err(self_test_error)?.ok_or(SelfTestError::DaemonStopped)?;
 
     let daemon_user = daemon_user(socket);
-    let may_read = geteuid().is_root() || daemon_user == 0 || daemon_user == geteuid().as_raw();
+    let may_read = geteuid().is_root() || daemon_user == ROOT_UID || daemon_user == geteuid().as_raw();
     let read_here = if may_read { Some(check_test_file(&response.file)) } else { None };
     Ok(SelfTest { response, read_here, swap: Vec::new(), is_drained: false })
 }

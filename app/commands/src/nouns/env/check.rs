@@ -78,7 +78,7 @@ fn mismatches(template: &[Variable], file: &[Variable]) -> Vec<Mismatch> {
             continue;
         };
         let line = entry.location.line;
-        let value = entry.value.as_ref().map_or("", |value| value.as_str());
+        let value = entry.value.as_ref().map(|value| value.as_str()).unwrap_or_default();
         if value.is_empty() {
             mismatches.push(Mismatch { name: name.clone(), state: format!("empty, in line {line}") });
         } else if let Some(reason) = weakness(name, value, template_entry.value.as_ref()) {
@@ -110,7 +110,8 @@ fn weakness(name: &str, value: &str, template_value: Option<&Zeroizing<String>>)
     } else {
         name_parts.any(has_secret_suffix)
     };
-    if !is_secret || name.ends_with("_FILE") {
+    let is_path_to_secret = name.ends_with("_FILE");
+    if !is_secret || is_path_to_secret {
         return None;
     }
 

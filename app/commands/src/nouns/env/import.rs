@@ -128,7 +128,8 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
         let value = entry.value.unwrap_or_default();
         let secret = format!("{}.{name}", import.name);
         let (step, restarted_services) = choose_step(existing.get(&secret), &value, session).await?;
-        let mut state = step.description(absent.contains_key(&secret)).to_owned();
+        let keeps_value = absent.contains_key(&secret);
+        let mut state = step.description(keeps_value).to_owned();
         if !restarted_services.is_empty() {
             state = format!("{state}; may restart {}", restarted_services.join(", "));
         }
@@ -150,7 +151,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
 
     // `note_absent` has already reported each empty variable whose secret keeps its value. Drop those steps, so that we
     // don't report them again.
-    steps.retain(|planned| planned.step != ImportStep::Empty || !absent.contains_key(&planned.secret));
+    steps.retain(|planned| !(planned.step == ImportStep::Empty && absent.contains_key(&planned.secret)));
     import_all(&import.name, steps, session).await?;
     session.output.done(format!("imported environment {}", import.name));
     Ok(())
@@ -170,9 +171,9 @@ fn parse_variables(import: &EnvImport, file: &str, bytes: &[u8], problems: &mut 
         problems.refuse(&entry.location, "this line has no value; use NAME=value, and put multi-line values in quotes");
     }
     check_secrets(&import.name, &variables, problems);
-    let mut spellings = BTreeMap::new();
+    let mut by_lowercase_name = BTreeMap::new();
     for (name, entry) in &variables {
-        if let Some(other) = spellings.insert(name.to_ascii_lowercase(), name) {
+        if let Some(other) = by_lowercase_name.insert(name.to_ascii_lowercase(), name) {
             let text = format!(
                 "{name} and {other} would be the same secret, because names are case-insensitive; remove one \
                  of them"
@@ -337,7 +338,8 @@ fn note_absent(env: &str, absent: &BTreeMap<String, Absence>, table: &mut Table,
         let reason = match absence {
             Absence::Empty => "empty in the file",
             Absence::Missing => {
-                let variable = secret.get(env.len() + 1..).unwrap_or(secret);
+                // The secret is named `ENV.VARIABLE`.
+                let variable = secret.get(env.len() + ".".len()..).unwrap_or(secret);
                 table.row([variable, secret, "-", "keeps its value: it is not in the file"]);
                 "not in the file"
             }
@@ -396,7 +398,7 @@ async fn choose_step(
 
     let request = v1::RotateSecretRequest { plan_only: true, ..rotate_request(&secret.name, value) };
     let Some(plan) = session.call(request).await?.plan else {
-        // The secret already has this value.
+        // The secret already has this value. If no version was recorded yet, version 1 counts as the imported one.
         let is_recorded = last_deployed_version(secret).max(1) == secret.current;
         let step = if is_recorded { ImportStep::Unchanged } else { ImportStep::Record(secret.current) };
         return Ok((step, Vec::new()));
@@ -423,7 +425,8 @@ async fn choose_step(
 /// Raft index of the rotation.
 async fn import_value(name: &str, value: &Zeroizing<String>, session: &Session) -> Result<u64, Report> {
     let answer = session.call(rotate_request(name, value)).await?;
-    if answer.version > 0 {
+    let has_created_version = answer.version > 0;
+    if has_created_version {
         record_deployed_version(name, answer.version, session).await?;
     }
     Ok(answer.index)

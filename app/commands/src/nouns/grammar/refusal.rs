@@ -141,6 +141,7 @@ fn unknown_option_hint(parser: &clap::Command, node: &clap::Command, path: &str,
         return Some(hint);
     }
 
+    // Look for the option in the noun's other commands. Prefer `update`, and never suggest a destructive command.
     if !option.starts_with("--") || noun.is_empty() {
         return None;
     }
@@ -252,6 +253,7 @@ fn not_a_number_error(error: &clap::Error, argument: &str) -> Option<Report> {
 fn missing_name_error(shape: &Shape, missing: &str) -> Option<Report> {
     let (noun, _) = shape.path.split_once(' ')?;
     let list = find_command(&format!("{noun} ls"))?;
+    // The placeholder for a name starts with the noun, as in `<SERVICE|TASK>`, except for a rotation's `<SECRET|ID>`.
     let is_object_name = missing.starts_with(&format!("<{}", noun.to_uppercase())) || noun == "rotation";
     let is_single_name = !missing.contains([',', '=']);
     if !is_object_name || !is_single_name {

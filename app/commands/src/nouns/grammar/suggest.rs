@@ -7,8 +7,7 @@ use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Scope};
 use super::table::{COMMANDS, NOUNS};
 use crate::command::Command;
 
-/// Starts a further line of a hint. The indentation aligns it with the hint's first line, which is printed after "Next:
-/// ".
+/// Starts a further line of a hint. The indentation aligns it with the hint's first line, which follows `Next: `.
 pub(super) const NEXT_LINE: &str = "\n      ";
 /// The maximum number of commands that we suggest when the user types a verb without a noun.
 const EXAMPLES_MAX: usize = 3;
@@ -53,7 +52,11 @@ pub fn commands_with_verb(verb: &str) -> Vec<&'static Command> {
 
     let mut commands: Vec<&Command> =
         commands_with_noun().filter(|command| verbs.contains(&command.verb) || command.alias == verb).collect();
-    commands.sort_by_key(|command| (command.noun != "secret", command.noun != "service"));
+    commands.sort_by_key(|command| match command.noun {
+        "secret" => 0,
+        "service" => 1,
+        _ => 2,
+    });
     commands.truncate(EXAMPLES_MAX);
     commands
 }
@@ -131,6 +134,8 @@ fn unknown_command_hint(parser: &clap::Command, word: &str) -> String {
         }
     }
 
+    // Try a close typo of a verb, unless the word is also close to a top-level command. Then try top-level commands,
+    // and finally verbs that are less similar.
     let verbs = commands_with_noun().map(|command| command.verb);
     let top_level_names = parser.get_subcommands().map(clap::Command::get_name);
     if let Some(verb) = did_you_mean::correct_typo(word, verbs.clone())
@@ -201,9 +206,9 @@ fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
 /// get.
 fn foreign_typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
     let rules = FOREIGN_SYNTAX.iter().filter(|rule| rule.scope.includes(path));
-    let spellings = rules.clone().flat_map(ForeignSyntax::spellings);
-    let foreign_command =
-        did_you_mean::correct_typo(word, spellings.filter(|text| text.starts_with(char::is_lowercase)))?;
+    // Unlike options and placeholders, commands start with a lowercase letter.
+    let commands = rules.clone().flat_map(ForeignSyntax::spellings).filter(|text| text.starts_with(char::is_lowercase));
+    let foreign_command = did_you_mean::correct_typo(word, commands)?;
     rules.filter(|rule| rule.has_spelling(foreign_command)).find_map(|rule| match rule.meaning {
         Meaning::Same(native) if node.find_subcommand(native).is_some() => Some(did_you_mean_hint(path, &[native])),
         meaning => hint(path, meaning),
@@ -211,7 +216,7 @@ fn foreign_typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<Str
 }
 
 fn did_you_mean_hint(path: &str, names: &[&str]) -> String {
-    // An empty path leaves two spaces in a row.
-    let lines: Vec<String> = names.iter().map(|name| format!("`wardroom {path} {name}`").replace("  ", " ")).collect();
+    let separator = if path.is_empty() { "" } else { " " };
+    let lines: Vec<String> = names.iter().map(|name| format!("`wardroom {path}{separator}{name}`")).collect();
     format!("did you mean {}?", lines.join(" or "))
 }

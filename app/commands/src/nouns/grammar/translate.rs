@@ -260,7 +260,7 @@ impl<'a> Line<'a> {
         let rule = self.find_option_rule(name);
         // Vault's long options have a single dash. We have to recognize them here, because clap would read
         // `-format=json` as `-f ormat=json`.
-        let is_foreign_long_option = name.len() > 2 && rule.is_some();
+        let is_foreign_long_option = name.len() > "-x".len() && rule.is_some();
 
         if let Some(long) = name.strip_prefix("--") {
             if let Some(option) = self.find_native_option(|option| has_long_name(option, long)) {
@@ -268,7 +268,9 @@ impl<'a> Line<'a> {
             }
         } else if !is_foreign_long_option {
             // Catch a long option with a missing dash, because the parser would read `-name` as `-n ame`.
-            if name.len() > 3 && self.find_native_option(|option| option.get_long() == Some(&name[1..])).is_some() {
+            if name.len() > "-xy".len()
+                && self.find_native_option(|option| option.get_long() == Some(&name[1..])).is_some()
+            {
                 return Err(Report::usage(not_found_message(&self.path, name)).hint(format!("use -{name}")));
             }
             return self.read_short_options(word, argument);
@@ -286,14 +288,16 @@ impl<'a> Line<'a> {
         Ok(self.stop_at(argument))
     }
 
-    /// Reads one or more short options in one argument, such as `-q`, `-dq` or `-ojson`.
+    /// Reads one or more short options in one argument, such as `-q`, `-dq` or `-ojson`. wardroom's own options are
+    /// copied, and another tool's option is translated or refused. An unknown letter ends the translation.
     fn read_short_options(&mut self, word: &str, argument: OsString) -> Result<Flow, Report> {
         for (position, letter) in word.char_indices().skip(1) {
             let after = &word[position + letter.len_utf8()..];
             if let Some(option) = self.find_native_option(|option| option.get_short() == Some(letter)) {
                 let is_last_option = after.is_empty() || after.starts_with('=') || needs_value(option);
                 if is_last_option {
-                    return Ok(self.copy_option(option, argument, !after.is_empty()));
+                    let includes_value = !after.is_empty();
+                    return Ok(self.copy_option(option, argument, includes_value));
                 }
                 self.flags.push(option.get_id().as_str());
                 continue;
@@ -302,7 +306,7 @@ impl<'a> Line<'a> {
             let Some((typed, meaning)) = self.find_option_rule(&format!("-{letter}")) else { break };
             // Any letters before the other tool's option are our own flags, such as the `q` in `-qojson`. Emit them as
             // a separate argument.
-            if position > 1 {
+            if position > "-".len() {
                 self.translated.push(word[..position].into());
             }
             let value = if after.is_empty() {

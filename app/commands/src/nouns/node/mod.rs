@@ -191,7 +191,8 @@ pub async fn inspect(arguments: &NodeInspect, session: &mut Session) -> Result<(
         })
         .await;
     }
-    batch::inspect(&arguments.references, false, session, async |session, reference| {
+    let is_pretty = false;
+    batch::inspect(&arguments.references, is_pretty, session, async |session, reference| {
         let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?;
         Ok(inspect::node(&node, &status.leader))
     })
@@ -233,7 +234,7 @@ fn render_page(node: &v1::Node, manager_status: ManagerStatus, now_ms: i64) -> S
         add_line(&mut page, " Raft Status:", if is_leader { "Reachable" } else { manager_status.label() });
         add_line(&mut page, " Leader:", if is_leader { "Yes" } else { "No" });
     }
-    if node.desired_role != 0 && node.desired_role != node.role {
+    if node.desired_role != Role::Unspecified as i32 && node.desired_role != node.role {
         add_line(&mut page, "Becomes:", node.desired_role().label());
     }
     add_line(&mut page, "Certificate:", &time::validity(node.certificate_not_after_ms, now_ms));

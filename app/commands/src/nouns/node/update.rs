@@ -99,7 +99,7 @@ fn check_name(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
         .filter(|node| node.hostname.eq_ignore_ascii_case(reference))
         // Ignore a worker that has left the cluster. The user has no reason to address it again, so it doesn't make the
         // name ambiguous.
-        .filter(|node| !node.has_left() || node.role() == Role::Manager)
+        .filter(|node| !(node.has_left() && node.role() != Role::Manager))
         .collect();
     if matching_nodes.len() < 2 || nodes.iter().any(|node| node.id == reference) {
         return Ok(());
@@ -128,12 +128,12 @@ async fn set_node_role(reference: &str, role: Role, session: &mut Session) -> Re
             return Ok(None);
         }
     } else {
-        let plan = Plan::new(role_message(reference, role, false), "keep it", reference);
+        let plan = Plan::new(role_message(reference, role, is_changed), "keep it", reference);
         let plan = plan.with_step(PlanAction::Keep, format!("node {}", node.hostname), "nothing changes");
         if !session.approve(Ask::Never, Calls::default(), async { Ok(plan) }).await? {
             return Ok(None);
         }
-        session.output.done(role_message(reference, role, false));
+        session.output.done(role_message(reference, role, is_changed));
     }
     Ok(Some(RoleResult { node_id: node.id, is_changed }))
 }

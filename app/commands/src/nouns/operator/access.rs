@@ -35,7 +35,7 @@ pub async fn print_secret_access(reference: &str, session: &mut Session) -> Resu
             "secret": secret.name,
             "team": owner,
             "services": services,
-            "operators": readers.iter().map(|(operator, way)| reader_json(operator, way)).collect::<Value>(),
+            "operators": readers.iter().map(|(operator, reason)| reader_json(operator, reason)).collect::<Value>(),
             "former_operators": former.iter().map(crate::nouns::secret::exposure::reader_json).collect::<Value>(),
             "also": access::describe_implicit_admins(&view),
         }));
@@ -45,8 +45,8 @@ pub async fn print_secret_access(reference: &str, session: &mut Session) -> Resu
         .column("WHO", |(operator, _)| &operator.name)
         .column("ROLE", |(operator, _)| operator.role().label())
         .column("TEAM", |(operator, _)| &operator.team)
-        .column("CAN", |(operator, way)| way.rights(operator))
-        .column("WHY", |(_, way)| way.text())
+        .column("CAN", |(operator, reason)| reason.rights(operator))
+        .column("WHY", |(_, reason)| reason.text())
         .build();
     session.output.table(&table)?;
     session.output.flush()?;
@@ -72,10 +72,10 @@ pub async fn print_secret_access(reference: &str, session: &mut Session) -> Resu
     Ok(())
 }
 
-fn reader_json(operator: &v1::Operator, way: &AccessReason<'_>) -> Value {
+fn reader_json(operator: &v1::Operator, reason: &AccessReason<'_>) -> Value {
     json!({
         "name": operator.name, "role": operator.role().label(), "team": operator.team,
-        "can": way.rights(operator), "why": way.text(),
+        "can": reason.rights(operator), "why": reason.text(),
     })
 }
 
@@ -84,7 +84,8 @@ fn former_readers(view: &ClusterView, secret: &v1::Secret) -> Vec<Reader> {
     let Some(current) = secret.current_version() else { return Vec::new() };
     // An earlier version may have had the same value, so the search starts at the first such version.
     let Some(first) = secret.versions_with_value_of(current).next() else { return Vec::new() };
-    let mut readers = history::readers_during(view, secret, TimeSpan::since(first.created_at_ms), time::now_ms());
+    let lifetime_of_value = TimeSpan::since(first.created_at_ms);
+    let mut readers = history::readers_during(view, secret, lifetime_of_value, time::now_ms());
     readers.retain(|reader| reader.is_former);
     readers
 }
@@ -96,15 +97,17 @@ pub async fn print_operator_access(reference: &str, session: &mut Session) -> Re
         session.explain_result(session.find(reference).await, Kind::Operator, reference).await?;
     let mut secrets = session.secrets().await?;
     secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
-    let reach = OperatorAccess::new(&view, &operator);
+    let operator_access = OperatorAccess::new(&view, &operator);
     let readable: Vec<(&v1::Secret, AccessReason<'_>)> =
-        secrets.iter().filter_map(|secret| Some((secret, reach.reason_for(secret)?))).collect();
+        secrets.iter().filter_map(|secret| Some((secret, operator_access.reason_for(secret)?))).collect();
 
     if session.output.is_json() {
         let mut document = super::list::document(&operator);
         document["reaches"] = readable
             .iter()
-            .map(|(secret, way)| json!({ "secret": secret.name, "can": way.rights(&operator), "why": way.text() }))
+            .map(|(secret, reason)| {
+                json!({ "secret": secret.name, "can": reason.rights(&operator), "why": reason.text() })
+            })
             .collect();
         return session.output.json(&document);
     }
@@ -123,14 +126,14 @@ pub async fn print_operator_access(reference: &str, session: &mut Session) -> Re
 
     // If the operator's role alone explains all of its access, every row of the table would give the same reason. Skip
     // the table in that case.
-    let is_all_by_role = readable.iter().all(|(_, way)| matches!(way, AccessReason::Role(_)));
+    let is_all_by_role = readable.iter().all(|(_, reason)| matches!(reason, AccessReason::Role(_)));
     if is_all_by_role && operator.role() != v1::OperatorRole::Viewer {
         return Ok(());
     }
     let table = Table::with_rows(&readable)
         .column("SECRET", |(secret, _)| &secret.name)
-        .column("CAN", |(_, way)| way.rights(&operator))
-        .column("WHY", |(_, way)| way.text())
+        .column("CAN", |(_, reason)| reason.rights(&operator))
+        .column("WHY", |(_, reason)| reason.text())
         .build();
     session.output.line("")?;
     session.output.table(&table)

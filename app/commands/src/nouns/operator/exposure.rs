@@ -45,7 +45,7 @@ impl ExposedValue {
             // A source that isn't polled, such as a database, creates a new value on request.
             Some(schedule::Source::Follow(follow)) if follow.every_ms == 0 => Some(v1::Value::at_source(&follow.from)),
             None if current.generated => Some(v1::Value::generated(current.size)),
-            Some(_) | None => None,
+            Some(schedule::Source::Follow(_) | schedule::Source::Hook(_)) | None => None,
         }
     }
 
@@ -118,6 +118,8 @@ pub async fn note_exposed_values(operators: &[&str], session: &mut Session) -> R
     Ok(())
 }
 
+/// `operator exposure`: lists the current values that the operator may know. With `--rotate`, instead rotates those
+/// that the managers can replace on their own, if there are any.
 pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<(), Report> {
     // We don't need the result. This fails if the cluster keeps no history of removed operators.
     session.monitoring("history of removed operators").await?;
@@ -166,6 +168,7 @@ async fn rotate(
     }
 
     batch::change(automatic, session, async |session, secret| {
+        // `exposed_values` is sorted by the name of the secret.
         let value = match exposed_values.binary_search_by(|value| natural_order(&value.secret.name, secret)) {
             Ok(index) => exposed_values[index].replacement(),
             Err(_) => None,

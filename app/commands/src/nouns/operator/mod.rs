@@ -261,7 +261,7 @@ async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session
         csr_pem: request.csr_pem.clone(),
         team: add.team.clone().unwrap_or_default(),
         // A lifetime of 0 leaves the choice to the cluster.
-        lifetime_ms: add.expiry.map_or(0, duration::millis),
+        lifetime_ms: duration::millis(add.expiry.unwrap_or_default()),
         renews: issuance.is_renewal(),
         ..Default::default()
     };
@@ -274,8 +274,8 @@ async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session
         key: request.key,
         managers: answer.managers.clone(),
     };
-    // `false` means that an existing file is not overwritten.
-    bundle.write(&out, false).map_err(|error| {
+    let overwrite = false;
+    bundle.write(&out, overwrite).map_err(|error| {
         let name = &add.name;
         Report::failure(error.to_string())
             .hint(format!("operator {name} has no key; create a new one with `wardroom operator renew {name}`"))
@@ -287,12 +287,12 @@ async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session
         renew_own_context(&bundle, session)?;
     }
 
-    let done = if issuance.is_renewal() { "renewed" } else { "added" };
+    let verb = if issuance.is_renewal() { "renewed" } else { "added" };
     session.output.created(
         CreatedKind::Operator,
         &add.name,
         format!(
-            "{done} {} as {}. The key is in {}: send that file to the operator securely, then delete it here. The \
+            "{verb} {} as {}. The key is in {}: send that file to the operator securely, then delete it here. The \
              operator then runs: wardroom context create NAME --bundle FILE",
             add.name,
             add.role.label(),
@@ -314,7 +314,8 @@ fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Repor
     };
     if Bundle::read(path).is_ok_and(|used| used.name == bundle.name) {
         let hint = "create the context again with the new file";
-        bundle.write(path, true).map_err(|error| Report::failure(error.to_string()).hint(hint))?;
+        let overwrite = true;
+        bundle.write(path, overwrite).map_err(|error| Report::failure(error.to_string()).hint(hint))?;
         session.output.info(&format!("Context {context} now uses the new certificate."));
     }
     Ok(())
@@ -440,7 +441,7 @@ fn print_result(
     }
     session.output.line(&answer.id)?;
     session.output.flush()?;
-    let next = match context {
+    let instructions = match context {
         Some(context) => format!("Use it with: wardroom --context {context} status"),
         None => format!(
             "This file authenticates as {}. Copy it securely to the operator's machine, delete it here, and create a \
@@ -449,10 +450,10 @@ fn print_result(
             sanitize(&out.display().to_string())
         ),
     };
-    let done =
+    let outcome =
         if issuance.is_renewal() { "was renewed, and the old certificate is no longer accepted" } else { "was added" };
-    session.output.info(&format!("{} ({role}) {done}. The key and certificate are in {}.", add.name, out.display()));
-    for line in next.lines() {
+    session.output.info(&format!("{} ({role}) {outcome}. The key and certificate are in {}.", add.name, out.display()));
+    for line in instructions.lines() {
         session.output.info(line);
     }
     if issuance.is_renewal() {

@@ -34,8 +34,8 @@ struct Access {
 
 impl Access {
     fn of(view: &ClusterView, operator: &v1::Operator) -> Self {
-        let reach = OperatorAccess::new(view, operator);
-        let secrets = view.secrets.values().filter(|secret| reach.reason_for(secret).is_some());
+        let operator_access = OperatorAccess::new(view, operator);
+        let secrets = view.secrets.values().filter(|secret| operator_access.reason_for(secret).is_some());
         let services = match (operator.role(), access::team_of(view, operator)) {
             (OperatorRole::Runner | OperatorRole::Viewer, _) => Vec::new(),
             (_, Some(team)) => access::team_services(view, team),
@@ -129,27 +129,28 @@ pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> R
 pub fn renew(existing: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Plan {
     let name = &existing.name;
     let is_runner = existing.role() == OperatorRole::Runner;
-    let what = if is_runner { "token" } else { "certificate" };
-    let mut plan = Plan::new(format!("New {what} for {name}"), "renew it", &renew.reference);
+    let noun = if is_runner { "token" } else { "certificate" };
+    let mut plan = Plan::new(format!("New {noun} for {name}"), "renew it", &renew.reference);
     let jobs = if is_runner { ", and running jobs lose their secrets" } else { "" };
-    plan.step(PlanAction::Cut, format!("the current {what}"), format!("stops working immediately{jobs}"));
+    plan.step(PlanAction::Cut, format!("the current {noun}"), format!("stops working immediately{jobs}"));
 
     let (_, old_expiry_ms) = members::operator_lifetime(existing);
-    let mut expiry = "to be sent to the operator".to_owned();
-    if old_expiry_ms > 0 {
+    let mut detail = "to be sent to the operator".to_owned();
+    let has_expiry = old_expiry_ms > 0;
+    if has_expiry {
         let lifetime_ms = match renew.expiry {
             Some(lifetime) => duration::millis(lifetime),
             None => old_expiry_ms.abs_diff(existing.created_at_ms),
         };
         let new_expiry_ms = now_ms.saturating_add_unsigned(lifetime_ms);
-        expiry =
+        detail =
             format!("expires {} UTC (was {})", time::date_and_time(new_expiry_ms), time::date_and_time(old_expiry_ms));
         if renew.expiry.is_none() && new_expiry_ms < now_ms + WARNING_PERIOD_MS {
             let when = time::relative(now_ms, new_expiry_ms);
             plan.warn(format!("it will expire again {when}; specify a longer validity"));
         }
     }
-    plan.with_step(PlanAction::Create, format!("a new {what}"), expiry)
+    plan.with_step(PlanAction::Create, format!("a new {noun}"), detail)
 }
 
 /// Plans `operator rm`. Warns if this is the last admin, and lists the values that the operator could read.
@@ -180,13 +181,13 @@ pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> 
 /// Returns the sorted names of the secrets whose current value the operator may know. The operator can read the value
 /// now, could read it earlier, or set it.
 fn exposed_secrets(view: &ClusterView, operator: &v1::Operator) -> Vec<String> {
-    let reach = OperatorAccess::new(view, operator);
+    let operator_access = OperatorAccess::new(view, operator);
     let past = PastAccess::for_operator(&operator.name, history(view), former_operators(view), crate::time::now_ms());
     let mut names: Vec<String> = view
         .secrets
         .values()
         .filter(|secret| secret.current != 0 && !secret.name.starts_with(CONFIG_PREFIX))
-        .filter(|secret| reach.reason_for(secret).is_some() || past.knowledge_of_current(secret).is_some())
+        .filter(|secret| operator_access.reason_for(secret).is_some() || past.knowledge_of_current(secret).is_some())
         .map(|secret| secret.name.clone())
         .collect();
     names.sort();
@@ -227,6 +228,7 @@ pub async fn update_team(request: &v1::UpdateTeamRequest, session: &Session) -> 
 fn add_new_patterns(mut view: ClusterView, team: v1::Team, plan: &mut Plan) {
     let name = team.name.clone();
     let before = Access::of_team(&view, &name);
+    // Replace the team in our copy of the view, so that we can compute its access after the change.
     let teams = &mut view.teams.get_or_insert_default().teams;
     teams.retain(|other| other.name != name);
     for other in teams.iter() {

@@ -34,7 +34,8 @@ pub(super) async fn add_runner(add: &OperatorAdd, issuance: Issuance<'_>, sessio
     let message = v1::AddOperatorRequest {
         name: add.name.clone(),
         role: add.role.into(),
-        lifetime_ms: add.ttl.map_or(0, duration::millis),
+        // A lifetime of 0 leaves the choice to the cluster.
+        lifetime_ms: duration::millis(add.ttl.unwrap_or_default()),
         renews: issuance.is_renewal(),
         secrets: secrets.clone(),
         team: add.team.clone().unwrap_or_default(),
@@ -48,11 +49,11 @@ pub(super) async fn add_runner(add: &OperatorAdd, issuance: Issuance<'_>, sessio
     let join = JoinToken::parse(token_bytes.unwrap_or_default());
     let join = join.map_err(|_| Report::failure("the manager returned no valid token").hint("upgrade the managers"))?;
     let needs_identity = add.issuer.is_some();
-    let text = RunnerToken { managers: answer.managers, join, needs_identity }.text();
+    let token_text = RunnerToken { managers: answer.managers, join, needs_identity }.text();
     session.output.created(CreatedKind::Operator, &add.name, format!("runner {} has a new token", add.name));
-    session.output.frontend.report(Outcome::RunnerToken(v1::Confidential::new(text.expose().to_vec())));
+    session.output.frontend.report(Outcome::RunnerToken(v1::Confidential::new(token_text.expose().to_vec())));
 
-    let token = std::str::from_utf8(text.expose()).unwrap_or_default();
+    let token = std::str::from_utf8(token_text.expose()).unwrap_or_default();
     if session.output.is_json() {
         return session.output.json(&json!({
             "id": answer.id,

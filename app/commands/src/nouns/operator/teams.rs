@@ -95,6 +95,7 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
     if remove.is_empty() {
         return Ok(());
     }
+    // The members may still know the values of the secrets that the team has lost.
     let operators = session.operators().await?;
     let members: Vec<&str> =
         operators.iter().filter(|operator| operator.team == *name).map(|operator| operator.name.as_str()).collect();
@@ -102,7 +103,8 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
 }
 
 /// Prints the team's name, and how many secrets and services it owns after the change. This helps the user notice if a
-/// pattern matches more names than they expected.
+/// pattern matches more names than they expected. Also notes the secrets that the team's services use but that the team
+/// doesn't own.
 async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(), Report> {
     session.output.line_or_json(name, &json!({ "name": name, "index": index }))?;
     session.output.flush()?;
@@ -147,7 +149,8 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
     let view = session.view_requiring(FEATURE, &kinds).await?;
     let mut teams = access::teams(&view).to_vec();
     teams.sort_by(|a, b| natural_order(&a.name, &b.name));
-    session.output.list(&teams, false, |team| &team.name, |team| document(&view, team), || table(&view, &teams))
+    let is_quiet = false;
+    session.output.list(&teams, is_quiet, |team| &team.name, |team| document(&view, team), || table(&view, &teams))
 }
 
 fn table(view: &ClusterView, teams: &[v1::Team]) -> Table {

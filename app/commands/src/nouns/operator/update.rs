@@ -57,7 +57,8 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     // Ignore errors from here on. The change has succeeded, and an admin who has just reduced their own rights may no
     // longer be allowed to make these calls.
     let Ok(operator) = session.find::<v1::Operator>(&answer.id).await else { return Ok(()) };
-    if !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer {
+    let may_have_lost_access = !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer;
+    if may_have_lost_access {
         let _ = exposure::note_exposed_values(&[&operator.name], session).await;
     } else if operator.role() == v1::OperatorRole::Operator {
         session.output.note(&format!("{} is no longer limited to a team and can now read every value", operator.name));

@@ -107,6 +107,7 @@ async fn find_rotation(reference: &str, session: &Session) -> Result<v1::Rotatio
         }
     }
 
+    // The reference may still be the id of a secret.
     let newest = fetch_rotations(Some(reference), session).await?.into_iter().next();
     newest.ok_or_else(|| {
         Report::new(Exit::NotFound, format!("secret {reference} has no rotations"))
@@ -120,8 +121,8 @@ pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report
         rotations.retain(|rotation| !inspect::rotation::is_over(rotation));
     }
     let capabilities = session.target.capabilities();
-    let table = || table(&rotations, time::now_ms(), capabilities);
-    session.output.list(&rotations, list.quiet, |rotation| &rotation.id, inspect::rotation::document, table)
+    let build_table = || table(&rotations, time::now_ms(), capabilities);
+    session.output.list(&rotations, list.quiet, |rotation| &rotation.id, inspect::rotation::document, build_table)
 }
 
 /// Builds the table of `rotation ls`. A Docker Swarm cannot verify deliveries, so its table counts the tasks that are
@@ -132,6 +133,7 @@ fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) ->
         .column("ID", |rotation| crate::tasks::short_id(&rotation.id))
         .column("SECRET", |rotation| &rotation.secret_name)
         .column("VERSIONS", |rotation| match rotation.from {
+            // The secret had no current version before the rotation.
             0 => format!("- -> v{}", rotation.to),
             from => format!("v{from} -> v{}", rotation.to),
         })
@@ -190,7 +192,7 @@ fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
     let (title, verb) = match action {
         RotationAction::Pause => ("Pause", "pause it"),
         RotationAction::Resume => ("Resume", "resume it"),
-        _ => ("Cancel", "cancel it"),
+        RotationAction::Cancel | RotationAction::Unspecified => ("Cancel", "cancel it"),
     };
     let mut plan = Plan::new(format!("{title} the rotation of {name} to v{to}"), verb, name);
     if !rotations::is_running(rotation) {
@@ -203,12 +205,14 @@ fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
 
     for service in &rotation.services {
         let tasks = count(service.tasks, "task");
-        let done = service.verified;
+        let verified = service.verified;
         let (effect, detail) = match action {
-            RotationAction::Cancel => (PlanAction::Swap, format!("{done} of {tasks} will return to v{from}")),
-            RotationAction::Pause => (PlanAction::Keep, format!("{done} of {tasks} have v{to}; the others will wait")),
-            _ => {
-                let remaining = service.tasks.saturating_sub(done);
+            RotationAction::Cancel => (PlanAction::Swap, format!("{verified} of {tasks} will return to v{from}")),
+            RotationAction::Pause => {
+                (PlanAction::Keep, format!("{verified} of {tasks} have v{to}; the others will wait"))
+            }
+            RotationAction::Resume | RotationAction::Unspecified => {
+                let remaining = service.tasks.saturating_sub(verified);
                 (PlanAction::Swap, format!("{remaining} of {tasks} will still receive v{to}"))
             }
         };

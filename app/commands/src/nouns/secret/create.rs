@@ -68,6 +68,8 @@ pub struct RotationSchedule {
     pub rotate_hours: Option<String>,
 }
 
+/// `secret create`: checks that the cluster supports the options, reads the value, has the plan approved, and stores
+/// the secret.
 pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
     let request = create_request(create)?;
     check_expiry_supported(create.expires, session).await?;

@@ -44,6 +44,8 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
     let (_, records) = session.audit_records(AuditFilter::default()).await?;
     let records: Vec<&AuditRecord> = records.iter().collect();
 
+    // A `number` of 0 means that the user gave no `@N`. The name may then be that of a version. If not, the number
+    // stays 0, which selects the current version.
     let (name, number) = match &lookup {
         Ok(secret) if number == 0 => (secret.name.as_str(), later_version_named(secret, name).unwrap_or(0)),
         Ok(secret) => (secret.name.as_str(), number),
@@ -51,6 +53,7 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
     };
     // Look the secret up again in the view, which may be newer than the result of the lookup above.
     let Some(leaked) = LeakedVersion::find(&view, name, number, &records) else {
+        // If the secret itself is missing, report that instead of the missing version.
         let secret = lookup?;
         return Err(missing_version_error(&secret, number));
     };
@@ -125,8 +128,8 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
 
 /// Prints the steps to contain the leak, each marked as done or open.
 fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Report> {
-    let done = format!("{} of {} done", exposure.steps_done(), exposure.steps.len());
-    output.text(&format!("Steps to contain the leak, {done} ({}):\n", exposure.describe_state()))?;
+    let progress = format!("{} of {} done", exposure.steps_done(), exposure.steps.len());
+    output.text(&format!("Steps to contain the leak, {progress} ({}):\n", exposure.describe_state()))?;
     let mut steps = Table::without_headings();
     for step in &exposure.steps {
         steps.row([if step.is_done { "done" } else { "open" }, step.goal.text(), &step.detail]);
@@ -139,8 +142,8 @@ fn steps_json(exposure: &Exposure) -> Value {
 }
 
 fn step_json(step: &Step) -> Value {
-    let Step { goal, is_done, detail: proof, command, sql, .. } = step;
-    json!({ "goal": goal.text(), "done": is_done, "proof": proof, "command": command, "sql": sql })
+    let Step { goal, is_done, detail, command, sql, .. } = step;
+    json!({ "goal": goal.text(), "done": is_done, "proof": detail, "command": command, "sql": sql })
 }
 
 fn holder_json(holder: &Holder) -> Value {
@@ -205,13 +208,13 @@ fn backup_json(backup: &BackupWithValue) -> Value {
 /// If the secret's values are credentials for another system, such as a database, erasing them isn't enough. In that
 /// case, this also adds the steps to contain a leak to the document, and prints them.
 pub(super) fn report_after_erasure(
-    facts: &VerdictInputs<'_>,
+    inputs: &VerdictInputs<'_>,
     secret: &v1::Secret,
     version: u32,
     document: &mut Value,
     output: &Output,
 ) -> Result<(), Report> {
-    document["backups"] = match leftovers::affected_backups(facts, &secret.id, version) {
+    document["backups"] = match leftovers::affected_backups(inputs, &secret.id, version) {
         Ok(backups) => backups.iter().map(backup_json).collect(),
         Err(_unknown) => Value::Null,
     };
@@ -224,10 +227,11 @@ pub(super) fn report_after_erasure(
         return Ok(());
     }
 
+    // The steps stay null if we can't work them out.
     document["steps"] = Value::Null;
-    let Ok(records) = facts.records else { return Ok(()) };
-    let Some(leaked) = LeakedVersion::find(facts.view, &secret.name, version, records) else { return Ok(()) };
-    let exposure = Exposure::analyze(facts.view, &leaked, records, facts.now_ms);
+    let Ok(records) = inputs.records else { return Ok(()) };
+    let Some(leaked) = LeakedVersion::find(inputs.view, &secret.name, version, records) else { return Ok(()) };
+    let exposure = Exposure::analyze(inputs.view, &leaked, records, inputs.now_ms);
     document["steps"] = steps_json(&exposure);
     if !output.is_json() && !exposure.credentials.is_empty() {
         print_steps(&exposure, output)?;

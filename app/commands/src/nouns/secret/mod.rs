@@ -42,6 +42,9 @@ use crate::session::id_prefix::SelectedObject;
 use crate::session::{Pages, Session};
 use crate::{inspect, object, time};
 
+/// The version number that stands for all versions of a secret. Real versions start at 1.
+const ALL_VERSIONS: u32 = 0;
+
 #[derive(Debug, Subcommand)]
 pub enum Secret {
     Create(SecretCreate),
@@ -173,7 +176,8 @@ fn long_name_warning(name: &str) -> Option<String> {
 /// Prints a note if the date of `--expires` is in the past.
 fn note_if_expired(expires: Option<time::Expiry>, output: &Output) {
     let Some(at_ms) = expires.map(time::Expiry::at_ms) else { return };
-    if at_ms > 0 && at_ms < time::now_ms() {
+    let never_expires = at_ms <= 0;
+    if !never_expires && at_ms < time::now_ms() {
         output.note(&format!("{} UTC is in the past", wardroom_view::time::date_and_time(at_ms)));
     }
 }
@@ -204,8 +208,8 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         if printed.is_only_page() {
             secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
         }
-        let table = || list_table(&secrets, capabilities, time::now_ms());
-        session.output.page(&mut printed, &secrets, list.quiet, |secret| &secret.id, list_json, table)?;
+        let build_table = || list_table(&secrets, capabilities, time::now_ms());
+        session.output.page(&mut printed, &secrets, list.quiet, |secret| &secret.id, list_json, build_table)?;
     }
     Ok(())
 }
@@ -348,6 +352,8 @@ fn version_json(version: &v1::Version) -> Value {
     )
 }
 
+/// `secret holders`: lists the files of a secret on the workers, and notes where else its value may be. This also works
+/// for a removed secret, as long as it has copies whose erasure isn't confirmed.
 pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Report> {
     let (secret, file_records) = match session.look_up::<v1::Secret>(reference).await {
         Ok(secret) => {
@@ -363,8 +369,8 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     let mut view = session.view(&[Kind::Cluster, Kind::Node]).await?;
     view.secrets.insert(secret.id.clone(), secret.clone());
 
-    // Version 0 means all versions. A suspect machine is one that may have any value from before a certain time.
-    for machine in Copies::find(&view, &secret.id, 0).suspect_machines {
+    // A suspect machine is one that may have any value from before a certain time.
+    for machine in Copies::find(&view, &secret.id, ALL_VERSIONS).suspect_machines {
         session.output.warn(&format!("the secret may also be in {}", machine.location));
     }
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));

@@ -17,8 +17,8 @@ use wardroom_view::secrets::version_names;
 
 use super::create::RotationSchedule;
 use super::requests::update_request;
+use super::{ALL_VERSIONS, note_if_expired, whole_secret};
 use super::{check_expiry_supported, check_retire_hook_supported, check_rotate_hours_supported};
-use super::{note_if_expired, whole_secret};
 use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
 use crate::output::Plan;
@@ -131,14 +131,15 @@ pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Rep
         [reference] => reference.as_str(),
         _ => "all",
     };
-    let which = if prune.references.is_empty() { "all secrets".to_owned() } else { prune.references.join(", ") };
-    let plan = Plan::new(format!("Destroy old versions of {which}"), "prune it", name)
+    let secrets = if prune.references.is_empty() { "all secrets".to_owned() } else { prune.references.join(", ") };
+    let plan = Plan::new(format!("Destroy old versions of {secrets}"), "prune it", name)
         .with_kind(Kind::Secret)
         .caution("a destroyed version cannot be restored");
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
 
+    // The summary needs the secret's versions as they are before the pruning.
     let only_secret = match prune.references.as_slice() {
         [reference] => session.find::<v1::Secret>(reference).await.ok(),
         _ => None,
@@ -242,6 +243,7 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
 
     let removes_hook = request.retire_hook.as_deref() == Some("");
     let mut old_keys = credentials::pending_withdrawals(secret);
+    // A key whose value has become current again is in use, so the user must not be told to revoke it.
     old_keys.retain(|credential| credentials::is_key(credential) && !credentials::is_current_again(credential));
     if removes_hook && let Some(first) = old_keys.first() {
         let hook = &first.hook;
@@ -250,7 +252,8 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
     }
 
     let removes_max_age = request.max_age_ms == Some(0);
-    let keeps_schedule = secret.due_at_ms > 0 && !request.schedule_off && request.schedule.is_none();
+    let has_next_rotation = secret.due_at_ms > 0;
+    let keeps_schedule = has_next_rotation && !request.schedule_off && request.schedule.is_none();
     if removes_max_age && keeps_schedule {
         let text = format!("without a maximum age, {name} is never rotated automatically, even if its value expires");
         warnings.push(text);
@@ -286,8 +289,7 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
         if let Some(limit) = limit
             && !limit.is_zero()
         {
-            let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
-            session.output.info(&format!("{label}: {}", duration_text(limit_ms)));
+            session.output.info(&format!("{label}: {}", duration_text(duration::millis(limit))));
         }
     }
     if update.lease.is_some() {
@@ -300,7 +302,7 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
 /// a disconnected worker erases the secret, and such a worker only knows the old setting.
 async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
     let view = session.view(&[Kind::Node, Kind::FileRecord]).await?;
-    let mut files = Copies::find(&view, secret_id, 0).pending;
+    let mut files = Copies::find(&view, secret_id, ALL_VERSIONS).pending;
     files.retain(|file| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down));
     let locations = copies::locations(&view, files);
     if !locations.is_empty() {

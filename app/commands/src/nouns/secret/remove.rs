@@ -68,7 +68,8 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
     let view = session.view_for_plan(PLAN_KINDS).await?;
     add_to_plan(secret, &view, &mut plan);
 
-    let users = remaining_users(secret, &[], &view);
+    let services_removed_too = [];
+    let users = remaining_users(secret, &services_removed_too, &view);
     if !users.is_empty() {
         let refusal = PlanRefusal::InUse { name, services: &users.join(", ") };
         plan.refuse(format!("{refusal}: remove it from those services first"));
@@ -107,7 +108,8 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
         format!("a config, {versions}")
     } else {
         let origin = if is_generated(secret) { "; the value was generated, and may exist nowhere else" } else { "" };
-        let containing = backups::containing_versions(view, secret, &[secret.current], &[]);
+        let no_audit_records = [];
+        let containing = backups::containing_versions(view, secret, &[secret.current], &no_audit_records);
         let backup = match containing.iter().rfind(|backup| !backup.is_removed) {
             Some(backup) => format!("the backup of {} contains it", time::day_and_minute(backup.at_ms)),
             None => "no recorded backup contains it".to_owned(),
@@ -126,7 +128,7 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
 }
 
 /// Returns a message if the secret's retire hook (the program that revokes a key at its provider) hasn't revoked one of
-/// the secret's keys yet.
+/// the secret's keys yet. The message names the last such key, or the current version if no key is recorded as open.
 pub fn unretired_key_message(secret: &v1::Secret) -> Option<String> {
     let hook = secret.retire_hook.as_ref()?;
     let last_open_key = credentials::of_secret(secret)
@@ -136,6 +138,7 @@ pub fn unretired_key_message(secret: &v1::Secret) -> Option<String> {
         Some(key) => key.version,
         None => secret.current,
     };
+    // The secret has neither an open key nor a current version.
     if version == 0 {
         return None;
     }

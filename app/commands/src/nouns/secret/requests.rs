@@ -16,7 +16,7 @@ use crate::nouns::secret::rotate::SecretRotate;
 use crate::nouns::secret::unconfirmed_copies::SecretWriteOff;
 use crate::time::Expiry;
 
-/// Builds the request for `secret create`. The caller adds the value.
+/// Builds the request for `secret create`. The caller adds the value. An omitted option becomes 0 or an empty string.
 pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, Report> {
     let labels = labels::parse(&create.labels)?;
     let schedule = schedule(&RotationSchedule { from: source_path(create), ..create.next.clone() });
@@ -28,10 +28,10 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
         name: create.name.clone(),
         value: None,
         labels,
-        max_age_ms: create.max_age.map_or(0, duration::millis),
+        max_age_ms: duration::millis(create.max_age.unwrap_or_default()),
         template_driver: create.template_driver.clone().unwrap_or_default(),
         schedule,
-        ends_at_ms: create.expires.map_or(0, Expiry::at_ms),
+        ends_at_ms: create.expires.unwrap_or(Expiry::Never).at_ms(),
         retire_hook: create.retire_hook.clone().unwrap_or_default(),
         rotate_hours: rotate_hours(&create.next).unwrap_or_default(),
     })
@@ -92,7 +92,8 @@ pub fn schedule(options: &RotationSchedule) -> Option<v1::Schedule> {
         schedule::Source::Hook(hook.clone())
     } else {
         let from = options.from.clone()?;
-        let every_ms = options.check_every.map_or(0, duration::millis);
+        // An interval of 0 leaves the choice to the managers.
+        let every_ms = duration::millis(options.check_every.unwrap_or_default());
         schedule::Source::Follow(v1::Follow { from, every_ms })
     };
     Some(v1::Schedule { source: Some(source) })
@@ -102,7 +103,7 @@ pub fn prune_request(prune: &SecretPrune) -> v1::PruneVersionsRequest {
     v1::PruneVersionsRequest {
         references: prune.references.clone(),
         keep: prune.keep,
-        older_than_ms: prune.older_than.map_or(0, duration::millis),
+        older_than_ms: duration::millis(prune.older_than.unwrap_or_default()),
         ..v1::PruneVersionsRequest::default()
     }
 }
@@ -112,7 +113,7 @@ pub fn rotate_request(arguments: &SecretRotate) -> v1::RotateSecretRequest {
     v1::RotateSecretRequest {
         reference: arguments.name.clone(),
         erase_old: arguments.erase_old,
-        ends_at_ms: arguments.expires.map_or(0, Expiry::at_ms),
+        ends_at_ms: arguments.expires.unwrap_or(Expiry::Never).at_ms(),
         ..v1::RotateSecretRequest::default()
     }
 }
@@ -158,11 +159,11 @@ pub fn split_version(reference: &str) -> Result<(&str, u32), Report> {
 }
 
 /// Builds the request for `secret write-off`, which gives up on copies whose erasure will never be confirmed. An empty
-/// name selects all secrets, and version 0 selects all versions.
+/// name selects all secrets.
 pub fn write_off_request(arguments: &SecretWriteOff) -> Result<v1::WriteOffCopiesRequest, Report> {
     let (name, version) = match &arguments.name {
         Some(reference) => split_version(reference)?,
-        None => ("", 0),
+        None => ("", super::ALL_VERSIONS),
     };
     Ok(v1::WriteOffCopiesRequest {
         reference: name.to_owned(),

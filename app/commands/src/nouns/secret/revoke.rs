@@ -11,7 +11,7 @@ use wardroom_view::exposure::remains::{self, Remainder};
 use wardroom_view::plan_text::PlannedRevocation;
 
 use super::exposure::report_after_erasure;
-use super::holders;
+use super::{ALL_VERSIONS, holders};
 use crate::nouns::secret;
 use crate::nouns::secret::requests::split_version;
 use crate::output::{Ask, Change, Output, Plan};
@@ -33,9 +33,13 @@ pub struct SecretRevoke {
     pub detach: bool,
 }
 
+/// `secret revoke`: after a confirmation, revokes one version or all of them. Unless detached, waits for the erasure,
+/// and fails if it is not confirmed everywhere.
 pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), Report> {
     let (name, version) = split_version(&arguments.name)?;
-    let secret = if version == 0 { secret::whole_secret(name, session).await? } else { session.secret(name).await? };
+    let revokes_all = version == ALL_VERSIONS;
+    let secret = if revokes_all { secret::whole_secret(name, session).await? } else { session.secret(name).await? };
+    // If the user typed an id prefix, replace it with the secret's name, and keep any `@N`.
     let display_name = arguments.name.replacen(name, secret::display_name(name, &secret), 1);
     session.check_confirmable()?;
     let mut request = v1::RevokeSecretRequest {
@@ -49,7 +53,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     };
 
     let verb = if arguments.shred { "revoke and shred it" } else { "revoke it" };
-    let subject = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
+    let subject = if revokes_all { secret.name.clone() } else { format!("{} v{version}", secret.name) };
     let caution = if session.target.capabilities().destroys_revoked_values {
         "this cannot be undone: the encrypted value is destroyed immediately"
     } else {
@@ -58,9 +62,10 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     let mut plan = Plan::new(format!("Revoke {subject}"), verb, &display_name).with_kind(Kind::Secret).caution(caution);
     plan.revoked.push(PlannedRevocation { secret_id: secret.id.clone(), version });
     if session.shows_plan(Ask::Always)? && session.target.capabilities().confirms_erasures {
-        let failure = predict_leftovers(&mut plan, &secret, version, session).await?;
+        let predicted_error = predict_leftovers(&mut plan, &secret, version, session).await?;
+        // `--plan` fails if the real command would, and that only fails for leftovers if it waits for the erasure.
         if session.only_plans() && session.waits(arguments.detach) {
-            plan.failure = failure;
+            plan.failure = predicted_error;
         }
     }
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
@@ -68,6 +73,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     }
 
     let answer = session.call(request).await?;
+    // Older managers do not track credentials, so they don't run the retire hook for a revoked value.
     if let Some(hook) = &secret.retire_hook
         && session.cluster().await?.format < CREDENTIALS_FORMAT
     {
@@ -92,7 +98,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
 
     let command = format!("wardroom secret holders {}", secret.name);
     let (verdict, ending) = follow::change::wait(&change, answer.index, &command, session).await?;
-    ending.with_inputs(|facts| print_result(facts, &verdict, &secret, version, &answer, &session.output))?;
+    ending.with_inputs(|inputs| print_result(inputs, &verdict, &secret, version, &answer, &session.output))?;
     session.output.notes(&verdict.notes);
     verdict.into_result()
 }
@@ -108,47 +114,53 @@ async fn predict_leftovers(
     session: &Session,
 ) -> Result<Option<Report>, Report> {
     let mut evidence = session.take_evidence().await?;
+    // The view leaves out secrets that have nothing to report, so it may lack this one.
     evidence.view.secrets.insert(secret.id.clone(), secret.clone());
     let view = &evidence.view;
-    let records: Vec<&v1::AuditRecord> = evidence.records.iter().flatten().collect();
-    plan.remains = remains::after_revocation(view, secret, version, &records);
+    let audit_records: Vec<&v1::AuditRecord> = match &evidence.records {
+        Ok(records) => records.iter().collect(),
+        Err(_) => Vec::new(),
+    };
+    plan.remains = remains::after_revocation(view, secret, version, &audit_records);
+    // Without the audit log, the list of backups may be incomplete.
     if let Err(error) = &evidence.records {
         plan.remains.push(Remainder { what: "other backups may contain it".to_owned(), advice: error.message.clone() });
     }
     let erasure = ErasureStatus::after_revoke(view, &secret.id, version);
     session.cache_evidence(evidence);
 
-    let done = format!("{} would be revoked", plan.name);
+    let would_be_revoked = format!("{} would be revoked", plan.name);
     let mut reports = Vec::new();
     if !erasure.lost_locations.is_empty() {
-        reports.push(leftovers::lost_copies_error(&done, &plan.name, &erasure.lost_locations));
+        reports.push(leftovers::lost_copies_error(&would_be_revoked, &plan.name, &erasure.lost_locations));
     }
     if !erasure.stored_versions.is_empty() {
-        let done = format!("{done}, but the same value would still be stored in");
-        reports.push(leftovers::still_stored_error(&done, &secret.name, &erasure.stored_versions));
+        let lead_in = format!("{would_be_revoked}, but the same value would still be stored in");
+        reports.push(leftovers::still_stored_error(&lead_in, &secret.name, &erasure.stored_versions));
     }
     Ok(crate::batch::combine_errors(reports).err())
 }
 
-/// Prints how far the revocation has got, as text or JSON. `version` is 0 if all versions were revoked.
+/// Prints how far the revocation has got, as text or JSON. `version` may be [`ALL_VERSIONS`].
 fn print_result(
-    facts: &VerdictInputs<'_>,
+    inputs: &VerdictInputs<'_>,
     verdict: &Verdict,
     secret: &v1::Secret,
     version: u32,
     answer: &v1::RevokeSecretResponse,
     output: &Output,
 ) -> Result<(), Report> {
-    let view = facts.view;
-    let revocation = Revocation::of(facts, &secret.id, &secret.name, version, answer.order);
-    let is_complete = view.index >= answer.index && revocation.is_complete(view);
-    let history = revocation.history(facts);
+    let view = inputs.view;
+    let revocation = Revocation::of(inputs, &secret.id, &secret.name, version, answer.order);
+    let view_has_revocation = view.index >= answer.index;
+    let is_complete = view_has_revocation && revocation.is_complete(view);
+    let history = revocation.history(inputs);
     let files = holders::sorted(revocation.files.iter().copied().cloned().collect(), view);
-    let files_in_use = remains::files_in_use(view, &secret.id, |number| version == 0 || number == version);
+    let files_in_use = remains::files_in_use(view, &secret.id, |number| version == ALL_VERSIONS || number == version);
 
     let mut document = json!({
         "secret": secret.name,
-        "version": if version == 0 { Value::Null } else { version.into() },
+        "version": if version == ALL_VERSIONS { Value::Null } else { version.into() },
         "index": answer.index,
         "complete": is_complete,
         "receipts": holders::json(secret, &files, view),
@@ -159,7 +171,7 @@ fn print_result(
         "written_off": history.written_off,
         "was_in_swarm": history.was_in_swarm,
     });
-    report_after_erasure(facts, secret, version, &mut document, output)?;
+    report_after_erasure(inputs, secret, version, &mut document, output)?;
     if let Some((order, managers)) = &revocation.shredding {
         document["shred"] = json!({ "order": order, "complete": managers.is_complete(), "managers": managers.json() });
     }
@@ -170,7 +182,8 @@ fn print_result(
     if matches!(verdict.state, State::Done) {
         output.line(&verdict.text)?;
     } else if is_complete {
-        output.line(&revocation.erased_text(facts))?;
+        // The value is erased, although the verdict is not a success. The caller reports why.
+        output.line(&revocation.erased_text(inputs))?;
     }
     // The managers keep the value for the secret's retire hook until that hook has revoked it. Until then, we must not
     // report that the value is unreadable on their disks.
@@ -190,6 +203,7 @@ fn print_result(
 fn shredded_line(progress: &ManagerProgress) -> Option<String> {
     let hostname = &progress.hostname;
     match progress.stage {
+        // The manager has finished, but the time is unknown.
         Stage::Done(0) => Some(format!("{hostname}: old records are unreadable")),
         Stage::Done(at_ms) => {
             Some(format!("{hostname}: old records have been unreadable since {}", time::rfc3339(at_ms)))

@@ -62,6 +62,8 @@ fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
     text.trim_start_matches('v').parse().map(std::num::NonZeroU32::get)
 }
 
+/// `secret rotate`: after a confirmation, gives the secret a new value from the user or from the secret's source, and
+/// waits for the tasks. If the source still has the current value, no version is created.
 pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), Report> {
     // Look up the secret before checking that we can ask for confirmation. If both fail, the missing secret is the more
     // useful error.
@@ -165,7 +167,8 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
         restored_version: Some(earlier),
     });
     let previous = secret.versions.iter().rev().find(|version| version.number < secret.current);
-    if previous.is_some_and(|previous| previous.number > earlier && !previous.has_value()) {
+    let skips_destroyed_value = previous.is_some_and(|previous| previous.number > earlier && !previous.has_value());
+    if skips_destroyed_value {
         plan = plan.caution("the previous value was destroyed, so this rolls back to an older value");
     }
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
@@ -208,12 +211,13 @@ async fn wait_and_report(
     let is_done = matches!(verdict.state, State::Done);
     let output = &session.output;
     let mut document = document(answer, rotation, &DeliveryStatus::of_version(&ending.view, &secret.id, rotation.to));
-    let erases_old_version = rotation.erases_old && rotation.from > 0;
+    let has_old_version = rotation.from > 0;
+    let erases_old_version = rotation.erases_old && has_old_version;
     if erases_old_version && rotation.phase() == v1::RotationPhase::Done {
         document["never_confirmed"] = json!(ErasureStatus::after_rotation(&ending.view, rotation).lost_locations);
         if session.target.capabilities().confirms_erasures {
             document["old_erased"] = is_done.into();
-            ending.with_inputs(|facts| report_after_erasure(facts, secret, rotation.from, &mut document, output))?;
+            ending.with_inputs(|inputs| report_after_erasure(inputs, secret, rotation.from, &mut document, output))?;
         }
     }
 
@@ -226,14 +230,14 @@ async fn wait_and_report(
     verdict.into_result()
 }
 
-fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, proof: &DeliveryStatus) -> Value {
+fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, delivery: &DeliveryStatus) -> Value {
     let mut document = inspect::rotation::document(rotation);
     document["version"] = json!(response.version);
     document["version_name"] = json!(response.version_name);
     document["rotation_id"] = json!(response.rotation_id);
     document["index"] = json!(response.index);
-    document["proven"] = json!(proof.verified);
-    document["waiting"] = json!(proof.waiting);
-    document["unreachable"] = json!(proof.unreachable);
+    document["proven"] = json!(delivery.verified);
+    document["waiting"] = json!(delivery.waiting);
+    document["unreachable"] = json!(delivery.unreachable);
     document
 }

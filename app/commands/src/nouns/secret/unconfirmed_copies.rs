@@ -12,6 +12,7 @@ use wardroom_api::{CONFIG, CallError, ClusterView};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, ErasureStatus};
 
+use super::ALL_VERSIONS;
 use crate::follow::wait::{self, Observation};
 use crate::nouns::secret::requests::write_off_request;
 use crate::output::Ask;
@@ -45,17 +46,17 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
         Some(_) => (Kind::Secret, request.reference.clone()),
         None => (Kind::Node, request.hostname.clone()),
     };
-    let which = match &arguments.name {
+    let scope = match &arguments.name {
         Some(reference) => format!("of {reference}"),
         None => format!("on {name}"),
     };
-    let plan = Plan::new(format!("Write off copies {which}"), "write them off", &name).with_kind(kind);
+    let plan = Plan::new(format!("Write off copies {scope}"), "write them off", &name).with_kind(kind);
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
 
     let answer = session.call(request).await?;
-    session.output.done(format!("wrote off the copies {which}"));
+    session.output.done(format!("wrote off the copies {scope}"));
     // If no plan was shown, the user has not seen its warnings yet.
     if !session.needs_plan(Ask::Always)?
         && let Some(plan) = &answer.plan
@@ -73,8 +74,8 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
 /// Fails if an earlier value of the secret is still stored, or if its erasure isn't confirmed.
 ///
 /// `secret rotate --erase-old` calls this when there was no new value to rotate to, so that its success still means
-/// that old values are gone. Each error message begins with the text `done`.
-pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session) -> Result<(), Report> {
+/// that old values are gone. Each error message begins with the text `achieved`.
+pub async fn check_earlier_values(secret_id: &str, achieved: &str, session: &Session) -> Result<(), Report> {
     let view = session.view(copies::KINDS).await?;
     let Some(secret) = view.secrets.get(secret_id) else { return Ok(()) };
     let erasure = ErasureStatus::of_earlier_values(&view, secret);
@@ -82,14 +83,14 @@ pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session
     let mut reports = Vec::new();
     if !erasure.stored_versions.is_empty() {
         reports.push(still_stored_error(
-            &format!("{done}, and an earlier value is still stored as"),
+            &format!("{achieved}, and an earlier value is still stored as"),
             name,
             &erasure.stored_versions,
         ));
     }
     if !erasure.pending_locations.is_empty() {
         let locations = copies::abbreviated_list(&Vec::from_iter(erasure.pending_locations));
-        let text = format!("{done}, and the erasure of an earlier value is not confirmed yet: {locations}");
+        let text = format!("{achieved}, and the erasure of an earlier value is not confirmed yet: {locations}");
         reports.push(
             Report::new(Exit::Timeout, text).hint(format!("follow the erasure with `wardroom secret holders {name}`")),
         );
@@ -97,7 +98,7 @@ pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session
     if !erasure.lost_locations.is_empty()
         && let Some(oldest) = erasure.remaining_versions.first()
     {
-        reports.push(lost_copies_error(done, &format!("{name}@{oldest}"), &erasure.lost_locations));
+        reports.push(lost_copies_error(achieved, &format!("{name}@{oldest}"), &erasure.lost_locations));
     }
     crate::batch::combine_errors(reports)
 }
@@ -145,8 +146,11 @@ async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) 
     }
 
     let kinds = [Kind::Cluster, Kind::FileRecord, Kind::Node, Kind::Task];
+    let hide_progress = |_: &usize| {};
+    // Whether the erasures are confirmed or the wait times out, we go on with the last view.
     let (Ok(view) | Err(view)) =
-        wait::until_stalled(&session.client, &kinds, index, |view| observe_erasures(&removed, view), |_| {}).await;
+        wait::until_stalled(&session.client, &kinds, index, |view| observe_erasures(&removed, view), hide_progress)
+            .await;
 
     for RemovedSecret { secret, .. } in removed {
         let name = &secret.name;
@@ -167,7 +171,8 @@ async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) 
 /// Checks one view of the cluster while we wait for workers to erase the removed secrets. The progress is the number of
 /// unconfirmed erasures. Once there are none, the wait ends and returns this view.
 fn observe_erasures(removed: &[RemovedSecret], view: &ClusterView) -> Observation<usize, Box<ClusterView>> {
-    let pending: usize = removed.iter().map(|removal| Copies::find(view, &removal.secret.id, 0).pending.len()).sum();
+    let pending: usize =
+        removed.iter().map(|removal| Copies::find(view, &removal.secret.id, ALL_VERSIONS).pending.len()).sum();
     if pending == 0 {
         return Observation::Done(Box::new(view.clone()));
     }

@@ -50,11 +50,13 @@ pub async fn credentials(
     registry_credentials(&image, &endpoint::environment)
 }
 
+/// The `current` image for [`resolve`] if there is no digest to fall back on.
+pub const NO_FALLBACK: &str = "";
+
 /// Replaces the tag in `run.image` with the digest that the tag currently has in the registry.
 ///
-/// `current` is the image that the service runs now, or empty for a new service. If the registry can't be reached and
-/// `current` has the same tag, we keep its digest. Otherwise the spec would change, and all tasks would be replaced for
-/// no reason.
+/// `current` is the image that the service runs now, or [`NO_FALLBACK`]. If the registry can't be reached, this prints
+/// a note, and keeps the digest of `current` if that has the same tag, so that the tasks aren't replaced for no reason.
 pub async fn resolve(
     run: &mut v1::RunSpec,
     current: &str,
@@ -122,8 +124,8 @@ const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
 /// Looks up the user's credentials for the registry of `image`, and returns them as the JSON that the Docker Engine
 /// expects. Returns `None` if there are none, which is fine for a public image.
-pub fn registry_credentials(image: &str, variable: EnvLookup<'_>) -> Result<Option<Confidential>, Report> {
-    let Some(path) = docker_config_path(variable) else {
+pub fn registry_credentials(image: &str, environment: EnvLookup<'_>) -> Result<Option<Confidential>, Report> {
+    let Some(path) = docker_config_path(environment) else {
         return Ok(None);
     };
     let display_path = path.display();
@@ -150,10 +152,10 @@ pub fn registry_credentials(image: &str, variable: EnvLookup<'_>) -> Result<Opti
     Ok(credentials.map(|credentials| Confidential::new(credentials.to_string().into_bytes())))
 }
 
-fn docker_config_path(variable: EnvLookup<'_>) -> Option<PathBuf> {
-    let directory = match variable("DOCKER_CONFIG") {
+fn docker_config_path(environment: EnvLookup<'_>) -> Option<PathBuf> {
+    let directory = match environment("DOCKER_CONFIG") {
         Some(directory) => PathBuf::from(directory),
-        None => PathBuf::from(variable("HOME")?).join(".docker"),
+        None => PathBuf::from(environment("HOME")?).join(".docker"),
     };
     Some(directory.join("config.json"))
 }

@@ -35,7 +35,8 @@ impl Page {
     /// Adds a line with a name and its value, using tabs to align the values. Adds nothing if the value is empty.
     fn field(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
-            let tabs = if name.len() < 7 { "\t\t" } else { "\t" };
+            const TAB_WIDTH: usize = 8;
+            let tabs = if name.len() + ":".len() < TAB_WIDTH { "\t\t" } else { "\t" };
             // Writing to a string cannot fail.
             let _ = writeln!(self.0, "{name}:{tabs}{}", sanitize(value));
         }
@@ -121,6 +122,7 @@ fn add_policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
     page.heading(heading);
     let settings = SETTINGS.iter().filter(|setting| setting.field.split('/').any(|part| part == heading));
     for setting in settings {
+        // The label comes from the last part of the stack file key, so `max_attempts` becomes `Max attempts`.
         let key = setting.key.rsplit('.').next().unwrap_or_default();
         let name = match key {
             "failure_action" => "On failure".to_owned(),
@@ -129,7 +131,9 @@ fn add_policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
             _ => format!("{}{}", key[..1].to_uppercase(), key[1..].replace('_', " ")),
         };
         let value = format_values(&setting.form, spec).concat();
-        page.field(&format!(" {name}"), if value == "0s" { "" } else { &value });
+        if value != "0s" {
+            page.field(&format!(" {name}"), &value);
+        }
     }
 }
 
@@ -149,6 +153,7 @@ fn add_task_settings(page: &mut Page, spec: &v1::ServiceSpec, run: &v1::RunSpec)
         page.field(" Reload", &reload_text(reload));
     }
     for setting in SETTINGS.iter().filter(|setting| !has_own_heading(setting)) {
+        // A direct field of Docker's `ContainerSpec` gets Docker's name. Other settings get their stack file key.
         let name = match (setting.key, setting.field.strip_prefix("/TaskTemplate/ContainerSpec/")) {
             // Docker's JSON calls the entrypoint `Command`, which would be misleading here.
             ("entrypoint", _) => "Entrypoint",

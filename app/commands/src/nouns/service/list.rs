@@ -35,7 +35,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     print(session.services().await?, &filters, list.quiet, Layout::ServiceLs, document, session).await
 }
 
-/// Prints the services that match the filters, sorted by name.
+/// Prints the services that match the filters, sorted by name. `document` builds the JSON of one service.
 pub async fn print(
     mut services: Vec<v1::Service>,
     filters: &Filters,
@@ -134,14 +134,15 @@ async fn read_statuses(session: &Session) -> Result<StatusByService, Report> {
 
 /// Counts the service's running and desired tasks, and works out its overall state.
 fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]) -> ReplicaStatus {
-    let verdict = service_status::evaluate(view, service, tasks, None, time::now_ms());
+    let ignored_update = None;
+    let status = service_status::evaluate(view, service, tasks, ignored_update, time::now_ms());
     let desired_tasks = tasks.iter().filter(|task| task.desired() == TaskState::Running);
     ReplicaStatus {
         running_tasks: desired_tasks.clone().filter(|task| wardroom_view::members::is_task_running(view, task)).count(),
         desired_tasks: desired_tasks.count(),
-        state: verdict.label(),
-        is_done: matches!(verdict, ServiceStatus::Done),
-        reason: verdict.failure().map(|failure| failure.reason.clone()),
+        state: status.label(),
+        is_done: matches!(status, ServiceStatus::Done),
+        reason: status.failure().map(|failure| failure.reason.clone()),
     }
 }
 

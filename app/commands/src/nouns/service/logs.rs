@@ -83,6 +83,7 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
             Tail::Last(lines) => Some(lines),
         },
         since_ms,
+        // Whether to also receive a line when a task exits.
         ends: !logs.raw,
     };
     let mut feed = LogFeed::open(session.client.clone(), message).await?;
@@ -171,8 +172,8 @@ impl<'a> Prefix<'a> {
 fn exit_message(line: &v1::LogLine, prefix: &Prefix<'_>) -> String {
     let at = if prefix.options.timestamps { format!("{} ", time::rfc3339(line.at_ms)) } else { String::new() };
     let node = prefix.nodes.hostname(&line.node_id);
-    let how = String::from_utf8_lossy(&line.text);
-    format!("{at}{} on {node} exited: {how}", line.task_name)
+    let reason = String::from_utf8_lossy(&line.text);
+    format!("{at}{} on {node} exited: {reason}", line.task_name)
 }
 
 fn line_json(line: &v1::LogLine, nodes: &ClusterView) -> Value {
@@ -211,14 +212,15 @@ fn print_line(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) ->
     }
 
     let mut text = prefix.text(line).into_bytes();
-    let terminal = if line.error { io::stderr().is_terminal() } else { io::stdout().is_terminal() };
-    if terminal {
+    let is_from_stderr = line.error;
+    let is_terminal = if is_from_stderr { io::stderr().is_terminal() } else { io::stdout().is_terminal() };
+    if is_terminal {
         text.extend_from_slice(without_controls(&line.text).as_bytes());
     } else {
         text.extend_from_slice(&line.text);
     }
     text.push(b'\n');
-    if !line.error || !session.output.frontend.has_streams() {
+    if !is_from_stderr || !session.output.frontend.has_streams() {
         return Ok(session.output.frontend.print(&text)?);
     }
     // Flush standard output before writing to standard error, so that the lines appear in their original order.

@@ -172,8 +172,7 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
 
     let run = spec.run.get_or_insert_default();
     if !options.no_resolve_image {
-        // A new service has no current image to fall back on, hence the empty string.
-        image::resolve(run, "", credentials.as_ref(), session).await;
+        image::resolve(run, image::NO_FALLBACK, credentials.as_ref(), session).await;
     }
     session.note_granted(&spec.grants).await;
     let message =
@@ -223,6 +222,7 @@ fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::
     for warning in problems.warnings() {
         session.output.note(&warning);
     }
+    // A variable from `--env` overrides one from a file.
     run.env = parse_options::deduplicate_variables([file_variables, std::mem::take(&mut run.env)].concat());
     Ok(spec)
 }
@@ -241,7 +241,8 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
     let tasks = if spec.global { "one task on every node".to_owned() } else { count(spec.replicas, "task") };
     plan.step(PlanAction::Create, "service", format!("{display_name}, with {tasks}"));
     for grant in &spec.grants {
-        let edit = GrantEdit::new(if is_named { name } else { "the new service" }, grant.clone(), true);
+        let is_added = true;
+        let edit = GrantEdit::new(if is_named { name } else { "the new service" }, grant.clone(), is_added);
         plan.step(PlanAction::Create, &edit.step_subject, format!("delivered to each task as {}", grant.target));
         plan.grants.push(edit);
     }
@@ -265,7 +266,8 @@ pub async fn inspect(inspect: &Inspect, session: &mut Session) -> Result<(), Rep
     if inspect.pretty && !session.output.is_json() {
         return inspect_pretty::services(&inspect.of.references, session).await;
     }
-    batch::inspect(&inspect.of.references, false, session, async |session, reference| {
+    let is_pretty = false;
+    batch::inspect(&inspect.of.references, is_pretty, session, async |session, reference| {
         Ok(inspect::service::service(&session.look_up::<v1::Service>(reference).await?))
     })
     .await

@@ -22,18 +22,18 @@ use crate::session::Session;
 /// continuously, and we give up.
 const ATTEMPTS: usize = 10;
 
-/// Applies `change` to the service's spec and sends the result, retrying after conflicts. Returns `None` if the update
-/// was only planned.
+/// Sends the spec that `edit_spec` makes of the service's current spec, and starts over after a conflict. `make_plan`
+/// gets the service and the grants that it gains or loses. Returns `None` if the update was only planned.
 pub async fn update_with_retry(
     session: &Session,
     reference: &str,
-    plan: impl Fn(&v1::Service, &[GrantEdit]) -> Plan,
+    make_plan: impl Fn(&v1::Service, &[GrantEdit]) -> Plan,
     credentials: Option<v1::Confidential>,
-    change: impl Fn(&v1::ServiceSpec) -> Result<v1::ServiceSpec, Report>,
+    edit_spec: impl Fn(&v1::ServiceSpec) -> Result<v1::ServiceSpec, Report>,
 ) -> Result<Option<ServiceChange>, Report> {
     let mut service = session.service(reference).await?;
     for _ in 0..ATTEMPTS {
-        let spec = change(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()))?;
+        let spec = edit_spec(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()))?;
         session.note_granted(&spec.grants).await;
         let mut message = v1::UpdateServiceRequest {
             reference: service.id.clone(),
@@ -45,7 +45,7 @@ pub async fn update_with_retry(
             ..Default::default()
         };
         let grants = grant_edits(&service, &spec);
-        let plan = plan(&service, &grants).with_kind(Kind::Service);
+        let plan = make_plan(&service, &grants).with_kind(Kind::Service);
         let plan = Plan { grants, ..plan };
         if !session.approve_request(Ask::Never, &mut message, plan).await? {
             return Ok(None);

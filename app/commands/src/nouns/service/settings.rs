@@ -109,19 +109,19 @@ pub struct GivenSettings<const UPDATE: bool> {
     pub notes: Vec<String>,
 }
 
-/// Returns the kinds of edit for which a setting has a command line option. `update` is true for `service update`, and
-/// false for `service create`.
-fn edits(setting: &Setting, update: bool) -> &'static [Edit] {
+/// Returns the kinds of edit for which a setting has a command line option. `is_update` is true for `service update`,
+/// and false for `service create`.
+fn edits(setting: &Setting, is_update: bool) -> &'static [Edit] {
     if setting.option.is_empty() {
         return &[];
     }
     match &setting.form {
         // The mode of a service cannot be changed.
-        Form::Mode(_) if update => &[],
+        Form::Mode(_) if is_update => &[],
         // `--secret-rm` is defined in `SpecChanges`, because the command has to look up its secrets first.
-        Form::Part(Part::Secrets) if update => &[Edit::Add],
+        Form::Part(Part::Secrets) if is_update => &[Edit::Add],
         Form::ListWithOpposite(..) | Form::LogOptions(_) => &[Edit::Put],
-        form if update && form.is_list() => &[Edit::Remove, Edit::Add],
+        form if is_update && form.is_list() => &[Edit::Remove, Edit::Add],
         _ => &[Edit::Put],
     }
 }
@@ -183,13 +183,13 @@ fn with_value_parser(argument: Arg, setting: &'static Setting) -> Arg {
     }
 }
 
-/// Lists the Docker options that we accept but ignore, each with its name on the command line. `update` is true for
+/// Lists the Docker options that we accept but ignore, each with its name on the command line. `is_update` is true for
 /// `service update`, where some of them have an `-add` and an `-rm` form.
-fn ignored_options(update: bool) -> Vec<(String, &'static IgnoredOption)> {
+fn ignored_options(is_update: bool) -> Vec<(String, &'static IgnoredOption)> {
     let mut options = Vec::new();
     for option in IGNORED {
         let name = option.name;
-        if update && LISTS_WITHOUT_EFFECT.contains(&name) {
+        if is_update && LISTS_WITHOUT_EFFECT.contains(&name) {
             options.push((format!("{name}-add"), option));
             options.push((format!("{name}-rm"), option));
         } else {

@@ -86,28 +86,28 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
     if update.rollback {
         return roll_back_by_update(update, session).await;
     }
-    let mut removed = Vec::with_capacity(update.changes.secret_rm.len());
+    let mut removed_secrets = Vec::with_capacity(update.changes.secret_rm.len());
     for reference in &update.changes.secret_rm {
-        removed.push(session.secret(reference).await?);
+        removed_secrets.push(session.secret(reference).await?);
     }
 
     let options = &update.changes.image;
     let credentials = image::credentials(options, &update.reference, session).await?;
+    // Resolve `--image` once, before any retries. This spec only carries the image, which is empty without that option.
     let mut new_run = v1::RunSpec {
         executor: v1::Executor::Container.into(),
         image: options.image.clone().unwrap_or_default(),
         ..v1::RunSpec::default()
     };
     if !options.no_resolve_image {
-        // The empty string means that there is no current image to fall back on if the registry can't be reached.
-        image::resolve(&mut new_run, "", credentials.as_ref(), session).await;
+        image::resolve(&mut new_run, image::NO_FALLBACK, credentials.as_ref(), session).await;
     }
 
-    // `change` runs again whenever another client's update forces a retry. We only want to print the notes from its
+    // `edit_spec` runs again whenever another client's update forces a retry. We only want to print the notes from its
     // last run, so each run replaces them.
     let notes = RefCell::new(Vec::new());
-    let change = |spec: &v1::ServiceSpec| {
-        let changed = update_spec::apply_update(update, spec, &removed)?;
+    let edit_spec = |spec: &v1::ServiceSpec| {
+        let changed = update_spec::apply_update(update, spec, &removed_secrets)?;
         notes.replace(changed.notes);
         let mut spec = changed.spec;
         if !new_run.image.is_empty() {
@@ -115,9 +115,9 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
         }
         Ok(spec)
     };
-    let plan = |service: &v1::Service, edits: &[GrantEdit]| update_plan(update, service_name(service), edits);
+    let make_plan = |service: &v1::Service, edits: &[GrantEdit]| update_plan(update, service_name(service), edits);
     // Box the future, because it holds a session and a spec and would otherwise take up too much stack.
-    let accepted = Box::pin(update_with_retry(session, &update.reference, plan, credentials, change)).await?;
+    let accepted = Box::pin(update_with_retry(session, &update.reference, make_plan, credentials, edit_spec)).await?;
     for note in notes.take() {
         session.output.note(&note);
     }
@@ -181,9 +181,11 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     let mut scaled = Vec::new();
     let mut errors = Vec::new();
     for (reference, replicas) in sizes {
-        let change = |spec: &v1::ServiceSpec| with_replicas(spec, replicas);
-        let plan = |service: &v1::Service, _: &[GrantEdit]| scale_plan(service, replicas);
-        match Box::pin(update_with_retry(session, reference, plan, None, change)).await {
+        let edit_spec = |spec: &v1::ServiceSpec| with_replicas(spec, replicas);
+        let make_plan = |service: &v1::Service, _: &[GrantEdit]| scale_plan(service, replicas);
+        let credentials = None;
+        match Box::pin(update_with_retry(session, reference, make_plan, credentials, edit_spec)).await {
+            // The change was only planned.
             Ok(None) => {}
             Ok(Some(change)) => {
                 if !session.output.is_json() {

@@ -13,6 +13,7 @@ pub fn pgpass_password(file: &str, endpoint: &str, user: &str) -> Option<Zeroizi
             && pgpass_field_matches(line_port, port)
             && pgpass_field_matches(line_user, user)
         {
+            // The password is the last field.
             return fields.pop();
         }
     }
@@ -25,12 +26,13 @@ fn pgpass_field_matches(field: &str, value: &str) -> bool {
 
 /// Splits a line of a `.pgpass` file at colons, into at most five fields. A backslash escapes the next character.
 fn pgpass_fields(line: &str) -> Vec<Zeroizing<String>> {
+    const FIELDS_MAX: usize = 5;
     let mut fields = vec![Zeroizing::new(String::new())];
     let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         let last = fields.len() - 1;
         match letter {
-            ':' if last < 4 => fields.push(Zeroizing::new(String::new())),
+            ':' if fields.len() < FIELDS_MAX => fields.push(Zeroizing::new(String::new())),
             '\\' => {
                 if let Some(escaped) = letters.next() {
                     fields[last].push(escaped);
@@ -114,8 +116,8 @@ fn unescape(value: &str) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(value.len()));
     let mut letters = value.chars();
     while let Some(letter) = letters.next() {
-        let next = if letter == '\\' { letters.next() } else { None };
-        let letter = match next {
+        let escaped = if letter == '\\' { letters.next() } else { None };
+        let letter = match escaped {
             None => letter,
             Some('n') => '\n',
             Some('t') => '\t',
@@ -123,6 +125,7 @@ fn unescape(value: &str) -> Zeroizing<String> {
             Some('b') => '\u{8}',
             Some('s') => ' ',
             Some(symbol @ ('"' | '\'' | '\\')) => symbol,
+            // An unknown escape sequence keeps its backslash.
             Some(other) => {
                 text.push('\\');
                 other

@@ -17,7 +17,7 @@ use crate::nouns::source::SourceAdd;
 type Text = Zeroizing<String>;
 
 /// A function that returns the value of the first of several environment variables that is set.
-type Variables<'a> = &'a dyn Fn(&[&str]) -> Option<Text>;
+type EnvVar<'a> = &'a dyn Fn(&[&str]) -> Option<Text>;
 
 /// Builds the definition of a source, with its address and credentials, for `source add`.
 pub fn definition(add: &SourceAdd, input: &Input) -> Result<Definition, Report> {
@@ -44,17 +44,18 @@ fn check_address(address: &str) -> Result<(), Report> {
 fn check_endpoint(endpoint: &str, kind: Kind) -> Result<(), Report> {
     check_address(endpoint)?;
     let is_url = endpoint.starts_with("https://") || endpoint.starts_with("http://");
-    if kind.creates_values() && endpoint.contains('/') {
+    let needs_host = kind.creates_values();
+    if needs_host && endpoint.contains('/') {
         return Err(Report::usage(format!("{endpoint} is not a valid host")).hint("use --endpoint HOST:PORT"));
     }
-    if !kind.creates_values() && !is_url {
+    if !needs_host && !is_url {
         return Err(Report::usage(format!("{endpoint} is not a valid address")).hint("use --endpoint https://HOST"));
     }
     Ok(())
 }
 
-/// Like [`definition`], but reads the environment through `variable`, so that tests can replace it.
-fn build_definition(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> Result<Definition, Report> {
+/// Like [`definition`], but reads the environment through `env_var`, so that tests can replace it.
+fn build_definition(add: &SourceAdd, env_var: EnvVar<'_>, input: &Input) -> Result<Definition, Report> {
     let mut definition = Definition::new(add.kind);
     if let Some(endpoint) = &add.endpoint {
         check_endpoint(endpoint, add.kind)?;
@@ -67,9 +68,9 @@ fn build_definition(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> 
     }
 
     match add.kind {
-        Kind::Vault => configure_vault(add, variable, input, &mut definition)?,
-        Kind::AwsSm | Kind::AwsSsm => configure_aws(add, variable, input, &mut definition)?,
-        Kind::AzureKv => configure_azure(variable, &mut definition)?,
+        Kind::Vault => configure_vault(add, env_var, input, &mut definition)?,
+        Kind::AwsSm | Kind::AwsSsm => configure_aws(add, env_var, input, &mut definition)?,
+        Kind::AzureKv => configure_azure(env_var, &mut definition)?,
         Kind::Exec => {
             let Some(program) = &add.program else {
                 return Err(Report::usage("--program is required")
@@ -77,7 +78,7 @@ fn build_definition(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> 
             };
             definition.set(Key::Program, to_text(program));
         }
-        Kind::Postgres | Kind::Mariadb => configure_database(add, variable, input, &mut definition)?,
+        Kind::Postgres | Kind::Mariadb => configure_database(add, env_var, input, &mut definition)?,
         Kind::Certificate => {
             let ca =
                 wardroom_sources::create_service_ca(&add.name).map_err(|error| Report::failure(error.to_string()))?;
@@ -112,29 +113,29 @@ fn set_optional(definition: &mut Definition, key: Key, value: Option<Text>) {
     }
 }
 
-fn path_from_variable(variable: Variables<'_>, names: &[&str]) -> Option<PathBuf> {
-    variable(names).map(|path| PathBuf::from(path.as_str()))
+fn path_from_variable(env_var: EnvVar<'_>, names: &[&str]) -> Option<PathBuf> {
+    env_var(names).map(|path| PathBuf::from(path.as_str()))
 }
 
 /// Reads a file in the user's home directory. Returns `None` if it is missing or cannot be read.
-fn read_home_file(name: &str, variable: Variables<'_>, input: &Input) -> Option<Text> {
-    let home = path_from_variable(variable, &["HOME"])?;
+fn read_home_file(name: &str, env_var: EnvVar<'_>, input: &Input) -> Option<Text> {
+    let home = path_from_variable(env_var, &["HOME"])?;
     text_file::read(&home.join(name), input).ok()
 }
 
 /// Reads the file that the environment variable `path_variable` names. If that is not set, reads `default_name` in the
 /// home directory. Returns `None` if the file is missing or cannot be read.
-fn read_client_file(path_variable: &str, default_name: &str, variable: Variables<'_>, input: &Input) -> Option<Text> {
-    match path_from_variable(variable, &[path_variable]) {
+fn read_client_file(path_variable: &str, default_name: &str, env_var: EnvVar<'_>, input: &Input) -> Option<Text> {
+    match path_from_variable(env_var, &[path_variable]) {
         Some(path) => text_file::read(&path, input).ok(),
-        None => read_home_file(default_name, variable, input),
+        None => read_home_file(default_name, env_var, input),
     }
 }
 
 /// Where a database's own client, `psql` or `mariadb`, finds the settings that aren't given on its command line.
 enum DatabaseDefaults<'a> {
     /// `psql` reads environment variables.
-    Postgres(Variables<'a>),
+    Postgres(EnvVar<'a>),
     /// `mariadb` reads `~/.my.cnf`. This is the content of that file, if it exists.
     Mariadb(Option<Text>),
 }
@@ -144,7 +145,7 @@ impl DatabaseDefaults<'_> {
     /// MariaDB it is the option `mariadb_name` in `~/.my.cnf`.
     fn get(&self, postgres_variable: &str, mariadb_name: &str) -> Option<Text> {
         match self {
-            Self::Postgres(variable) => variable(&[postgres_variable]),
+            Self::Postgres(env_var) => env_var(&[postgres_variable]),
             Self::Mariadb(file) => mariadb_option(file.as_ref()?, mariadb_name),
         }
     }
@@ -165,13 +166,13 @@ impl DatabaseDefaults<'_> {
 /// Sets the address and login of a database from the options, or from the variables and files of `psql` or `mariadb`.
 fn configure_database(
     add: &SourceAdd,
-    variable: Variables<'_>,
+    env_var: EnvVar<'_>,
     input: &Input,
     definition: &mut Definition,
 ) -> Result<(), Report> {
     let is_postgres = add.kind == Kind::Postgres;
-    let my_cnf = read_home_file(".my.cnf", variable, input);
-    let defaults = if is_postgres { DatabaseDefaults::Postgres(variable) } else { DatabaseDefaults::Mariadb(my_cnf) };
+    let my_cnf = read_home_file(".my.cnf", env_var, input);
+    let defaults = if is_postgres { DatabaseDefaults::Postgres(env_var) } else { DatabaseDefaults::Mariadb(my_cnf) };
 
     if definition.get(Key::Endpoint).is_none() {
         let Some(endpoint) = defaults.endpoint() else {
@@ -189,7 +190,7 @@ fn configure_database(
         text_file::read(path, input)?
     } else if let Some(password) = defaults.get("PGPASSWORD", "password") {
         password
-    } else if let Some(pgpass) = read_client_file("PGPASSFILE", ".pgpass", variable, input)
+    } else if let Some(pgpass) = read_client_file("PGPASSFILE", ".pgpass", env_var, input)
         && is_postgres
         && let Some(endpoint) = definition.get(Key::Endpoint)
         && let Some(password) = pgpass_password(&pgpass, endpoint, &user)
@@ -216,12 +217,12 @@ fn configure_database(
 /// Sets the address and credentials of a Vault from the options, or from the variables and files of `vault` and `bao`.
 fn configure_vault(
     add: &SourceAdd,
-    variable: Variables<'_>,
+    env_var: EnvVar<'_>,
     input: &Input,
     definition: &mut Definition,
 ) -> Result<(), Report> {
     if add.endpoint.is_none() {
-        let Some(address) = variable(&["VAULT_ADDR", "BAO_ADDR"]) else {
+        let Some(address) = env_var(&["VAULT_ADDR", "BAO_ADDR"]) else {
             return Err(
                 Report::usage("--endpoint is required").hint("add --endpoint https://HOST:8200, or set VAULT_ADDR")
             );
@@ -229,11 +230,11 @@ fn configure_vault(
         definition.set(Key::Endpoint, address);
     }
     if add.ca_file.is_none()
-        && let Some(path) = variable(&["VAULT_CACERT", "BAO_CACERT"])
+        && let Some(path) = env_var(&["VAULT_CACERT", "BAO_CACERT"])
     {
         definition.set(Key::Roots, text_file::read(Path::new(path.as_str()), input)?);
     }
-    let namespace = option_or(add.namespace.as_deref(), || variable(&["VAULT_NAMESPACE", "BAO_NAMESPACE"]));
+    let namespace = option_or(add.namespace.as_deref(), || env_var(&["VAULT_NAMESPACE", "BAO_NAMESPACE"]));
     set_optional(definition, Key::Namespace, namespace);
     set_optional(definition, Key::KvVersion, add.kv.as_deref().map(to_text));
 
@@ -242,13 +243,13 @@ fn configure_vault(
         definition.set(Key::SecretId, text_file::read(path, input)?);
     } else if let Some(path) = &add.token_file {
         definition.set(Key::Token, text_file::read(path, input)?);
-    } else if let Some((certificate_path, key_path)) = vault_certificate_paths(add, variable) {
+    } else if let Some((certificate_path, key_path)) = vault_certificate_paths(add, env_var) {
         let certificate = text_file::read(&certificate_path, input)?;
         let key = text_file::read(&key_path, input)?;
         definition.set(Key::Certificate, Zeroizing::new(format!("{}\n{}", certificate.as_str(), key.as_str())));
-    } else if let Some(token) = variable(&["VAULT_TOKEN", "BAO_TOKEN"]) {
+    } else if let Some(token) = env_var(&["VAULT_TOKEN", "BAO_TOKEN"]) {
         definition.set(Key::Token, token);
-    } else if let Some(token) = read_home_file(".vault-token", variable, input) {
+    } else if let Some(token) = read_home_file(".vault-token", env_var, input) {
         definition.set(Key::Token, token);
     } else {
         return Err(Report::usage("no Vault credentials were found").hint(
@@ -260,12 +261,12 @@ fn configure_vault(
 }
 
 /// Returns the paths of the client certificate and its private key, from the options or else from the environment.
-fn vault_certificate_paths(add: &SourceAdd, variable: Variables<'_>) -> Option<(PathBuf, PathBuf)> {
+fn vault_certificate_paths(add: &SourceAdd, env_var: EnvVar<'_>) -> Option<(PathBuf, PathBuf)> {
     if let (Some(certificate), Some(key)) = (&add.cert_file, &add.key_file) {
         return Some((certificate.clone(), key.clone()));
     }
-    let certificate = path_from_variable(variable, &["VAULT_CLIENT_CERT", "BAO_CLIENT_CERT"])?;
-    let key = path_from_variable(variable, &["VAULT_CLIENT_KEY", "BAO_CLIENT_KEY"])?;
+    let certificate = path_from_variable(env_var, &["VAULT_CLIENT_CERT", "BAO_CLIENT_CERT"])?;
+    let key = path_from_variable(env_var, &["VAULT_CLIENT_KEY", "BAO_CLIENT_KEY"])?;
     Some((certificate, key))
 }
 
@@ -276,20 +277,20 @@ struct AwsProfile<'a> {
     is_explicit: bool,
     credentials_file: Text,
     config_file: Text,
-    variable: Variables<'a>,
+    env_var: EnvVar<'a>,
 }
 
 impl<'a> AwsProfile<'a> {
-    fn load(add: &SourceAdd, variable: Variables<'a>, input: &Input) -> Self {
-        let name = option_or(add.profile.as_deref(), || variable(&["AWS_PROFILE"]));
-        let credentials_file = read_client_file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials", variable, input);
-        let config_file = read_client_file("AWS_CONFIG_FILE", ".aws/config", variable, input);
+    fn load(add: &SourceAdd, env_var: EnvVar<'a>, input: &Input) -> Self {
+        let name = option_or(add.profile.as_deref(), || env_var(&["AWS_PROFILE"]));
+        let credentials_file = read_client_file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials", env_var, input);
+        let config_file = read_client_file("AWS_CONFIG_FILE", ".aws/config", env_var, input);
         Self {
             name: name.unwrap_or_else(|| to_text("default")),
             is_explicit: add.profile.is_some(),
             credentials_file: credentials_file.unwrap_or_default(),
             config_file: config_file.unwrap_or_default(),
-            variable,
+            env_var,
         }
     }
 
@@ -309,7 +310,7 @@ impl<'a> AwsProfile<'a> {
     /// the profile was chosen explicitly.
     fn credential(&self, variable_name: &str, key: &str) -> Option<Text> {
         if !self.is_explicit
-            && let Some(value) = (self.variable)(&[variable_name])
+            && let Some(value) = (self.env_var)(&[variable_name])
         {
             return Some(value);
         }
@@ -331,18 +332,18 @@ impl<'a> AwsProfile<'a> {
 /// Sets the region and credentials for AWS from the options, or from the variables and files of `aws`.
 fn configure_aws(
     add: &SourceAdd,
-    variable: Variables<'_>,
+    env_var: EnvVar<'_>,
     input: &Input,
     definition: &mut Definition,
 ) -> Result<(), Report> {
-    let profile = AwsProfile::load(add, variable, input);
-    let region = option_or(add.region.as_deref(), || variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]));
+    let profile = AwsProfile::load(add, env_var, input);
+    let region = option_or(add.region.as_deref(), || env_var(&["AWS_REGION", "AWS_DEFAULT_REGION"]));
     let Some(region) = region.or_else(|| profile.setting("region")) else {
         return Err(Report::usage("--region is required").hint("add --region NAME, or set AWS_REGION"));
     };
     definition.set(Key::Region, region);
     if add.endpoint.is_none() {
-        set_optional(definition, Key::Endpoint, variable(&["AWS_ENDPOINT_URL"]));
+        set_optional(definition, Key::Endpoint, env_var(&["AWS_ENDPOINT_URL"]));
     }
     // With `--role`, the managers use their own AWS role, so no keys are needed.
     if add.role.is_some() {
@@ -351,7 +352,7 @@ fn configure_aws(
 
     // If a profile names a role or a single sign-on, `aws` ignores the profile's access keys. We can't use those login
     // methods, so we refuse instead of silently using different credentials.
-    let uses_environment = !profile.is_explicit && variable(&["AWS_ACCESS_KEY_ID"]).is_some();
+    let uses_environment = !profile.is_explicit && env_var(&["AWS_ACCESS_KEY_ID"]).is_some();
     if !uses_environment {
         profile.refuse_unsupported(&["role_arn", "sso_session", "sso_start_url"])?;
     }
@@ -373,7 +374,7 @@ fn configure_aws(
 
 /// Reads the credentials for Azure from the environment. None are needed if `--role` tells the managers to use their
 /// own identity.
-fn configure_azure(variable: Variables<'_>, definition: &mut Definition) -> Result<(), Report> {
+fn configure_azure(env_var: EnvVar<'_>, definition: &mut Definition) -> Result<(), Report> {
     if definition.get(Key::Endpoint).is_none() {
         return Err(Report::usage("--endpoint is required").hint("add --endpoint https://NAME.vault.azure.net"));
     }
@@ -387,7 +388,7 @@ fn configure_azure(variable: Variables<'_>, definition: &mut Definition) -> Resu
         (Key::ClientSecret, "AZURE_CLIENT_SECRET"),
     ];
     for (key, name) in required_variables {
-        let Some(value) = variable(&[name]) else {
+        let Some(value) = env_var(&[name]) else {
             return Err(Report::usage(format!("{name} is not set")).hint(
                 "set an application's credentials (AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_CLIENT_SECRET), or use \
                  --role instance",
@@ -395,7 +396,7 @@ fn configure_azure(variable: Variables<'_>, definition: &mut Definition) -> Resu
         };
         definition.set(key, value);
     }
-    set_optional(definition, Key::Authority, variable(&["AZURE_AUTHORITY_HOST"]));
+    set_optional(definition, Key::Authority, env_var(&["AZURE_AUTHORITY_HOST"]));
     Ok(())
 }
 

@@ -52,18 +52,19 @@ struct Scan {
 impl Scan {
     /// Records that the value at `from` should become the secret `name`.
     ///
-    /// Two values can end up with the same name. If one of them is in `synced_paths`, an existing secret already has
-    /// it, so we drop that one and keep the other. If neither is, this fails.
+    /// Two values can end up with the same name. If an existing secret is already synced from one of them (it is in
+    /// `synced_paths`), the name goes to the other value. If neither is synced, this fails.
     fn add_secret(&mut self, name: String, from: &str, synced_paths: &BTreeSet<String>) -> Result<(), Report> {
-        let Some(other) = self.secrets.insert(name.clone(), from.to_owned()) else { return Ok(()) };
-        if synced_paths.contains(&other) {
+        let Some(earlier) = self.secrets.insert(name.clone(), from.to_owned()) else { return Ok(()) };
+        if synced_paths.contains(&earlier) {
             return Ok(());
         }
         if synced_paths.contains(from) {
-            self.secrets.insert(name, other);
+            // Undo the insertion above.
+            self.secrets.insert(name, earlier);
             return Ok(());
         }
-        Err(Report::failure(format!("{other} and {from} would both be named {name}"))
+        Err(Report::failure(format!("{earlier} and {from} would both be named {name}"))
             .hint("create one of them manually with `wardroom secret create NAME --from SOURCE:PATH`"))
     }
 
@@ -90,6 +91,7 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
     let Scan { secrets: mut new_secrets, mut errors, .. } = scan;
     new_secrets.retain(|name, _| !is_name_taken(name, &existing));
     if !is_approved {
+        // The user only wanted the plan. Still report any name that the managers would refuse.
         if let Err(report) = session.check_new_secrets(new_secrets.keys().map(String::as_str)).await {
             errors.push(report);
         }
@@ -244,7 +246,7 @@ fn secret_name(prefix: &str, path: &str, field: &str) -> String {
 
 /// Creates a secret that is kept in sync with the value at `from`. Returns the Raft index of the change.
 async fn create(name: &str, from: &str, import: &SourceImport, session: &Session) -> Result<u64, Report> {
-    let follow = Follow { from: from.to_owned(), every_ms: import.check_every.map_or(0, millis) };
+    let follow = Follow { from: from.to_owned(), every_ms: millis(import.check_every.unwrap_or_default()) };
     let message = v1::CreateSecretRequest {
         name: name.to_owned(),
         value: Some(v1::Value::at_source(from)),

@@ -452,7 +452,7 @@ fn list_table(rows: &[Row<'_>]) -> Table {
 
 /// Returns the value of a source's label, or an empty text if it has none.
 fn label<'a>(source: &'a v1::Secret, key: &str) -> &'a str {
-    source.labels.get(key).map_or("", String::as_str)
+    source.labels.get(key).map(String::as_str).unwrap_or_default()
 }
 
 /// Describes a successful `source test`. For example, `vault: the credentials work` for a source, or
@@ -462,6 +462,7 @@ fn test_result_text(from: &str, answer: &v1::TestSourceResponse) -> String {
     let result = if !has_path {
         "the credentials work".to_owned()
     } else if answer.size == 0 {
+        // A database or a CA has no stored value whose size could be shown.
         "a value can be created".to_owned()
     } else {
         format!("{} bytes", answer.size)

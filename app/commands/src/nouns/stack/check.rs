@@ -56,6 +56,7 @@ pub async fn check(
             Step::CreateService(index) | Step::UpdateService { index, .. } => {
                 services.push(stack.services[index].value.clone());
             }
+            // `unchecked_calls` covers the other steps that change something.
             _ => {}
         }
     }

@@ -37,7 +37,7 @@ pub fn subject(name: &str) -> String {
 }
 
 /// Asks the managers to compare `value`, which comes from a stack's file, with the versions of `secret`. Prints a note
-/// if the file has the value of an earlier version.
+/// if the file has the value of an earlier version, or if the secret keeps a newer value than the file's.
 ///
 /// Fails if the managers would refuse a rotation to this value. Also fails if the secret is revoked, the file still has
 /// the old value, and one of the stack's services needs the secret (`is_used`).
@@ -55,7 +55,7 @@ pub async fn compare(
     // The managers return no plan if the current version already has this value.
     let Some(plan) = &answer.plan else { return Ok(Comparison::Current) };
 
-    let text = match check_replaced(secret, plan) {
+    let reason_to_keep = match check_replaced(secret, plan) {
         Some(Replaced::Since(version)) => {
             format!("the file still has the value of version {version}, which has since been replaced")
         }
@@ -73,14 +73,16 @@ pub async fn compare(
     };
 
     let rotate = format!("`wardroom {} rotate {} FILE`", noun(&secret.name), display_name(&secret.name));
-    if secret.current == 0 && is_used {
+    let is_revoked = secret.current == 0;
+    if is_revoked && is_used {
         let hint =
             format!("nothing was changed; put a new value in the file, run {rotate} with that file, then deploy again");
-        return Err(Report::new(Exit::Conflict, format!("{subject} is revoked: {text}")).hint(hint));
+        return Err(Report::new(Exit::Conflict, format!("{subject} is revoked: {reason_to_keep}")).hint(hint));
     }
-    let text = match secret.current {
-        0 => format!("{text}; the secret is revoked"),
-        current => format!("{text}; version {current} remains current"),
+    let text = if is_revoked {
+        format!("{reason_to_keep}; the secret is revoked")
+    } else {
+        format!("{reason_to_keep}; version {} remains current", secret.current)
     };
     session.output.note(&format!("{subject}: {text}; to use the file's value, run {rotate}"));
     Ok(Comparison::Replaced(text))
@@ -136,6 +138,7 @@ pub async fn note_recreated_secrets(new_names: &[&str], session: &mut Session) -
 fn last_changes(records: &[v1::AuditRecord]) -> BTreeMap<String, &v1::AuditRecord> {
     let actions = ["secret.create", "secret.rotate", "secret.revoke"];
     let changes = records.iter().filter(|record| actions.contains(&record.action.as_str()));
+    // A later record replaces an earlier one with the same name.
     changes.map(|record| (record.object_name().to_ascii_lowercase(), record)).collect()
 }
 

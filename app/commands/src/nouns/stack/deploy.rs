@@ -29,7 +29,8 @@ const STILL_IN_USE: &str = "a service uses it until its update finishes; the nex
 /// the steps, and waits for the result.
 pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
-    let (files, mut problems) = files::load(&deploy.files.paths, false, &session.input)?;
+    let skip_interpolation = false;
+    let (files, mut problems) = files::load(&deploy.files.paths, skip_interpolation, &session.input)?;
     let mut stack = files.to_stack(&deploy.name, &mut problems)?;
     let values = files::read_values(&stack.secrets, &files.directory, &mut problems, &session.input, &session.output);
     files::note_warnings(&problems, &session.output);
@@ -148,16 +149,10 @@ impl Deployment<'_> {
                     row.detail = self.summarize_update(*index, id, *expected, session).await?;
                 }
                 Step::CompareSecret(index) => {
-                    let comparison = self.comparisons.get(index);
-                    row.action = if matches!(comparison, Some(Comparison::Changed(_))) {
-                        StepAction::Rotate
-                    } else {
-                        StepAction::Keep
-                    };
-                    row.detail = match comparison {
-                        None | Some(Comparison::Current) => "the value has not changed".to_owned(),
-                        Some(Comparison::Replaced(text)) => text.clone(),
-                        Some(Comparison::Changed(answer)) => summary(answer.plan.as_ref()),
+                    (row.action, row.detail) = match self.comparisons.get(index) {
+                        None | Some(Comparison::Current) => (StepAction::Keep, "the value has not changed".to_owned()),
+                        Some(Comparison::Replaced(text)) => (StepAction::Keep, text.clone()),
+                        Some(Comparison::Changed(answer)) => (StepAction::Rotate, summary(answer.plan.as_ref())),
                     };
                 }
                 _ => {}
@@ -236,7 +231,8 @@ impl Deployment<'_> {
             outcome = Some(wait::for_deployment(stack, completed, unchanged_service_ids, secrets, session).await);
         } else if !self.completed.is_empty() {
             let command = format!("wardroom stack ps {}", self.name);
-            follow::service::note_accepted(session, &command, false);
+            let quiet = false;
+            follow::service::note_accepted(session, &command, quiet);
         }
 
         if session.output.is_json() {
@@ -289,6 +285,7 @@ impl Deployment<'_> {
         let definition = &self.stack.secrets[index];
         session.output.line_before_end(&format!("Creating secret {}", definition.name))?;
         let mut labels = definition.labels.clone();
+        // Record that version 1 has the file's value, as `record_deployed_version` does for later versions.
         labels.insert(DEPLOYED_LABEL.to_owned(), "1".to_owned());
         let message = v1::CreateSecretRequest {
             name: definition.name.clone(),
@@ -307,8 +304,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Rotates the secret if the stack's file has a new value for it. This differs from Docker, which refuses to deploy
-    /// a stack whose secret has changed.
+    /// Rotates the secret if the stack's file has a new value for it, and records which version has the file's value.
+    /// This differs from Docker, which refuses to deploy a stack whose secret has changed.
     async fn rotate_secret_if_changed(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
         let name = &self.stack.secrets[index].name;
         let Some(existing) = self.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(name)) else {
@@ -316,10 +313,11 @@ impl Deployment<'_> {
         };
         match self.comparisons.get(&index) {
             Some(Comparison::Changed(_)) => {}
+            // The current version already has the file's value, but the label doesn't say so yet.
             Some(Comparison::Current) if last_deployed_version(existing) != existing.current => {
                 return record_deployed_version(name, existing.current, session).await;
             }
-            _ => return Ok(()),
+            Some(Comparison::Current | Comparison::Replaced(_)) | None => return Ok(()),
         }
 
         let message = v1::RotateSecretRequest {

@@ -39,7 +39,8 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     check_name(&deploy.name)?;
     let client_version = client_major_version()?;
     let mut stdin_copy = copy_stdin(deploy, &session.input)?;
-    let (files, mut problems) = files::load(&deploy.files.paths, false, &session.input)?;
+    let skip_interpolation = false;
+    let (files, mut problems) = files::load(&deploy.files.paths, skip_interpolation, &session.input)?;
     problems.check()?;
     // Discard any problems that this conversion finds. The files may use keys that only Docker supports, and Docker's
     // client checks them anyway.
@@ -67,6 +68,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
         }
     }
 
+    // A second compose file overrides the names of secrets with those of the chosen versions.
     let mut versions_file = None;
     if let Some(tree) = &files.tree
         && let Some(text) = write_override_file(tree, &files.directory, &versions)

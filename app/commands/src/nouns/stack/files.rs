@@ -120,6 +120,7 @@ fn read_env_file(directory: &Path, path: &str) -> Result<Vec<u8>, EnvFileError> 
     if bytes.len() > FILE_BYTES_MAX {
         return Err(EnvFileError::TooLarge { path: path.to_owned() });
     }
+    // Move the content out of the buffer, which is wiped when it is dropped.
     Ok(std::mem::take(&mut *bytes))
 }
 

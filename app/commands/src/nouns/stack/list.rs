@@ -31,9 +31,10 @@ pub async fn stacks(session: &mut Session) -> Result<(), Report> {
     }
     let mut stacks: Vec<(String, usize)> = counts.into_iter().collect();
     stacks.sort_by(|(a, _), (b, _)| natural_order(a, b));
+    let is_quiet = false;
     session.output.list(
         &stacks,
-        false,
+        is_quiet,
         |(name, _)| name,
         |(name, services)| json!({ "name": name, "services": services }),
         || stack_table(&stacks),

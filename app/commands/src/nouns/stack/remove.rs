@@ -130,6 +130,7 @@ async fn removal_plan(
     match session.rehearse(calls).await {
         Ok(is_checked) => plan.is_checked = is_checked,
         Err(refusal) if refusal.exit != Exit::Conflict => return Err(refusal),
+        // A conflict is expected if we have found an obstacle ourselves. Otherwise the managers have found a new one.
         Err(refusal) if obstacles.is_empty() => obstacles.push(refusal.message),
         Err(_) => plan.is_checked = true,
     }
@@ -187,6 +188,7 @@ async fn remove_networks(stack: &str, session: &mut Session) -> Result<Vec<Value
             let message = v1::UpdateClusterRequest { network_rm: names.clone(), ..Default::default() };
             session.call(message).await?;
         }
+        // The result is pairs of id and name. In a wardroom cluster, the name serves as the id.
         names.into_iter().map(|name| (name.clone(), name)).collect()
     };
     for (_, name) in &networks {

@@ -157,7 +157,7 @@ fn service_step(
     let Some(service @ v1::Service { spec: Some(before), .. }) = existing_service else {
         return Some(Step::CreateService(index));
     };
-    if before.labels.get(NAMESPACE_LABEL).map(String::as_str) != Some(stack) {
+    if !belongs_to_stack(&before.labels, stack) {
         let text = format!("service {} exists and does not belong to this stack; choose another name", spec.name);
         problems.refuse(&definition.location, text);
         return None;

@@ -45,6 +45,7 @@ pub async fn choose(
         let is_used = is_used(stack, &definition.name);
         let existing = existing_secrets.iter().find(|secret| secret.name == definition.name);
         let choice = match (value, existing) {
+            // A secret without a value is external.
             (None, _) if !is_used => continue,
             (None, _) => choose_external(definition, stack, &existing_secrets, &mut |text| session.output.note(text))?,
             (Some(value), Some(secret)) => choose_by_value(secret, value, is_used, session).await?,
@@ -66,7 +67,8 @@ pub async fn choose(
 /// Chooses the version to deploy for an external secret, which is one that the stack uses but doesn't define.
 ///
 /// We choose the current version, even if the compose file names an older one. The exception is a stack that uses the
-/// current version as well. It presumably wants both, for example to verify older signatures.
+/// current version as well. It presumably wants both, for example to verify older signatures. If we replace the named
+/// version, we call `note` with a message for the user. Fails if the named version or the whole secret is revoked.
 fn choose_external(
     definition: &StackSecret,
     stack: &Stack,
@@ -81,18 +83,20 @@ fn choose_external(
     };
 
     let secret_name = display_name(&secret.name);
+    let is_secret_revoked = secret.current == 0;
     let mut version = match version {
         Some(version) if version.state() != VersionState::Revoked => version,
         _ => {
-            let hint = match secret.current {
-                0 => format!("give it a new value with `wardroom {} rotate {secret_name} FILE`", noun(&secret.name)),
-                _ => format!("set `name: {secret_name}` to use the current version"),
+            let hint = if is_secret_revoked {
+                format!("give it a new value with `wardroom {} rotate {secret_name} FILE`", noun(&secret.name))
+            } else {
+                format!("set `name: {secret_name}` to use the current version")
             };
             return Err(Report::new(Exit::Conflict, format!("{subject} is revoked"))
                 .hint(format!("nothing was changed; {hint}, then deploy again")));
         }
     };
-    if secret.current == 0 {
+    if is_secret_revoked {
         let report = Report::new(Exit::Conflict, format!("the newest version of {secret_name} is revoked"));
         return Err(report.hint(format!(
             "nothing was changed; give it a new value with `wardroom {} rotate {secret_name} FILE`",
@@ -126,7 +130,8 @@ fn find_secret_or_version<'a>(
     if let Some(secret) = secrets.iter().find(|secret| secret.name == name) {
         return Some((secret, secret.current_version()));
     }
-    for secret in secrets.iter().filter(|secret| noun(&secret.name) == noun(name)) {
+    let is_config = name.starts_with(CONFIG);
+    for secret in secrets.iter().filter(|secret| secret.name.starts_with(CONFIG) == is_config) {
         if let Some(version) = secret.versions.iter().find(|version| version.name == display_name(name)) {
             return Some((secret, Some(version)));
         }

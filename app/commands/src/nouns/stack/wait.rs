@@ -35,8 +35,9 @@ pub async fn for_deployment(
     }
 
     let mut watch = ServiceWatch::default();
+    let quiet = false;
     for change in services_to_wait_for(completed, unchanged_service_ids) {
-        batch::collect_error(&mut errors, follow::service::wait(&change, &mut watch, false, session).await)?;
+        batch::collect_error(&mut errors, follow::service::wait(&change, &mut watch, quiet, session).await)?;
     }
     note_network_hosts(stack, session).await?;
     batch::combine_errors(errors)
@@ -103,6 +104,7 @@ fn hosts_by_network(stack: &Stack, view: &ClusterView) -> BTreeMap<String, BTree
             .filter(|task| task.service_id == service.id && task.state() == v1::TaskState::Running)
             .map(|task| view.hostname(&task.node_id).to_owned())
             .collect();
+        // `own` is the definition of a network that the stack creates itself.
         for network in options.networks.iter().filter(|network| network.own.is_some()) {
             hosts_by_network.entry(network.name.clone()).or_default().extend(hosts.clone());
         }

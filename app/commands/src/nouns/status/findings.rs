@@ -17,29 +17,29 @@ pub fn attention<'a>(
     view: &'a ClusterView,
     findings: &'a [ClusterFinding],
 ) -> impl Iterator<Item = &'a ClusterFinding> {
-    findings.iter().filter(|entry| is_visible(view, entry) && entry.severity != Severity::Advice)
+    findings.iter().filter(|finding| is_visible(view, finding) && finding.severity != Severity::Advice)
 }
 
-fn with_command(entry: &ClusterFinding, advice: &Advice) -> String {
-    format!("{} ({})", entry.text(), advice.add_options(&entry.command))
+fn with_command(finding: &ClusterFinding, advice: &Advice) -> String {
+    format!("{} ({})", finding.text(), advice.add_options(&finding.command))
 }
 
 /// Returns the label and the text of each line that `wardroom status` prints below its summary.
 pub fn lines(view: &ClusterView, findings: &[ClusterFinding], advice: &Advice) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
-    for entry in attention(view, findings) {
-        let text = format!("{} [{} {}]", with_command(entry, advice), entry.severity.label(), entry.name);
+    for finding in attention(view, findings) {
+        let text = format!("{} [{} {}]", with_command(finding, advice), finding.severity.label(), finding.name);
         lines.push(("Attention:", text));
     }
     if lines.is_empty() {
         lines.push(("Attention:", "nothing".to_owned()));
     }
 
-    for entry in findings.iter().filter(|entry| is_visible(view, entry) && entry.severity == Severity::Advice) {
-        lines.push(("Advice:", with_command(entry, advice)));
+    for finding in findings.iter().filter(|finding| is_visible(view, finding) && finding.severity == Severity::Advice) {
+        lines.push(("Advice:", with_command(finding, advice)));
     }
 
-    let muted = findings.iter().filter(|entry| entry.mute.is_some()).count();
+    let muted = findings.iter().filter(|finding| finding.mute.is_some()).count();
     if muted > 0 {
         let text = format!("{} ({})", format::count(muted, "finding"), advice.add_options("wardroom status --all"));
         lines.push(("Muted:", text));
@@ -53,12 +53,12 @@ pub fn table(view: &ClusterView, findings: &[ClusterFinding], now_ms: i64, advic
     for line in checklist(view, findings.to_vec()) {
         match line {
             CheckResult::Passed(check) => table.row(["ok", check.name(), "", check.goal()]),
-            CheckResult::Failed(entry) => {
-                let (state, text) = match &entry.mute {
-                    Some(mute) => ("muted", format!("{}; muted {}", entry.what, alerts::describe_mute(view, mute))),
-                    None => (entry.severity.label(), with_command(&entry, advice)),
+            CheckResult::Failed(finding) => {
+                let (state, text) = match &finding.mute {
+                    Some(mute) => ("muted", format!("{}; muted {}", finding.what, alerts::describe_mute(view, mute))),
+                    None => (finding.severity.label(), with_command(&finding, advice)),
                 };
-                table.row([state, &entry.name, &time::ago(entry.since_ms, now_ms), &text]);
+                table.row([state, &finding.name, &time::ago(finding.since_ms, now_ms), &text]);
             }
         }
     }
@@ -74,8 +74,8 @@ pub fn add_json(
     advice: &Advice,
 ) {
     document["attention"] = attention(view, findings).map(ClusterFinding::text).collect();
-    document["needs"] = attention(view, findings).map(|entry| entry_json(entry, advice)).collect();
-    document["findings"] = findings.iter().map(|entry| entry_json(entry, advice)).collect();
+    document["needs"] = attention(view, findings).map(|finding| finding_json(finding, advice)).collect();
+    document["findings"] = findings.iter().map(|finding| finding_json(finding, advice)).collect();
     if include_passed {
         let mut passed = Vec::new();
         for line in checklist(view, findings.to_vec()) {
@@ -87,17 +87,17 @@ pub fn add_json(
     }
 }
 
-fn entry_json(entry: &ClusterFinding, advice: &Advice) -> Value {
+fn finding_json(finding: &ClusterFinding, advice: &Advice) -> Value {
     json!({
-        "name": entry.name,
-        "check": entry.check.name(),
-        "severity": entry.severity.label(),
-        "since": time::rfc3339(entry.since_ms),
-        "what": entry.what,
-        "why": entry.why,
-        "command": advice.add_options(&entry.command),
-        "filter": if let About::Secrets(filter) = entry.about { Some(filter) } else { None },
-        "mute": entry.mute.as_ref().map(mute_json),
+        "name": finding.name,
+        "check": finding.check.name(),
+        "severity": finding.severity.label(),
+        "since": time::rfc3339(finding.since_ms),
+        "what": finding.what,
+        "why": finding.why,
+        "command": advice.add_options(&finding.command),
+        "filter": if let About::Secrets(filter) = finding.about { Some(filter) } else { None },
+        "mute": finding.mute.as_ref().map(mute_json),
     })
 }
 
@@ -107,8 +107,9 @@ pub fn mute_json(mute: &v1::Mute) -> Value {
 
 /// Fails if a finding that is not muted has this severity, or a worse one.
 pub fn check(view: &ClusterView, findings: &[ClusterFinding], threshold: Severity) -> Result<(), Report> {
-    let failed = attention(view, findings).filter(|entry| entry.severity <= threshold);
-    let names: Vec<String> = failed.map(|entry| entry.name.clone()).collect();
+    // Worse severities sort first.
+    let failed = attention(view, findings).filter(|finding| finding.severity <= threshold);
+    let names: Vec<String> = failed.map(|finding| finding.name.clone()).collect();
     if names.is_empty() {
         return Ok(());
     }

@@ -16,10 +16,12 @@ use wardroom_view::{copies, members, rotations};
 use super::{ClusterStatus, findings};
 use crate::time;
 
+const NO_LABELS: &str = "";
+
 /// Formats the metric `wardroom_up`. If the cluster is unreachable, this is the only metric that we serve.
 pub fn up_metric(is_up: bool) -> String {
     let mut page = String::new();
-    gauge(&mut page, "up", "Whether the cluster is responding.", &[("", usize::from(is_up))]);
+    gauge(&mut page, "up", "Whether the cluster is responding.", &[(NO_LABELS, usize::from(is_up))]);
     page
 }
 
@@ -45,7 +47,7 @@ fn add_attention(page: &mut String, cluster: &ClusterStatus) {
 }
 
 fn count_findings(cluster: &ClusterStatus, severity: Severity) -> usize {
-    findings::attention(&cluster.view, &cluster.findings).filter(|entry| entry.severity == severity).count()
+    findings::attention(&cluster.view, &cluster.findings).filter(|finding| finding.severity == severity).count()
 }
 
 fn add_raft(page: &mut String, status: &StatusResponse) {
@@ -53,24 +55,24 @@ fn add_raft(page: &mut String, status: &StatusResponse) {
     gauge(page, "managers", "Managers in the cluster.", &managers);
 
     let has_leader = usize::from(!status.leader.is_empty());
-    gauge(page, "has_leader", "Whether the cluster has a leader.", &[("", has_leader)]);
+    gauge(page, "has_leader", "Whether the cluster has a leader.", &[(NO_LABELS, has_leader)]);
 
     let term = status.managers.iter().map(|manager| manager.term).max().unwrap_or(0);
     let term = usize::try_from(term).unwrap_or(usize::MAX);
-    gauge(page, "raft_term", "Raft term; increases with each election.", &[("", term)]);
+    gauge(page, "raft_term", "Raft term; increases with each election.", &[(NO_LABELS, term)]);
 
     let index = usize::try_from(status.index).unwrap_or(usize::MAX);
-    gauge(page, "raft_index", "Raft index of the last change that this manager has applied.", &[("", index)]);
+    gauge(page, "raft_index", "Raft index of the last change that this manager has applied.", &[(NO_LABELS, index)]);
 }
 
 fn add_object_counts(page: &mut String, view: &ClusterView) {
     let (ready, down): (Vec<_>, Vec<_>) = members::workers(view).partition(|node| node.state() == NodeState::Ready);
     let workers = [("{state=\"ready\"}", ready.len()), ("{state=\"down\"}", down.len())];
     gauge(page, "workers", "Workers in the cluster.", &workers);
-    gauge(page, "secrets", "Secrets and configs.", &[("", view.secret_count())]);
-    gauge(page, "services", "Services.", &[("", view.services.len())]);
+    gauge(page, "secrets", "Secrets and configs.", &[(NO_LABELS, view.secret_count())]);
+    gauge(page, "services", "Services.", &[(NO_LABELS, view.services.len())]);
     let running = view.tasks.values().filter(|task| members::is_task_running(view, task)).count();
-    gauge(page, "tasks_running", "Running tasks.", &[("", running)]);
+    gauge(page, "tasks_running", "Running tasks.", &[(NO_LABELS, running)]);
 
     let present = view.file_records.values().filter(|file| file.state() == FileRecordState::Present).count();
     let erasure_pending = view.file_records.values().filter(|file| file.erasure_pending).count();
@@ -85,7 +87,7 @@ fn add_object_counts(page: &mut String, view: &ClusterView) {
     gauge(page, "files", "Secret files in workers' memory.", &files);
 
     let rotations = view.rotations.values().filter(|rotation| rotations::is_running(rotation)).count();
-    gauge(page, "rotations_running", "Unfinished rotations.", &[("", rotations)]);
+    gauge(page, "rotations_running", "Unfinished rotations.", &[(NO_LABELS, rotations)]);
 }
 
 /// Whether a copy of a value whose erasure nobody will confirm counts as lost in the metrics.
@@ -100,15 +102,15 @@ fn is_lost(copy: &FileRecord) -> bool {
 fn add_findings(page: &mut String, status: &ClusterStatus) {
     let view = &status.view;
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for entry in status.findings.iter().filter(|entry| is_visible(view, entry)) {
-        let labels = format!("{{name=\"{}\",severity=\"{}\"}}", entry.check.name(), entry.severity.label());
+    for finding in status.findings.iter().filter(|finding| is_visible(view, finding)) {
+        let labels = format!("{{name=\"{}\",severity=\"{}\"}}", finding.check.name(), finding.severity.label());
         *counts.entry(labels).or_default() += 1;
     }
     family(page, "findings", "gauge", "Findings that are not muted, by check.", counts);
 
-    // Only a cluster with monitoring counts refusals.
+    // Only a cluster with monitoring counts refusals. In any other, the metric has no sample.
     let refusals = match &view.cluster {
-        Some(cluster) if view.monitoring.is_some() => Some(("", cluster.refusals)),
+        Some(cluster) if view.monitoring.is_some() => Some((NO_LABELS, cluster.refusals)),
         _ => None,
     };
     family(page, "refusals_total", "counter", "Calls that the managers have refused.", refusals);
@@ -120,12 +122,12 @@ fn add_dates(page: &mut String, view: &ClusterView, now_ms: i64) {
     let manual_expiries = calendar.items.iter().filter(|due| is_manual_expiry(due)).map(|due| due.at_ms);
     let value_expiries =
         view.secrets.values().filter(|secret| !due::is_replaced_in_time(secret)).filter_map(expires_at_ms);
-    let next_expiry = manual_expiries.chain(value_expiries).min().map(|at_ms| ("", at_ms / 1000));
+    let next_expiry = manual_expiries.chain(value_expiries).min().map(|at_ms| (NO_LABELS, at_ms / 1000));
     let help = "Time of the next expiry that requires a manual renewal.";
     family(page, "next_end_timestamp_seconds", "gauge", help, next_expiry);
 
     let last_backup = view.monitoring.as_ref().and_then(|monitoring| monitoring.backups.last());
-    let age = last_backup.map(|backup| ("", now_ms.saturating_sub(backup.at_ms).max(0) / 1000));
+    let age = last_backup.map(|backup| (NO_LABELS, now_ms.saturating_sub(backup.at_ms).max(0) / 1000));
     family(page, "backup_age_seconds", "gauge", "Age of the newest recorded backup.", age);
 }
 

@@ -135,7 +135,7 @@ fn present_files(view: &ClusterView) -> impl Iterator<Item = &v1::FileRecord> {
 /// Returns the text that `wardroom status` prints. `findings` are the lines at the end, as pairs of label and text.
 /// `address` is the cluster's address.
 fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, String)], address: &str) -> String {
-    let name = view.cluster.as_ref().map_or("", |cluster| cluster.name.as_str());
+    let name = view.cluster.as_ref().map(|cluster| cluster.name.as_str()).unwrap_or_default();
     let reachable_managers = status.managers.len();
     let mut lines = vec![
         ("Cluster:", format!("{name}, index {}", status.index)),
@@ -174,6 +174,7 @@ fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&s
 fn leader_text(status: &v1::StatusResponse, view: &ClusterView) -> String {
     let leader = if status.leader.is_empty() { "none" } else { view.hostname(&status.leader) };
     let term = status.managers.iter().map(|manager| manager.term).max().unwrap_or(0);
+    // A Docker Swarm reports no term.
     if term == 0 { leader.to_owned() } else { format!("{leader}, term {term}") }
 }
 
@@ -208,7 +209,7 @@ fn summary_json(status: &v1::StatusResponse, view: &ClusterView, client: &Client
     let Counts { ready_workers, workers, running_tasks, files } = counts(view);
     let mut document = status_json(status, view);
     document["host"] = client.address().into();
-    document["cluster"] = view.cluster.as_ref().map_or(Value::Null, cluster_json);
+    document["cluster"] = json!(view.cluster.as_ref().map(cluster_json));
     document["workers"] = json!({ "ready": ready_workers, "known": workers });
     document["secrets"] = view.secret_count().into();
     document["services"] = view.services.len().into();

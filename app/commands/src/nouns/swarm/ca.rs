@@ -70,7 +70,8 @@ pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
 
 /// Refuses options that have no effect without `--rotate`, with the same message as Docker.
 fn check_options(ca: &SwarmCa, only_plans: bool) -> Result<(), Report> {
-    if ca.rotate || (ca.cert_expiry.is_none() && !only_plans) {
+    let needs_rotate = ca.cert_expiry.is_some() || only_plans;
+    if ca.rotate || !needs_rotate {
         return Ok(());
     }
     let flag = if only_plans { "--plan" } else { "--cert-expiry" };
@@ -182,12 +183,14 @@ async fn wait_for_rotation(
         session.output.note("the rotation continues in the background; Ctrl-C stops only this command");
     }
 
-    let mut feed = WatchFeed::new(session.client.clone(), WATCHED, false);
+    let with_managers = false;
+    let mut feed = WatchFeed::new(session.client.clone(), WATCHED, with_managers);
     let mut view = ClusterView::default();
     let mut printed_progress = None;
     loop {
         let message = next_message(&mut feed, &session.output).await?;
-        if !view.apply(&message) || view.index < response.index {
+        let has_changed = view.apply(&message);
+        if !has_changed || view.index < response.index {
             continue;
         }
         if !is_root_known {
@@ -201,8 +204,9 @@ async fn wait_for_rotation(
             session.output.progress(&progress.text());
             printed_progress = Some(progress.clone());
         }
-        let is_over = is_root_known || view.cluster.as_ref().is_some_and(|cluster| cluster.retiring.is_empty());
-        if progress.waiting.is_empty() && is_over {
+        // On a Docker Swarm, `issuers` has the new root only once no old root is retiring any more.
+        let has_new_issuers = is_root_known || view.cluster.as_ref().is_some_and(|cluster| cluster.retiring.is_empty());
+        if progress.waiting.is_empty() && has_new_issuers {
             session.output.end_progress();
             return Ok(progress);
         }

@@ -36,8 +36,7 @@ pub async fn run(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     if dek.rotate {
         return rotate(dek, session).await;
     }
-    // `false` says that `--rotate` wasn't given, so this refuses `--plan`.
-    super::check_plan_has_rotate(false, session)?;
+    super::check_plan_has_rotate(dek.rotate, session)?;
     show(session).await
 }
 
@@ -74,19 +73,20 @@ async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     }
 
     let target = KeyTarget { index: response.index, dek_order: response.order, ..KeyTarget::default() };
-    let parts = follow::keys::wait(target, false, session).await;
+    let quiet = false;
+    let progress = follow::keys::wait(target, quiet, session).await;
     if session.output.is_json() {
-        document["complete"] = parts.is_complete().into();
-        document["managers"] = parts.json();
+        document["complete"] = progress.is_complete().into();
+        document["managers"] = progress.json();
         session.output.json(&document)?;
-    } else if parts.is_complete() {
-        let managers = enum_names::count(parts.0.len(), "manager");
+    } else if progress.is_complete() {
+        let managers = enum_names::count(progress.0.len(), "manager");
         session.output.line(&format!("Successfully rotated the DEK of {managers}."))?;
     }
-    if parts.is_complete() {
+    if progress.is_complete() {
         return Ok(());
     }
-    Err(incomplete_error(&format!("DEK rotation {} is not finished", response.order), &parts))
+    Err(incomplete_error(&format!("DEK rotation {} is not finished", response.order), &progress))
 }
 
 const HEADINGS: &[&str] =
@@ -203,7 +203,7 @@ impl Deks<'_> {
                 dek_records,
                 order: keys.dek_order,
                 pending_dek_epoch,
-                uses: keys.uses.iter().map(use_json).collect::<Value>(),
+                uses: keys.uses.iter().map(usage_json).collect::<Value>(),
             ),
             Source::Cluster(keys) => object!(keys =>
                 node_id: node.id, hostname: node.hostname, owes: self.unfinished_rotations(node),
@@ -350,8 +350,8 @@ fn snapshots_text(usage: &v1::DekUse) -> String {
     }
 }
 
-fn use_json(used: &v1::DekUse) -> Value {
-    object!(used =>
+fn usage_json(usage: &v1::DekUse) -> Value {
+    object!(usage =>
         epoch, segments, log_bytes, records, snapshots, snapshot_bytes,
     )
 }

@@ -31,6 +31,7 @@ pub async fn run(session: &mut Session) -> Result<(), Report> {
 }
 
 /// Reads the lock state. An error results in `Lock::Unknown`, so that the command can still print the daemon's info.
+/// Sets `session.stale`, so that the manager answers even without a leader.
 async fn read_lock(info: &v1::InfoResponse, session: &mut Session) -> Lock {
     session.stale = true;
     let lock = match (info.state(), info.role()) {
@@ -72,7 +73,7 @@ fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
 
 fn render_page(info: &v1::InfoResponse, lock: &Lock, now_ms: i64) -> String {
     let role = if info.role() == Role::Unspecified { "" } else { info.role().label() };
-    let waits = if let Lock::Locked(status) = lock { unlock::describe_waiting(status) } else { String::new() };
+    let awaited_keys = if let Lock::Locked(status) = lock { unlock::describe_waiting(status) } else { String::new() };
     let autolock = match lock {
         Lock::Unknown => String::new(),
         Lock::Locked(_) => "on".to_owned(),
@@ -81,7 +82,7 @@ fn render_page(info: &v1::InfoResponse, lock: &Lock, now_ms: i64) -> String {
     let lines = [
         ("Swarm", info.state().label()),
         ("Error", info.error.as_str()),
-        ("Lock", &waits),
+        ("Lock", &awaited_keys),
         ("Autolock", &autolock),
         ("Hostname", &info.hostname),
         ("Node ID", &info.node_id),

@@ -80,8 +80,9 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
         advertise: init.addresses.advertise_addr.clone().unwrap_or_default(),
         availability: init.availability.into(),
         force_new_cluster: init.force_new_cluster,
-        certificate_lifetime_ms: init.cert_expiry.map_or(0, duration::millis),
-        heartbeat_ms: init.dispatcher_heartbeat.map_or(0, duration::millis),
+        // A setting of 0 selects the default.
+        certificate_lifetime_ms: duration::millis(init.cert_expiry.unwrap_or_default()),
+        heartbeat_ms: duration::millis(init.dispatcher_heartbeat.unwrap_or_default()),
         task_history: init.task_history_limit.unwrap_or_default(),
         snapshot_every: init.snapshot_interval.unwrap_or_default(),
         name: init.name.clone().unwrap_or_default(),
@@ -188,6 +189,7 @@ fn explain_default_port(report: Report, remotes: &[String]) -> Report {
     let failed_at_default_port = remotes.iter().any(|remote| {
         let Some(address) = manager_address(remote) else { return false };
         let port_was_added = address != *remote;
+        // The daemon's error has no field for the addresses that failed, so we look for them in its message.
         port_was_added && report.message.contains(&address)
     });
     if !failed_at_default_port {

@@ -126,7 +126,9 @@ pub fn autolock_text(cluster: &v1::Cluster) -> String {
 /// number). No manager requires such a key yet.
 pub fn inactive_key_epoch(cluster: &v1::Cluster) -> Option<u32> {
     let keys = cluster.keys.as_ref()?;
-    let is_inactive = keys.unlock_key_epoch > 1 && keys.unlock_key_kept_at_ms == 0;
+    let is_initial_key = keys.unlock_key_epoch <= 1;
+    let was_activated = keys.unlock_key_kept_at_ms != 0;
+    let is_inactive = !is_initial_key && !was_activated;
     if cluster.autolock && is_inactive { Some(keys.unlock_key_epoch) } else { None }
 }
 

@@ -74,7 +74,8 @@ pub async fn join_token(request: &v1::RotateJoinTokenRequest, session: &Session)
     plan.step(PlanAction::Cut, "old token", format!("used {}; becomes invalid immediately", count(uses, "time")));
     plan.step(PlanAction::Create, format!("new {role_name} token"), "lets machines join from now on");
     // A Docker Swarm gets no warning, because its tokens cannot expire.
-    if role == Role::Manager && request.ttl_ms == 0 && session.target.capabilities().tracks_join_tokens {
+    let never_expires = request.ttl_ms == 0;
+    if role == Role::Manager && never_expires && session.target.capabilities().tracks_join_tokens {
         plan.warn("a manager receives every key, so set an expiry time for this token");
     }
     Ok(plan)
@@ -83,6 +84,7 @@ pub async fn join_token(request: &v1::RotateJoinTokenRequest, session: &Session)
 /// Plans `swarm lock`. In an embedded cluster, all nodes share one process, so all managers lock and all tasks stop.
 pub async fn lock(session: &Session) -> Result<Plan, Report> {
     let (view, connected_id) = managers_view(&[Kind::Cluster, Kind::Node, Kind::Task], session).await?;
+    // An embedded cluster has no daemon, so it doesn't know the daemon's `Info` call.
     let is_embedded = matches!(session.call(v1::InfoRequest {}).await, Err(CallError::UnknownCall(_)));
     Ok(lock_plan(&view, &connected_id, is_embedded))
 }
@@ -114,7 +116,8 @@ fn lock_plan(view: &ClusterView, connected_id: &str, is_embedded: bool) -> Plan 
     }
     let quorum = Quorum::of(view);
     let still_running = quorum.reachable.saturating_sub(locked.len());
-    if still_running * 2 <= quorum.voters {
+    let keeps_majority = still_running * 2 > quorum.voters;
+    if !keeps_majority {
         let running = if still_running == 0 {
             "no manager".to_owned()
         } else {

@@ -35,7 +35,8 @@ pub fn update_request(update: &SwarmUpdate) -> Result<v1::UpdateClusterRequest, 
 pub fn rotate_join_token_request(arguments: &SwarmJoinToken) -> Result<v1::RotateJoinTokenRequest, Report> {
     Ok(v1::RotateJoinTokenRequest {
         role: role(&arguments.role)?.into(),
-        ttl_ms: arguments.ttl.map_or(0, duration::millis),
+        // A limit of 0 means no limit.
+        ttl_ms: duration::millis(arguments.ttl.unwrap_or_default()),
         max_uses: arguments.max_uses.unwrap_or_default(),
     })
 }

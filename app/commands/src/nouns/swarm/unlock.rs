@@ -204,12 +204,12 @@ fn locked_manager_json(manager: &v1::LockedManager) -> Value {
     )
 }
 
-pub fn lock_status_json(facts: &v1::LockStatus) -> Value {
-    object!(facts =>
+pub fn lock_status_json(status: &v1::LockStatus) -> Value {
+    object!(status =>
         locked, cluster_id,
-        managers: facts.managers.iter().map(locked_manager_json).collect::<Value>(),
+        managers: status.managers.iter().map(locked_manager_json).collect::<Value>(),
         shares_have, shares_need,
-        wrong_keys: facts.wrong,
+        wrong_keys: status.wrong,
         wait_ms,
     )
 }
@@ -229,11 +229,11 @@ pub async fn lock(session: &mut Session) -> Result<(), Report> {
 }
 
 fn locked_message(status: &v1::LockStatus) -> String {
-    let waits = describe_waiting(status);
-    if waits.is_empty() {
+    let awaited_keys = describe_waiting(status);
+    if awaited_keys.is_empty() {
         return "Swarm locked.\n".to_owned();
     }
-    format!("Swarm locked.\n{}\n", sanitize_lines(&waits))
+    format!("Swarm locked.\n{}\n", sanitize_lines(&awaited_keys))
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ async fn rotate(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(),
     let index = session.call(request).await?.index;
     session.output.accepted(index, Change::UnlockKey);
     // The console shows the key on a page of its own, and activates it there.
-    if !session.waits(false) {
+    if session.output.frontend.follows_changes() {
         return Ok(());
     }
 
@@ -220,8 +220,8 @@ pub async fn activate_and_wait(epoch: u32, detach: bool, quiet: bool, session: &
     if detach {
         return Ok(());
     }
-    let parts = follow::keys::wait(target, quiet, session).await;
-    follow::keys::check("the unlock key is active", &parts, session)
+    let progress = follow::keys::wait(target, quiet, session).await;
+    follow::keys::check("the unlock key is active", &progress, session)
 }
 
 /// Rewords an error that kept a new unlock key from being read or printed. The message explains that the key isn't

@@ -113,11 +113,13 @@ impl Lines {
                 return Ok(if partial_key.is_empty() { None } else { Some(partial_key) });
             };
 
+            // A key may be wrapped across lines, so search the line together with the unfinished key before it.
             let mut text = Vec::with_capacity(self.partial_key.len() + line.len());
             text.extend_from_slice(self.partial_key.expose());
             text.extend_from_slice(line.expose());
             let text = SecretBytes::new(text);
             let extracted = extract_key::find(text.expose(), extract_key::UNLOCK);
+            // Keep a new unfinished key for the next line, unless the text is already too long to be a key.
             let partial_key_start = if text.len() <= LINE_BYTES_MAX { extracted.unfinished_at } else { None };
             self.partial_key = SecretBytes::new(match partial_key_start {
                 Some(start) => text.expose()[start..].to_vec(),

@@ -62,6 +62,8 @@ pub struct SwarmUpdate {
     pub detach: bool,
 }
 
+/// `swarm update`: changes the settings. If that turns autolock on, also prints and activates the unlock key. If it
+/// turns autolock on or off, waits for the managers unless detached.
 pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Report> {
     let mut request = update_request(update)?;
     let autolock_change = autolock_change(update, session).await?;
@@ -84,7 +86,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
     session.output.line_or_json("Swarm updated.", &json!({ "index": answer.index }))?;
 
     // The console shows a new key on a page of its own, and activates it there.
-    if !session.waits(false) {
+    if session.output.frontend.follows_changes() {
         return Ok(());
     }
     let target = match autolock_change {
@@ -101,8 +103,9 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
         return Ok(());
     }
     // Waits until every manager has applied the change to its disk.
-    let parts = follow::keys::wait(target, false, session).await;
-    follow::keys::check("the setting was changed", &parts, session)
+    let quiet = false;
+    let progress = follow::keys::wait(target, quiet, session).await;
+    follow::keys::check("the setting was changed", &progress, session)
 }
 
 /// Whether autolock is turned on or off.

@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use clap::Args;
 use tokio::time::Instant;
-use wardroom_api::v1::{AuditRecord, Kind};
+use wardroom_api::v1::AuditRecord;
 use wardroom_api::{Backoff, ClusterView, WatchFeed};
 use wardroom_ca::durable_file;
 use wardroom_report::{Exit, Report, sanitize};
 
 use self::progress::Progress;
 use self::sink::Sink;
-use super::newest_records;
+use super::{audit_feed, newest_records};
 use crate::follow::wait::next_message;
 use crate::session::Session;
 
@@ -69,7 +69,7 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
         progress: Progress::start(session, name, unsent.last.sequence),
         destination: &forward.to,
         sink,
-        refused: Sink::File(PathBuf::from(format!("{}.refused", position_file.display())), None),
+        refused: Sink::file(format!("{}.refused", position_file.display())),
         unsent,
         position_file,
         unsaved_position: None,
@@ -82,6 +82,7 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
     loop {
         tokio::select! {
             message = next_message(&mut feed, &session.output), if forwarder.unsent.records.len() < UNSENT_MAX => {
+                // Applied to an empty view, the message leaves only its own records in the view.
                 let mut view = ClusterView::default();
                 view.apply(&message?);
                 let has_gap = !forwarder.unsent.add_consecutive(view.audit.into_values());
@@ -177,7 +178,9 @@ impl Forwarder<'_> {
         };
 
         let destination = self.destination;
-        if error.kind() == ErrorKind::InvalidData {
+        let refuses_this_record = error.kind() == ErrorKind::InvalidData;
+        let refuses_all_records = error.kind() == ErrorKind::PermissionDenied;
+        if refuses_this_record {
             let number = record.sequence;
             let file = self.position_file.display();
             if let Err(write_error) = self.refused.send(record).await {
@@ -190,7 +193,7 @@ impl Forwarder<'_> {
             notify(&format!("{destination} refused record {number}, {detail}"), session);
             return Ok(Attempt::Done);
         }
-        if error.kind() == ErrorKind::PermissionDenied && !self.may_be_restarting() {
+        if refuses_all_records && !self.may_be_restarting() {
             let hint = "correct the address, its permissions or --key-file; the next run continues after the \
                         last accepted record";
             return Err(Report::new(Exit::Permission, format!("{destination} refuses all records: {error}")).hint(hint));
@@ -287,11 +290,13 @@ impl UnsentRecords {
             ));
         }
 
-        let last = self.last.sequence;
-        for record in stored.into_iter().filter(|record| record.sequence > last) {
+        let last_queued = self.last.sequence;
+        for record in stored.into_iter().filter(|record| record.sequence > last_queued) {
+            // A forwarder that starts without a position has lost nothing, even if the oldest records are deleted.
+            let has_position = self.last.sequence > 0;
             let gap_start = self.last.sequence + 1;
             let gap_end = record.sequence - 1;
-            if gap_start > 1 && gap_start <= gap_end {
+            if has_position && gap_start <= gap_end {
                 warning = Some(format!("records {gap_start} to {gap_end} are lost: the cluster no longer has them"));
             }
             self.add(record);
@@ -321,7 +326,7 @@ async fn fill_gap(unsent: &mut UnsentRecords, session: &mut Session) -> WatchFee
         Err(report) => {
             session.output.note(&format!("{}; retrying", report.message));
             tokio::time::sleep(FIRST_PAUSE).await;
-            WatchFeed::new(session.client.clone(), &[Kind::Audit], false)
+            audit_feed(session)
         }
     }
 }
@@ -333,7 +338,7 @@ async fn catch_up(unsent: &mut UnsentRecords, session: &mut Session) -> Result<W
     if let Some(text) = unsent.add_stored(stored) {
         notify(&text, session);
     }
-    Ok(WatchFeed::new(session.client.clone(), &[Kind::Audit], false).resume_from(index))
+    Ok(audit_feed(session).resume_from(index))
 }
 
 /// Prints a note on standard error. Also sends the text to systemd, so that `systemctl status` shows it.

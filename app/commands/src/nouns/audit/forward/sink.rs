@@ -39,8 +39,8 @@ impl Sink {
             return Ok(Self::LocalSyslog);
         }
         if let Some(address) = to.strip_prefix("syslog://") {
-            let port = if address.contains(':') { "" } else { ":601" };
-            return Ok(Self::Syslog(format!("{address}{port}"), None));
+            let default_port = if address.contains(':') { "" } else { ":601" };
+            return Ok(Self::Syslog(format!("{address}{default_port}"), None));
         }
         if to.starts_with("https://") || to.starts_with("http://") {
             let key = read_optional_file(forward.key_file.as_deref())?;
@@ -55,7 +55,11 @@ impl Sink {
             return Err(Report::usage(format!("cannot send records to {}", sanitize(to)))
                 .hint("use a file, syslog, syslog://HOST:PORT or https://..."));
         }
-        Ok(Self::File(PathBuf::from(to), None))
+        Ok(Self::file(to))
+    }
+
+    pub fn file(path: impl Into<PathBuf>) -> Self {
+        Self::File(path.into(), None)
     }
 
     pub fn kind(&self) -> &'static str {
@@ -141,15 +145,15 @@ fn send_to_local_syslog(line: &str) -> io::Result<()> {
 /// Appends a line to the file, and removes it again if it couldn't be written completely. Otherwise a full disk would
 /// leave half a line, to which the next record would be glued.
 fn append(file: &mut File, line: &str) -> io::Result<()> {
-    let before = file.metadata()?;
+    let metadata_before = file.metadata()?;
     let mut result = file.write_all(format!("{line}\n").as_bytes());
-    if result.is_ok() && before.is_file() {
-        // The line must be on the disk before the forwarder saves its new position.
+    if result.is_ok() && metadata_before.is_file() {
+        // The line must be on the disk before the forwarder saves its new position. A pipe or device can't be synced.
         result = file.sync_data();
     }
     if result.is_err() {
         // Ignore errors: if the file cannot be shortened either, the partial line remains.
-        let _ = file.set_len(before.len());
+        let _ = file.set_len(metadata_before.len());
     }
     result
 }

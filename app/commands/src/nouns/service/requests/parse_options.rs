@@ -107,13 +107,13 @@ pub fn parse_ports(text: &str) -> Result<Vec<v1::Port>, Report> {
 
     let mut published = None;
     let mut target = None;
-    let mut kind = Protocol::Tcp;
+    let mut protocol = Protocol::Tcp;
     for field in csv_option::split_fields(text).map_err(|error| port_error(error.to_string()))? {
         let (key, value) = csv_option::split_key_value(&field);
         match key.as_str() {
             "published" => published = Some(parse_port_range(value)?),
             "target" => target = Some(parse_port_range(value)?),
-            "protocol" => kind = parse_protocol(value)?,
+            "protocol" => protocol = parse_protocol(value)?,
             // Accepted without effect: in both modes, the port is published on the node that runs the task.
             "mode" if ["host", "ingress"].contains(&value.to_ascii_lowercase().as_str()) => {}
             "mode" => {
@@ -123,7 +123,9 @@ pub fn parse_ports(text: &str) -> Result<Vec<v1::Port>, Report> {
         }
     }
     let target = target.ok_or_else(|| port_error("a target port is required".to_owned()))?;
-    expand_ports(published, target, kind, "").map_err(|error| port_error(format!("invalid port '{text}': {error}")))
+    let any_address = "";
+    expand_ports(published, target, protocol, any_address)
+        .map_err(|error| port_error(format!("invalid port '{text}': {error}")))
 }
 
 fn parse_port_range(text: &str) -> Result<PortRange, Report> {
@@ -184,20 +186,20 @@ pub fn read_env_files(
     let mut variables = Vec::new();
     let mut bytes_left = ENV_FILES_BYTES_MAX;
     for path in paths {
-        let name = path.display().to_string();
+        let file = path.display().to_string();
         let bytes = input.read(path, bytes_left).map_err(|error| {
-            Report::failure(format!("cannot read {name}: {error}"))
+            Report::failure(format!("cannot read {file}: {error}"))
                 .hint("--env-file expects a file with NAME=value lines")
         })?;
         bytes_left = bytes_left.checked_sub(bytes.len()).ok_or_else(|| {
-            Report::usage(format!("with {name}, the --env-file files exceed 1 MiB in total"))
+            Report::usage(format!("with {file}, the --env-file files exceed 1 MiB in total"))
                 .hint("check that it is the right file; store long values in secrets or configs")
         })?;
-        for (name, at) in dotenv::parse_env_file(&name.into(), &bytes, problems) {
-            let value = if at.value.is_some() { at.value } else { lookup(&name) };
+        for (name, entry) in dotenv::parse_env_file(&file.into(), &bytes, problems) {
+            let value = if entry.value.is_some() { entry.value } else { lookup(&name) };
             match value {
                 Some(value) => variables.push(format!("{name}={value}")),
-                None => problems.warn_at_every_location(&at.location, dotenv::NO_VALUE_WARNING),
+                None => problems.warn_at_every_location(&entry.location, dotenv::NO_VALUE_WARNING),
             }
         }
     }
@@ -246,7 +248,7 @@ pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec
         }
 
         // The given log options replace the existing ones, instead of being added to them.
-        if option == "log-opt" {
+        if matches!(setting.form, Form::LogOptions(_)) {
             spec.run.get_or_insert_default().options.get_or_insert_default().log_options.clear();
         }
         for value in values {
@@ -260,7 +262,7 @@ pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec
 
     if options.iter().any(|option| configures_health_check(option.key)) {
         let health = spec.run.get_or_insert_default().health.get_or_insert_default();
-        // Changing a setting of a disabled health check enables the check again.
+        // The test `NONE` disables the health check. Changing one of the check's settings enables it again.
         health.test.retain(|arg| arg != "NONE");
         if health.test.is_empty() && !is_container {
             return Err(Report::usage("a health check requires a command").hint("add --health-cmd"));

@@ -40,6 +40,7 @@ pub fn apply_update(
         run.command = parse_options::split_arguments("--args", text)?;
         check_command(run)?;
     }
+    // `force` is a counter. Raising it changes the spec, which makes the managers replace the tasks.
     run.force = run.force.saturating_add(update.force.into());
     let mut notes = changes.settings.notes.clone();
     notes.extend(parse_options::apply(&changes.settings.given, &mut spec)?);
@@ -54,7 +55,7 @@ fn remove_grants(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secre
     if !names_secret
         && let Some(version) = secret.versions.iter().find(|version| version.name.eq_ignore_ascii_case(reference))
     {
-        spec.grants.retain(|grant| grant.secret_id != secret.id || grant.pinned != version.number);
+        spec.grants.retain(|grant| !(grant.secret_id == secret.id && grant.pinned == version.number));
     } else {
         spec.grants.retain(|grant| grant.secret_id != secret.id);
     }
