@@ -107,8 +107,10 @@ impl BackupWithValue {
         };
 
         stored_periods.iter().any(|period| {
-            let was_created = earliest_ms >= period.start || latest_ms > period.start;
-            was_created && earliest_ms < period.end
+            // The first comparison covers a backup that was taken in the same millisecond as the value was created.
+            let may_be_after_creation = earliest_ms >= period.start || latest_ms > period.start;
+            let may_be_before_deletion = earliest_ms < period.end;
+            may_be_after_creation && may_be_before_deletion
         })
     }
 }
@@ -170,6 +172,8 @@ pub fn revoked_values<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Vec
                     creation_indexes.insert((secret, to), record.index);
                 }
                 Some(Event::Revoked { versions, .. }) => {
+                    // A record without a version number is about all versions, of which v1 was stored first. If the
+                    // record of the creation was dropped, assume that the value was stored from the beginning.
                     let oldest_version = (versions.secret, versions.number.unwrap_or(1));
                     let creation_index = creation_indexes.get(&oldest_version).copied().unwrap_or(0);
                     values.push(RevokedValue {

@@ -77,9 +77,6 @@ pub fn value_noun(secret: &Secret) -> &'static str {
 /// When the secret must be rotated because of its maximum age, and how. Returns `None` if it has no maximum age.
 fn max_age_due_date(secret: &Secret) -> Option<(i64, Renewal)> {
     let max_age_ms = i64::try_from(secret.max_age_ms).ok()?;
-    if max_age_ms == 0 {
-        return None;
-    }
     let too_old_ms = secrets::too_old_from_ms(secret)?;
 
     // A schedule that only copies the value from a source does not renew it. A person must change it at the source.
@@ -194,13 +191,14 @@ fn operator_expiry(operator: &Operator) -> Option<DueItem> {
     if expires_ms <= 0 {
         return None;
     }
-    let what = if operator.role() == OperatorRole::Runner { "the token expires" } else { "the certificate expires" };
+    let description =
+        if operator.role() == OperatorRole::Runner { "the token expires" } else { "the certificate expires" };
     Some(DueItem {
         key: format!("operator/{}", operator.id),
         name: format!("{} {}", members::operator_role_label(operator), operator.name),
         at_ms: expires_ms,
         renewal: Renewal::Manual,
-        description: what.to_owned(),
+        description: description.to_owned(),
         short_description: None,
         command: format!("wardroom operator renew {}", operator.name),
         about: About::Operators,

@@ -18,7 +18,8 @@ const MAX_NAMED_SERVICES: usize = 3;
 pub fn rotations_with_unerased_value<'a>(view: &'a ClusterView, secret_id: &str) -> Vec<&'a Rotation> {
     let mut newest_by_old_version: BTreeMap<u32, &Rotation> = BTreeMap::new();
     for rotation in view.rotations.owned_by(secret_id) {
-        let should_have_erased = rotation.erases_old && rotation.from > 0 && !rotations::is_running(rotation);
+        let has_replaced_a_version = rotation.from > 0;
+        let should_have_erased = rotation.erases_old && has_replaced_a_version && !rotations::is_running(rotation);
         if !should_have_erased || version_with_old_value(view, rotation).is_none() {
             continue;
         }
@@ -31,8 +32,7 @@ pub fn rotations_with_unerased_value<'a>(view: &'a ClusterView, secret_id: &str)
 }
 
 /// Finds the version in which the managers still store the value that `rotation` replaced, or `None` if the value is
-/// gone. A rollback can put the same value in several versions. In that case this is the newest one before the
-/// rotation.
+/// gone. If rollbacks have put the value in several stored versions, returns the newest one from before the rotation.
 pub fn version_with_old_value(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
     let secret = view.secrets.get(&rotation.secret_id)?;
     let old_version = secret.version(rotation.from)?;

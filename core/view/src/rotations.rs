@@ -96,7 +96,8 @@ pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
 /// Converts the leader's `report` about one service into the progress that is shown to users.
 ///
 /// The leader's raw numbers can go backwards, because it counts the tasks that exist right now, and some of those will
-/// be replaced. So we use the desired number of tasks as the total.
+/// be replaced. So we use the desired number of tasks as the total. The raw numbers are kept if the rotation has
+/// finished, or if the service was removed or is a one-off service.
 pub fn service_progress(view: &ClusterView, rotation: &Rotation, report: &RotationProgress) -> Progress {
     let spec = view.services.get(&report.service_id).and_then(|service| service.spec.as_ref());
     let spec = match spec {
@@ -110,6 +111,7 @@ pub fn service_progress(view: &ClusterView, rotation: &Rotation, report: &Rotati
         spec.replicas.into()
     };
     let delivered = u64::from(report.verified).min(tasks);
+    // A task that may still be replaced is done only once it has settled.
     let done = if may_replace_tasks(view, rotation, spec) { u64::from(report.settled).min(tasks) } else { delivered };
     Progress { done, monitored: delivered.saturating_sub(done), tasks }
 }

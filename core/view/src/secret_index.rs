@@ -25,7 +25,7 @@ pub struct FileCounts {
 }
 
 impl FileCounts {
-    /// Returns counts in which the one file of `file_record` is in the appropriate category.
+    /// Returns the counts for a single file: 1 in the category of `file_record`, and 0 in the others.
     ///
     /// Pass true for `is_still_needed` if a running rotation keeps this old file in use until the new version is
     /// verified. The file is then not counted as waiting for erasure.
@@ -224,7 +224,9 @@ impl SecretIndex {
         if !file_record.erasure_pending && file_record.state() == FileRecordState::Erased {
             return;
         }
-        let mut counts = FileCounts::single(file_record, false);
+        // `update_rotation_and_erasures` counts the file again if a rotation still needs it.
+        let is_still_needed = false;
+        let mut counts = FileCounts::single(file_record, is_still_needed);
         match operation {
             Operation::Add => {
                 if file_record.erasure_pending {
@@ -263,7 +265,8 @@ impl SecretIndex {
             Some((_, counts)) => counts.replace(old, new),
             None => entry.files_by_node.push((node_id.clone(), new)),
         }
-        if new.total() == 0 {
+        let is_removal = new.total() == 0;
+        if is_removal {
             entry.files_by_node.retain(|(_, counts)| counts.total() > 0);
         }
 
@@ -273,7 +276,8 @@ impl SecretIndex {
         }
     }
 
-    /// Updates whether a secret is being rotated, and whether it still has values or files that should be erased.
+    /// Updates whether a secret is being rotated, and whether it still has values or files that should be erased. Also
+    /// counts those files again, because a file that a running rotation still needs does not count as pending.
     fn update_rotation_and_erasures(&mut self, view: &ClusterView, secret_id: &str) {
         let latest_rotation = view.rotation_of_secret(secret_id);
         if latest_rotation.is_none() && !self.entries.contains_key(secret_id) {
@@ -288,6 +292,7 @@ impl SecretIndex {
             entry.erasing_from_ms = first_overdue_erasure_ms(view, secret_id, &unerased);
             return;
         }
+        // A file that awaits erasure gets no grace period, so the start time is in the past.
         entry.erasing_from_ms = Some(0);
 
         // The map is moved out of the entry during the loop, because `recount_file` borrows the whole index.
@@ -304,6 +309,7 @@ impl SecretIndex {
 
     /// Recomputes the states of the secrets that messages have changed or whose timer has expired. Returns their ids.
     pub fn refresh(&mut self, view: &ClusterView, now_ms: i64) -> BTreeSet<String> {
+        // `split_off` leaves the expired timers in `self.timers`. The empty id sorts before all real ones.
         let future_timers = self.timers.split_off(&(now_ms.saturating_add(1), String::new()));
         let expired_timers = std::mem::replace(&mut self.timers, future_timers);
         self.changed_secrets.extend(expired_timers.into_iter().map(|(_, secret_id)| secret_id));

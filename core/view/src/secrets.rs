@@ -101,7 +101,8 @@ pub fn describe_next_value(secret: &Secret, now_ms: i64) -> Option<String> {
     let origin = match secret.schedule.as_ref()?.source.as_ref()? {
         Source::Follow(follow) => {
             let interval_ms = i64::try_from(follow.every_ms).unwrap_or(i64::MAX);
-            if interval_ms > 0 {
+            let is_polled = interval_ms > 0;
+            if is_polled {
                 return Some(format!("synced from {}, checked {}", follow.from, time::every(interval_ms)));
             }
             follow.from.clone()
@@ -198,6 +199,7 @@ pub fn is_verified(view: &ClusterView, task: &Task, file: &SecretFile) -> bool {
 /// Whether the record shows a verified delivery: the file is present, its digest matches the stored value, and it is
 /// not waiting to be erased. A Docker Swarm sends no digests, so Docker's report that the file is present counts.
 pub fn is_verified_delivery(file_record: &FileRecord) -> bool {
+    // `assumed` marks the records from a Docker Swarm.
     (file_record.verified || file_record.assumed)
         && !file_record.erasure_pending
         && file_record.state() == FileRecordState::Present
@@ -258,6 +260,7 @@ pub fn is_value_stored(view: &ClusterView, secret_id: &str, number: u32) -> bool
 /// Whether the managers (or Docker, on a Docker Swarm) still store this version's value.
 fn has_stored_value(view: &ClusterView, version: &Version) -> bool {
     let is_usable = matches!(version.state(), VersionState::Current | VersionState::Superseded);
+    // A revoked version can keep its data key, and with it the value, until its retire hook has run.
     let has_data_key = !version.key_check.is_empty();
     if is_usable || has_data_key {
         return true;

@@ -16,10 +16,11 @@ pub fn age(now_ms: i64, at_ms: i64) -> String {
 
 /// Formats a duration in one abbreviated unit, such as `<1m`, `59m`, `47h` or `14d`.
 pub fn short_duration(length_ms: i64) -> String {
+    const TWO_DAYS_MS: i64 = 2 * DAY_MS;
     match length_ms {
         ..MINUTE_MS => "<1m".to_owned(),
         MINUTE_MS..HOUR_MS => format!("{}m", length_ms / MINUTE_MS),
-        HOUR_MS..172_800_000 => format!("{}h", length_ms / HOUR_MS),
+        HOUR_MS..TWO_DAYS_MS => format!("{}h", length_ms / HOUR_MS),
         _ => format!("{}d", length_ms / DAY_MS),
     }
 }
@@ -146,7 +147,7 @@ pub fn relative(now_ms: i64, at_ms: i64) -> String {
 
 /// Rounds a duration of more than a day to the nearest whole day, so that 47 hours are not shown as "1 day".
 fn round_to_days(length_ms: i64) -> i64 {
-    if length_ms > DAY_MS { start_of_day(length_ms.saturating_add(DAY_MS / 2)) } else { length_ms }
+    if length_ms > DAY_MS { length_ms.saturating_add(DAY_MS / 2) / DAY_MS * DAY_MS } else { length_ms }
 }
 
 /// Formats an interval, such as `every 30 days`, `every day` or `every 20 seconds`.

@@ -135,6 +135,7 @@ pub fn former_operators(view: &ClusterView) -> &[FormerOperator] {
 
 /// Whether a former operator could read the secret at the time when it lost its access.
 pub(crate) fn could_read(former: &FormerOperator, secret: &Secret) -> bool {
+    // No pattern gives access to the credentials of a source.
     let matches_pattern = patterns::any_matches(&former.patterns, &secret.name) && !secret.name.starts_with(SOURCE);
     matches_pattern || former.shared_ids.contains(&secret.id)
 }
@@ -232,7 +233,8 @@ pub fn incomplete_history_warning(view: &ClusterView, created_at_ms: i64) -> Opt
     let Some(history) = history(view) else {
         return Some("The access history is incomplete until all managers are upgraded.".to_owned());
     };
-    if history.complete_since_ms == 0 || history.complete_since_ms < created_at_ms {
+    let has_always_been_complete = history.complete_since_ms == 0;
+    if has_always_been_complete || history.complete_since_ms < created_at_ms {
         return None;
     }
     Some(format!(

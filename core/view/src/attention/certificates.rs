@@ -37,7 +37,8 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
     report_unconfirmed_unlock_key(view, findings);
 }
 
-/// Whether a certificate or token has expired or is in the last tenth of its lifetime.
+/// Whether a certificate or token has expired or is in the last tenth of its lifetime. Returns false if `not_after_ms`
+/// is 0, which means that no expiry is known.
 pub fn is_expiring(now_ms: i64, not_before_ms: i64, not_after_ms: i64) -> bool {
     let lifetime_ms = not_after_ms.saturating_sub(not_before_ms);
     not_after_ms > 0 && not_after_ms.saturating_sub(now_ms) < lifetime_ms / 10
@@ -179,7 +180,9 @@ fn report_old_roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings
 fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
     if let Some(token) = members::join_token(view, Role::Manager) {
         let age_ms = now_ms.saturating_sub(token.created_at_ms);
-        if token.created_at_ms > 0 && age_ms > MANAGER_TOKEN_MAX_AGE_MS && token.expires_at_ms == 0 {
+        let is_age_known = token.created_at_ms > 0;
+        let never_expires = token.expires_at_ms == 0;
+        if is_age_known && age_ms > MANAGER_TOKEN_MAX_AGE_MS && never_expires {
             let what = format!("the manager join token is {} old", time::short_duration(age_ms));
             findings
                 .add(Severity::Warning, Check::JoinToken.finding_name("manager"), what, About::Nodes(""))
@@ -228,6 +231,7 @@ fn report_unconfirmed_unlock_key(view: &ClusterView, findings: &mut Findings) {
 fn report_manager_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, findings: &mut Findings) {
     let name = &manager.node.hostname;
     let is_autolock_on = keys::is_autolock_on(view);
+    // The manager's disk may not reflect the last change of the autolock setting yet, in either direction.
     let missed_autolock_off = !is_autolock_on && manager.needs_unlock_key() && manager.is_unreachable;
     let missed_autolock_on =
         is_autolock_on && keys::is_unlock_key_active(view) && manager.has_reported() && !manager.needs_unlock_key();

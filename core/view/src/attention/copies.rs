@@ -96,7 +96,8 @@ fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileR
             format!("wardroom secret rotate --erase-old {name}")
         }
         Some(secret) if secret.current > 0 => {
-            // Without a version, the command would also write off the files that have the current value.
+            // The secret has a current version. Name an old one, or the command would also write off the files that
+            // have the current value.
             let oldest_version = copies.iter().map(|copy| copy.version).min().unwrap_or_default();
             format!("wardroom secret write-off {name}@{oldest_version}")
         }
@@ -107,7 +108,7 @@ fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileR
 /// Whether an operator must deal with this copy of a value, because no machine can confirm that it was erased.
 ///
 /// Rendered files and copies in a Docker Swarm were made on purpose, so they are not a problem while the managers still
-/// store the same version.
+/// store the version that they contain.
 fn needs_attention(view: &ClusterView, copy: &FileRecord) -> bool {
     let should_exist = copies::is_intentional(copy) && secrets::is_value_stored(view, &copy.secret_id, copy.version);
     !should_exist && !copies::can_confirm_erasure(view, copy)

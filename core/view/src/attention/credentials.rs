@@ -11,8 +11,8 @@ use crate::{credentials, rotations};
 /// leader to disable the old account or key. Until it has passed, a working old credential is only a notice.
 const WITHDRAWAL_GRACE_MS: i64 = 30_000;
 
-pub(super) fn add_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
-    for secret in states.with_pending_withdrawal.iter().filter_map(|id| view.secrets.get(id)) {
+pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64, findings: &mut Findings) {
+    for secret in secret_index.with_pending_withdrawal.iter().filter_map(|id| view.secrets.get(id)) {
         let pending = credentials::pending_withdrawals(secret);
         for credential in pending.iter().filter(|credential| !is_covered_by_newer(credential, &pending)) {
             let Some(severity) = severity(view, credential, now_ms) else { continue };
@@ -65,8 +65,8 @@ fn is_covered_by_newer(credential: &Credential, candidates: &[Credential]) -> bo
 
 /// How serious it is that an old account or key has not been disabled yet, or `None` if that is not a problem.
 ///
-/// An expected delay is a notice. Any other delay is a failure if an operator has revoked the value or asked to erase
-/// it, and a warning otherwise.
+/// The withdrawal is urgent if an operator has revoked the value or asked to erase it. An expected delay is a notice.
+/// Any other delay is a failure if the withdrawal is urgent, and a warning otherwise.
 fn severity(view: &ClusterView, credential: &Credential, now_ms: i64) -> Option<Severity> {
     let mut rotations = view.rotations.owned_by(&credential.secret_id);
     let should_be_erased = rotations.any(|rotation| rotation.erases_old && rotation.from == credential.version);
@@ -75,6 +75,7 @@ fn severity(view: &ClusterView, credential: &Credential, now_ms: i64) -> Option<
         return None;
     }
 
+    // A timed use ends by itself, so nobody has to act.
     let only_has_timed_uses =
         !credential.uses.is_empty() && credential.uses.iter().all(|usage| usage.end() == CredentialUseEnd::Timed);
     let is_delay_expected = is_in_grace_period(view, credential, now_ms) || (only_has_timed_uses && !is_urgent);

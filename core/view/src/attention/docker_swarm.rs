@@ -87,11 +87,9 @@ fn report_unwanted_stored_versions(view: &ClusterView, secret: &Secret, findings
 
     let name = &secret.name;
     let what = format!("Docker still stores {name} {}", unwanted_versions.join(", "));
-    let command = if unwanted_versions.len() == stored_versions.len() {
-        format!("wardroom secret rm {name}")
-    } else {
-        format!("wardroom secret prune {name}")
-    };
+    let are_all_unwanted = unwanted_versions.len() == stored_versions.len();
+    let command =
+        if are_all_unwanted { format!("wardroom secret rm {name}") } else { format!("wardroom secret prune {name}") };
     findings
         .add(Severity::Warning, Check::StoredByDocker.finding_name(name), what, About::Secret(secret.id.clone()))
         .why("other tools can still grant it to a service")

@@ -75,11 +75,13 @@ fn why_outdated<'a>(
     read_time_ms: i64,
     now_ms: i64,
 ) -> Option<(&'a str, Cause)> {
+    // For a value inside a template, examine the secret file from which the value was inserted.
     let target = match used_value.insertion() {
         Some(insertion) => insertion.input,
         None => &used_value.target,
     };
     let Some(file) = task.files.iter().find(|file| file.target == target) else {
+        // The task no longer has the file. If the grant still exists, the file was taken away by a revocation.
         let is_granted =
             spec.grants.iter().any(|grant| grant.target == target && grant.secret_id == used_value.secret_id);
         let cause = if is_granted { Cause::Revoked(used_value.version) } else { Cause::GrantRemoved };

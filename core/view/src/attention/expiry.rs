@@ -8,21 +8,21 @@ use crate::secret_index::SecretIndex;
 use crate::sources::Source;
 use crate::time;
 
-pub(super) fn add_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
-    report_expiring_values(view, states, now_ms, findings);
+pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64, findings: &mut Findings) {
+    report_expiring_values(view, secret_index, now_ms, findings);
     report_expiring_source_credentials(view, now_ms, findings);
 }
 
 /// Reports values that have expired, and values that expire soon unless their schedule replaces them in time.
-fn report_expiring_values(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
-    for (expires_ms, secret_id) in states.expiring_before(now_ms.saturating_add(WARNING_PERIOD_MS)) {
+fn report_expiring_values(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64, findings: &mut Findings) {
+    for (expires_ms, secret_id) in secret_index.expiring_before(now_ms.saturating_add(WARNING_PERIOD_MS)) {
         let Some(secret) = view.secrets.get(secret_id) else { continue };
         let has_expired = expires_ms <= now_ms;
         if !has_expired && due::is_replaced_in_time(secret) {
             continue;
         }
 
-        let services = states.granted_service_names(&secret.id);
+        let services = secret_index.granted_service_names(&secret.id);
         let severity = if has_expired && !services.is_empty() { Severity::Failure } else { Severity::Warning };
         let name = &secret.name;
         let verb = if has_expired { "expired" } else { "expires" };

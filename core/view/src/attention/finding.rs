@@ -7,10 +7,6 @@ use wardroom_api::{Severity, v1};
 use super::check::{Check, FindingName};
 use crate::about::About;
 
-/// Ends the name of a summary line, which stands for many findings. No object is named `*`, so the name cannot collide
-/// with that of an ordinary finding.
-pub(super) const SUMMARY_SUFFIX: &str = "/*";
-
 /// A finding: one problem or notice, as `wardroom status` and the console show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterFinding {
@@ -49,7 +45,7 @@ impl ClusterFinding {
 
     /// Whether this finding summarizes many objects, so that it refers to a list and not to a single object.
     pub fn is_summary(&self) -> bool {
-        !self.about.filter().is_empty() || self.name.ends_with(SUMMARY_SUFFIX)
+        !self.about.filter().is_empty() || self.finding_count > 1
     }
 
     /// The problem and its explanation in one line.

@@ -67,6 +67,7 @@ fn report_replication(view: &ClusterView, manager: &Manager<'_>, display_name: &
             .why(reason)
             .command(command);
     } else if manager.is_stalled && !manager.status.is_some_and(|status| status.is_disk_full) {
+        // A full disk stalls a manager too, but the manager lists that problem in its own status.
         let what = format!("{display_name} is not accepting log entries");
         findings
             .add(Severity::Failure, Check::ManagerLag.finding_name(hostname), what, About::Managers)

@@ -57,8 +57,8 @@ pub fn visible_findings(view: &ClusterView, now_ms: i64) -> Vec<ClusterFinding> 
 }
 
 /// The findings that should be shown to the user, for a caller that already maintains the index of the secrets.
-pub fn visible_findings_with_index(view: &ClusterView, states: &SecretIndex, now_ms: i64) -> Vec<ClusterFinding> {
-    let mut visible = all_findings(view, states, now_ms);
+pub fn visible_findings_with_index(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64) -> Vec<ClusterFinding> {
+    let mut visible = all_findings(view, secret_index, now_ms);
     visible.retain(|finding| is_visible(view, finding));
     visible
 }
@@ -106,7 +106,7 @@ pub fn checklist(view: &ClusterView, findings: Vec<ClusterFinding>) -> Vec<Check
 }
 
 /// Runs all checks and returns their findings, worst first, including those that are hidden from the user.
-pub fn all_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64) -> Vec<ClusterFinding> {
+pub fn all_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64) -> Vec<ClusterFinding> {
     let mut findings = Findings::default();
     managers::add_findings(view, &mut findings);
     nodes::add_findings(view, now_ms, &mut findings);
@@ -115,8 +115,8 @@ pub fn all_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64) -> Ve
     rotations::report_paused(view, &mut findings);
     services::add_findings(view, now_ms, &mut findings);
     services::placement::add_findings(view, &mut findings);
-    secrets::add_findings(view, states, now_ms, &mut findings);
-    credentials::add_findings(view, states, now_ms, &mut findings);
+    secrets::add_findings(view, secret_index, now_ms, &mut findings);
+    credentials::add_findings(view, secret_index, now_ms, &mut findings);
     expiry::report_failed_renewals(view, &mut findings);
     docker_swarm::add_findings(view, &mut findings);
     synced_swarms::add_findings(view, now_ms, &mut findings);
@@ -124,7 +124,7 @@ pub fn all_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64) -> Ve
     rotations::report_hold_after_restore(view, &mut findings);
     upgrade::add_findings(view, &mut findings);
     certificates::add_findings(view, now_ms, &mut findings);
-    expiry::add_findings(view, states, now_ms, &mut findings);
+    expiry::add_findings(view, secret_index, now_ms, &mut findings);
     if let Some(monitoring) = &view.monitoring {
         monitoring::add_findings(view, monitoring, now_ms, &mut findings);
         practice::add_findings(view, monitoring, now_ms, &mut findings);

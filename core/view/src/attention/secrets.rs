@@ -13,7 +13,7 @@ use crate::secrets::{self, SecretState};
 use crate::{credentials, format, members, old_values, sources, time};
 
 /// How long a reachable node may take to confirm an erasure.
-const ERASURE_MS: i64 = 5_000;
+const ERASURE_TIMEOUT_MS: i64 = 5_000;
 
 /// If more secrets than this have the same [`CountedProblem`], they share one finding.
 const MAX_SEPARATE_FINDINGS: usize = 3;
@@ -60,22 +60,22 @@ fn describe_stale_secret(view: &ClusterView, secret: &Secret, now_ms: i64) -> St
     format!("{} v{} is {age} old (maximum {max_age}), used by {services}", secret.name, secret.current)
 }
 
-pub(super) fn add_findings(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
+pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64, findings: &mut Findings) {
     // A secret that is reported by one of the next two calls is skipped by the more general checks below, so that the
     // same problem is not reported twice.
-    let mut reported_ids = report_old_values(view, states, now_ms, findings);
-    reported_ids.extend(report_unsynced_secrets(view, states, findings));
+    let mut reported_ids = report_old_values(view, secret_index, now_ms, findings);
+    reported_ids.extend(report_unsynced_secrets(view, secret_index, findings));
 
-    for secret in unreported_secrets(view, states.ids_in_state(SecretState::Erasing), &reported_ids) {
-        report_unconfirmed_erasure(view, states, secret, now_ms, findings);
+    for secret in unreported_secrets(view, secret_index.ids_in_state(SecretState::Erasing), &reported_ids) {
+        report_unconfirmed_erasure(view, secret_index, secret, now_ms, findings);
     }
-    for secret in unreported_secrets(view, states.ids_in_state(SecretState::Failed), &reported_ids) {
+    for secret in unreported_secrets(view, secret_index.ids_in_state(SecretState::Failed), &reported_ids) {
         report_failed_rotation(view, secret, findings);
     }
     for problem in [STALE, UNUSED] {
-        report_counted_problem(view, states, &problem, &reported_ids, now_ms, findings);
+        report_counted_problem(view, secret_index, &problem, &reported_ids, now_ms, findings);
     }
-    report_schedule_errors(view, states, now_ms, findings);
+    report_schedule_errors(view, secret_index, now_ms, findings);
 }
 
 /// The secrets with these `ids` that are not among `reported_ids`, sorted by name.
@@ -93,13 +93,13 @@ fn unreported_secrets<'a>(
 /// Reports the secrets that have `problem` and are not among `reported_ids`: one by one, or together if there are many.
 fn report_counted_problem(
     view: &ClusterView,
-    states: &SecretIndex,
+    secret_index: &SecretIndex,
     problem: &CountedProblem,
     reported_ids: &BTreeSet<&str>,
     now_ms: i64,
     findings: &mut Findings,
 ) {
-    let ids = states.ids_in_state(problem.state);
+    let ids = secret_index.ids_in_state(problem.state);
     let already_reported = reported_ids.iter().filter(|id| ids.contains(**id)).count();
     let count = view.count_with_omitted(ids) - already_reported;
     if count > MAX_SEPARATE_FINDINGS {
@@ -122,13 +122,14 @@ fn report_counted_problem(
 /// ids of the reported secrets, so that the caller does not also report them as unused.
 fn report_unsynced_secrets<'a>(
     view: &'a ClusterView,
-    states: &SecretIndex,
+    secret_index: &SecretIndex,
     findings: &mut Findings,
 ) -> BTreeSet<&'a str> {
     let mut reported_ids = BTreeSet::new();
     for user in swarm::users(view.unconfirmed_copies.values()) {
         let FileRecord { secret_id, secret_name: name, .. } = user.file_record;
-        if states.ids_in_state(SecretState::Unused).contains(secret_id) && reported_ids.insert(secret_id.as_str()) {
+        if secret_index.ids_in_state(SecretState::Unused).contains(secret_id) && reported_ids.insert(secret_id.as_str())
+        {
             let what = format!("{name} is no longer synced, but Swarm service {} still uses it", user.service.name);
             findings
                 .add(Severity::Notice, Check::SecretUnused.finding_name(name), what, About::Secret(secret_id.clone()))
@@ -142,12 +143,14 @@ fn report_unsynced_secrets<'a>(
 /// secrets.
 fn report_old_values<'a>(
     view: &'a ClusterView,
-    states: &SecretIndex,
+    secret_index: &SecretIndex,
     now_ms: i64,
     findings: &mut Findings,
 ) -> BTreeSet<&'a str> {
     let mut reported_ids = BTreeSet::new();
-    for rotation in states.with_old_value.iter().flat_map(|id| old_values::rotations_with_unerased_value(view, id)) {
+    for rotation in
+        secret_index.with_old_value.iter().flat_map(|id| old_values::rotations_with_unerased_value(view, id))
+    {
         let Some(why) = old_values::why_not_erased(view, rotation, now_ms) else { continue };
         let name = &rotation.secret_name;
         let version = old_values::version_with_old_value(view, rotation).unwrap_or(rotation.from);
@@ -182,15 +185,15 @@ fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) 
 /// Neither exception applies if the secret has a revoked version.
 fn report_unconfirmed_erasure(
     view: &ClusterView,
-    states: &SecretIndex,
+    secret_index: &SecretIndex,
     secret: &Secret,
     now_ms: i64,
     findings: &mut Findings,
 ) {
     let nodes: Vec<&Node> =
-        states.pending_erasures(view, &secret.id).filter_map(|file| view.nodes.get(&file.node_id)).collect();
+        secret_index.pending_erasures(view, &secret.id).filter_map(|file| view.nodes.get(&file.node_id)).collect();
     // No file is left to erase. The managers keep the old value only to pass it to the retire hook, the program that
-    // revokes it at its provider. That already has a finding in `credentials.rs`.
+    // revokes the value at its provider. `credentials.rs` already reports the wait for that hook.
     if nodes.is_empty() && secret.credentials.iter().any(|credential| credential.value_kept) {
         return;
     }
@@ -202,7 +205,9 @@ fn report_unconfirmed_erasure(
             return;
         }
         let are_all_ready = nodes.iter().all(|node| node.state() == NodeState::Ready);
-        if are_all_ready && states.pending_erasures(view, &secret.id).all(|file| now_ms < erasure_due_ms(view, file)) {
+        if are_all_ready
+            && secret_index.pending_erasures(view, &secret.id).all(|file| now_ms < erasure_due_ms(view, file))
+        {
             return;
         }
     }
@@ -216,7 +221,8 @@ fn report_unconfirmed_erasure(
 }
 
 /// The time by which a reachable node should have erased the file. The managers do not record when they ordered the
-/// erasure, so the time is counted from the last event that can have caused it.
+/// erasure, so the time is counted from the last event that can have caused it. Returns `i64::MAX` (never overdue)
+/// while the file's task is still stopping without an error.
 fn erasure_due_ms(view: &ClusterView, file_record: &FileRecord) -> i64 {
     let mut last_event_ms = file_record.since_ms;
     if let Some(task) = view.tasks.get(&file_record.task_id) {
@@ -233,7 +239,7 @@ fn erasure_due_ms(view: &ClusterView, file_record: &FileRecord) -> i64 {
     if let Some(rotation) = view.rotation_of_secret(&file_record.secret_id) {
         last_event_ms = last_event_ms.max(rotation.finished_at_ms);
     }
-    last_event_ms.saturating_add(ERASURE_MS)
+    last_event_ms.saturating_add(ERASURE_TIMEOUT_MS)
 }
 
 fn report_failed_rotation(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
@@ -255,8 +261,8 @@ fn report_failed_rotation(view: &ClusterView, secret: &Secret, findings: &mut Fi
 }
 
 /// Reports scheduled rotations that did not start.
-fn report_schedule_errors(view: &ClusterView, states: &SecretIndex, now_ms: i64, findings: &mut Findings) {
-    for secret in states.with_schedule_error.iter().filter_map(|id| view.secrets.get(id)) {
+fn report_schedule_errors(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64, findings: &mut Findings) {
+    for secret in secret_index.with_schedule_error.iter().filter_map(|id| view.secrets.get(id)) {
         let name = &secret.name;
         let error_age = time::age(now_ms, secret.schedule_error_at_ms);
         let what = if sources::follow_settings(secret).is_some() {
@@ -321,8 +327,8 @@ mod tests {
             visible_findings(&view, now_ms).iter().any(|finding| finding.check == Check::Erasure)
         };
         assert!(!fails(TaskState::Running, ROTATED + 500), "the file was delivered long ago, but replaced just now");
-        assert!(fails(TaskState::Running, ROTATED + ERASURE_MS));
-        assert!(!fails(TaskState::Shutdown, ROTATED + ERASURE_MS), "the task is in its grace period");
+        assert!(fails(TaskState::Running, ROTATED + ERASURE_TIMEOUT_MS));
+        assert!(!fails(TaskState::Shutdown, ROTATED + ERASURE_TIMEOUT_MS), "the task is in its grace period");
     }
 
     #[test]

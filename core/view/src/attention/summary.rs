@@ -4,21 +4,25 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::check::Summary;
-use super::finding::SUMMARY_SUFFIX;
 use super::{Check, ClusterFinding, Severity};
 use crate::format;
 
+/// Ends the name of a summary line, which stands for many findings. No object is named `*`, so the name cannot collide
+/// with that of an ordinary finding.
+const SUMMARY_SUFFIX: &str = "/*";
 /// If findings of the same check and severity affect more objects than this, they are replaced with one line.
 const MAX_SEPARATE_OBJECTS: usize = 3;
 
 /// Sorts findings for display, and replaces many findings of the same check and severity with one summary line.
 ///
 /// The worst severity comes first, and within a severity the newest finding. A lost quorum goes before all other
-/// failures, because nothing can be fixed without a quorum.
+/// failures, because nothing can be fixed without a quorum. Among findings of the same age, an old value that still
+/// exists comes first.
 pub fn summarize(mut findings: Vec<ClusterFinding>) -> Vec<ClusterFinding> {
     findings.sort_by_key(|finding| {
         // A finding that the leader has not recorded yet has only just started.
         let since_ms = if finding.since_ms == 0 { i64::MAX } else { finding.since_ms };
+        // `false` sorts before `true`, so each `!=` moves its check to the front.
         (finding.severity, finding.check != Check::Quorum, Reverse(since_ms), finding.check != Check::OldValue)
     });
 

@@ -28,11 +28,14 @@ impl ErasureStatus {
     /// which a rollback creates, count too.
     pub fn after_revoke(view: &ClusterView, secret_id: &str, version: u32) -> Self {
         let mut erasure = Self::default();
-        erasure.add_copies(view, &Copies::find(view, secret_id, version), version, version);
+        // The revocation has deleted the stored value of `version`, so only its copies can remain. The other versions
+        // below may still be stored.
+        let implied_version = version;
+        erasure.add_copies(view, &Copies::find(view, secret_id, version), version, implied_version);
 
         if let Some(secret) = view.secrets.get(secret_id) {
             for other_version in versions_with_same_value(secret, version).filter(|number| *number != version) {
-                erasure.add_version(view, secret_id, other_version, version);
+                erasure.add_version(view, secret_id, other_version, implied_version);
             }
         }
         erasure
@@ -44,6 +47,7 @@ impl ErasureStatus {
     /// everything is erased, while the first value still exists.
     pub fn after_rotation(view: &ClusterView, rotation: &Rotation) -> Self {
         let Some(secret) = view.secrets.get(&rotation.secret_id) else {
+            // The secret has been removed since the rotation, so none of its values may remain.
             return Self::after_revoke(view, &rotation.secret_id, ALL_VERSIONS);
         };
 
@@ -61,7 +65,8 @@ impl ErasureStatus {
         }
 
         // A Docker Swarm stops listing a version once it has removed it, but copies of that version may remain.
-        if rotation.from > 0 && secret.version(rotation.from).is_none() {
+        let has_replaced_a_version = rotation.from > 0;
+        if has_replaced_a_version && secret.version(rotation.from).is_none() {
             erasure.add_version(view, &secret.id, rotation.from, rotation.from);
         }
         erasure
@@ -72,6 +77,7 @@ impl ErasureStatus {
         let mut erasure = Self::default();
         let with_current_value: BTreeSet<u32> = versions_with_same_value(secret, secret.current).collect();
         for version in secret.versions.iter().filter(|version| !with_current_value.contains(&version.number)) {
+            // No single version is implied, so the location of every file names its version.
             erasure.add_version(view, &secret.id, version.number, ALL_VERSIONS);
         }
         erasure
@@ -100,8 +106,10 @@ impl ErasureStatus {
         self.add_copies(view, &copies, number, implied_version);
     }
 
-    /// Adds the locations of the copies of version `number`. The location of a file gets a suffix such as ` (v2)`,
-    /// unless `number` is the `implied_version`, which the caller's message is about anyway.
+    /// If there are `copies` of version `number`, marks that version as remaining and adds their locations.
+    ///
+    /// `implied_version` is the version that the message to the user already names. The location of a file with any
+    /// other version gets a suffix such as ` (v2)`.
     fn add_copies(&mut self, view: &ClusterView, copies: &Copies<'_>, number: u32, implied_version: u32) {
         if copies.is_empty() {
             return;

@@ -66,7 +66,8 @@ pub struct Copies<'a> {
     /// The copies for which no machine can confirm the erasure, for example because the node was removed. They count as
     /// existing until an admin writes them off, that is, decides to stop waiting for a confirmation.
     pub lost: Vec<&'a FileRecord>,
-    /// The expanded templates that may still contain the value, because their worker runs release 0.4 or earlier.
+    /// The expanded templates that may still contain the value, because their worker runs release 0.4 or earlier. Their
+    /// locations are reported with the pending ones.
     pub old_templates: Vec<&'a FileRecord>,
     /// The machines that may have the value although no file record says so, such as former managers.
     pub suspect_machines: Vec<&'a SuspectMachine>,
@@ -104,12 +105,14 @@ impl<'a> Copies<'a> {
             }
         }
 
+        // A task has the value either in a file of its own, or inserted into an expanded template.
         let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
         for file in files.filter(|file| matches_version(requested, file.version)) {
-            if file.erasure_pending || file.state() != FileRecordState::Erased {
-                copies.pending.push(file);
-            } else {
+            let is_erasure_confirmed = file.state() == FileRecordState::Erased && !file.erasure_pending;
+            if is_erasure_confirmed {
                 copies.old_templates.extend(templates_left_behind(view, file));
+            } else {
+                copies.pending.push(file);
             }
         }
 
@@ -177,7 +180,7 @@ pub fn is_machine_removed(view: &ClusterView, machine: &SuspectMachine) -> bool 
 }
 
 /// Whether `machine`, such as a former manager, may still have the value of `version`. That is so if the value existed
-/// at the machine's `since_ms`, unless an admin has written the copy off (stopped tracking it).
+/// when the machine became suspect (`since_ms`), unless an admin has written the copy off (stopped tracking it).
 pub(crate) fn may_have_value(machine: &SuspectMachine, secret_id: &str, version: &Version) -> bool {
     if version.created_at_ms > machine.since_ms {
         return false;
@@ -192,9 +195,11 @@ pub fn keeps_templates(node: &Node) -> bool {
     ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|release| node.version.starts_with(release))
 }
 
-/// The templates of a task that may still contain the value of `erased_file`, because the worker runs release 0.4 or
-/// earlier. Such a worker expands a template again for a new version, but keeps the replaced file while a program has
-/// it open.
+/// The expanded templates that may still contain the value of `erased_file`. If the worker runs release 0.4 or earlier,
+/// these are all templates that the file's task still has. Otherwise there are none.
+///
+/// Such an old worker expands a template again for a new version, but keeps the replaced file while a program has it
+/// open.
 fn templates_left_behind<'a>(view: &'a ClusterView, erased_file: &FileRecord) -> Vec<&'a FileRecord> {
     let Some(task) = view.tasks.get(&erased_file.task_id) else { return Vec::new() };
     if !view.nodes.get(&erased_file.node_id).is_some_and(keeps_templates) {
@@ -212,7 +217,8 @@ fn is_template(view: &ClusterView, file: &FileRecord) -> bool {
 /// Whether we can still expect a confirmation that `copy` was erased.
 ///
 /// A copy in a Docker Swarm can be confirmed by the wardroom service that syncs it. A rendered file can be confirmed by
-/// the program that rendered it, as long as that program runs and can reach the managers.
+/// the program that rendered it, as long as that program runs on a node that is up. A runner cannot confirm an erasure
+/// of rendered files. Nothing can confirm any other kind of unconfirmed copy.
 pub fn can_confirm_erasure(view: &ClusterView, copy: &FileRecord) -> bool {
     if let Some(swarm_copy) = swarm::copy_of(copy) {
         return swarm::sync_service_of(view, swarm_copy).is_some() && !swarm::is_only_on_unreachable_nodes(swarm_copy);

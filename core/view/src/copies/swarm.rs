@@ -44,7 +44,8 @@ pub fn sync_service_of<'a>(view: &'a ClusterView, copy: &SwarmCopy) -> Option<&'
 
 /// Whether the value is gone from Docker's store and from all Swarm services, but may remain on unreachable nodes.
 pub fn is_only_on_unreachable_nodes(copy: &SwarmCopy) -> bool {
-    copy.names.is_empty() && copy.services.is_empty() && !copy.unreachable.is_empty()
+    let is_in_docker_store = !copy.names.is_empty();
+    !is_in_docker_store && copy.services.is_empty() && !copy.unreachable.is_empty()
 }
 
 /// The Swarm services that use one of these copies. Records that are not about a Docker Swarm are skipped.

@@ -15,6 +15,7 @@ pub(super) fn withdrawal_steps(view: &ClusterView, secret: &Secret, leaked: &[Cr
         .filter(|credential| !is_written_off(credential))
         .partition(|credential| credentials::is_key(credential));
 
+    // If several credentials are in the same state, a step describes the newest. `leaked` is sorted oldest first.
     let mut steps = Vec::new();
     if !accounts.is_empty() {
         steps.push(disable_accounts_step(view, secret, &accounts));

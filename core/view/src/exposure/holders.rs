@@ -185,7 +185,9 @@ fn task_names(file: &FileRecord) -> Vec<&str> {
 
     let mut names = Vec::new();
     // Until the first report about the copy arrives, Docker's store is assumed to have it.
-    if !copy.names.is_empty() || copy.swarm_id.is_empty() {
+    let is_unreported = copy.swarm_id.is_empty();
+    let is_in_docker_store = !copy.names.is_empty();
+    if is_in_docker_store || is_unreported {
         names.push(Receipt::SWARM_STORE);
     }
     names.extend(copy.services.iter().map(|service| service.name.as_str()));

@@ -24,8 +24,9 @@ impl Knowledge {
 
 /// The recorded access of an operator, looked up by name. If the name was reused, this covers everyone who has had it.
 pub struct PastAccess<'a> {
+    /// One record for each time that the operator was removed, moved into a team or made a viewer.
     departures: Vec<&'a FormerOperator>,
-    /// Each period of access, with the time during which it was really in effect.
+    /// Each recorded period of access, with the part of it before the operator's certificate or token expired.
     periods: Vec<(&'a AccessPeriod, TimeSpan)>,
     shares: Shares<'a>,
 }
@@ -35,7 +36,7 @@ impl<'a> PastAccess<'a> {
     pub fn for_operator(
         name: &str,
         history: Option<&'a AccessHistory>,
-        former: &'a [FormerOperator],
+        former_operators: &'a [FormerOperator],
         now_ms: i64,
     ) -> Self {
         let all_periods: &[AccessPeriod] = match history {
@@ -44,7 +45,7 @@ impl<'a> PastAccess<'a> {
         };
         let periods = all_periods.iter().filter(|period| period.name.eq_ignore_ascii_case(name));
         Self {
-            departures: former.iter().filter(|operator| operator.name.eq_ignore_ascii_case(name)).collect(),
+            departures: former_operators.iter().filter(|former| former.name.eq_ignore_ascii_case(name)).collect(),
             periods: periods.map(|period| (period, TimeSpan::of_period(period, now_ms))).collect(),
             shares: Shares::from_history(history),
         }
@@ -70,14 +71,16 @@ impl<'a> PastAccess<'a> {
         let original = secret.version(version.first_with_value()).unwrap_or(version);
         let from_departures =
             self.departures.iter().filter_map(|former| knowledge_at_departure(former, secret, original));
+        // The strongest evidence sorts first.
         from_departures.chain(self.knowledge_from_history(secret, original)).min()
     }
 
     /// Whether the access history shows that the operator set or could read the value, which was first stored in
-    /// version `original`. Returns `None` if not, and also if the operator can still read the secret and so may know
-    /// the value.
+    /// version `original`. Returns `None` if it shows neither. Also returns `None` if the operator can still read the
+    /// secret, because only access that has ended is reported.
     fn knowledge_from_history(&self, secret: &Secret, original: &Version) -> Option<Knowledge> {
-        let lifetime = TimeSpan::since(original.created_at_ms);
+        let since_creation = TimeSpan::since(original.created_at_ms);
+        // An operator who lets the managers generate a value never sees it, and so does not count as its author.
         let author = match original.created_by.split_once(':') {
             Some((_role, name)) if !original.generated => Some(name),
             _ => None,
@@ -85,12 +88,14 @@ impl<'a> PastAccess<'a> {
 
         let mut knowledge = None;
         for (period, period_span) in &self.periods {
-            let Some(overlap) = period_span.overlap(lifetime) else { continue };
+            let Some(overlap) = period_span.overlap(since_creation) else { continue };
             let readable_spans = self.shares.readable_spans(period, &secret.name, overlap);
-            if readable_spans.iter().any(|(span, _)| span.end_ms().is_none()) {
+            let can_still_read = readable_spans.iter().any(|(span, _reason)| span.end_ms().is_none());
+            if can_still_read {
                 return None;
             }
-            let includes_creation = overlap.from_ms == lifetime.from_ms;
+            // The name may have been reused, so it identifies the author only in a period that includes the creation.
+            let includes_creation = overlap.from_ms == original.created_at_ms;
             if includes_creation && author == Some(&period.name) {
                 knowledge = Some(Knowledge::HasSet);
             } else if !readable_spans.is_empty() && knowledge.is_none() {

@@ -12,7 +12,7 @@ mod steps;
 mod tests;
 
 use wardroom_api::ClusterView;
-use wardroom_api::audit::{Event, Versions};
+use wardroom_api::audit::{Event, FORCE_NEW_CLUSTER_ACTION, Versions};
 use wardroom_api::v1::{AuditRecord, Credential, Kind, Secret, SuspectMachine, Version, VersionState};
 
 pub use self::holders::Holder;
@@ -21,6 +21,9 @@ pub use self::steps::{Goal, Step};
 use crate::access::history::{self as access_history, Reader, TimeSpan};
 use crate::backups::{self, BackupWithValue};
 use crate::{Capabilities, copies, credentials, format, history, secrets, time};
+
+/// Stands for a time that is no longer recorded.
+const UNKNOWN_TIME_MS: i64 = 0;
 
 /// The kinds of objects that a view must contain to describe an exposure. The audit records are needed too.
 pub const KINDS: &[Kind] = &[
@@ -78,7 +81,7 @@ impl Exposure {
             secret_name: secret.name.clone(),
             covers_all_versions: leaked.covers_all_versions,
             versions: versions.iter().map(|version| version.number).collect(),
-            created_at_ms: versions.iter().map(|version| version.created_at_ms).min().unwrap_or(0),
+            created_at_ms: versions.iter().map(|version| version.created_at_ms).min().unwrap_or(UNKNOWN_TIME_MS),
             destroyed_at_ms: destroyed_at_ms(view, secret, &versions),
             capabilities: Capabilities::of(view),
             ..Self::default()
@@ -170,7 +173,9 @@ impl Exposure {
     fn readable_period(&self, versions: &[&Version]) -> TimeSpan {
         let are_all_destroyed = versions.iter().all(|version| version.state() == VersionState::Destroyed);
         match self.destroyed_at_ms {
-            Some(until_ms) if are_all_destroyed && until_ms != 0 => TimeSpan { from_ms: self.created_at_ms, until_ms },
+            Some(until_ms) if are_all_destroyed && until_ms != UNKNOWN_TIME_MS => {
+                TimeSpan { from_ms: self.created_at_ms, until_ms }
+            }
             _ => TimeSpan::since(self.created_at_ms),
         }
     }
@@ -231,7 +236,7 @@ impl Exposure {
             );
         }
 
-        let mut restores = records.iter().filter(|record| record.action == "cluster.force-new");
+        let mut restores = records.iter().filter(|record| record.action == FORCE_NEW_CLUSTER_ACTION);
         if let Some(restore) = restores.find(|record| record.at_ms >= self.created_at_ms) {
             sentences.push(format!(
                 "The cluster was restored on {}. The backup or disk it was restored from may contain the value. \
@@ -274,7 +279,7 @@ fn destroyed_at_ms(view: &ClusterView, secret: &Secret, versions: &[&Version]) -
 
 /// A sentence about who set the value of `version`, and when.
 fn describe_author(view: &ClusterView, version: &Version) -> String {
-    if version.created_at_ms == 0 {
+    if version.created_at_ms == UNKNOWN_TIME_MS {
         return "There is no record of who set the value.".to_owned();
     }
     let created_at = format_time(version.created_at_ms);
@@ -290,9 +295,10 @@ fn describe_author(view: &ClusterView, version: &Version) -> String {
 /// The time since which the audit log has no gaps, or `None` if no record is missing at all. Gaps arise because the
 /// managers drop old records, except for those of changes that operators made.
 fn audit_log_complete_since_ms(records: &[&AuditRecord]) -> Option<i64> {
-    let newest_run = records.chunk_by(|older, newer| older.sequence + 1 == newer.sequence).next_back()?;
-    let first_record = newest_run[0];
-    if first_record.sequence > 1 { Some(first_record.at_ms) } else { None }
+    let since_last_gap = records.chunk_by(|older, newer| older.sequence + 1 == newer.sequence).next_back()?;
+    let first_record = since_last_gap[0];
+    let are_earlier_records_missing = first_record.sequence > 1;
+    if are_earlier_records_missing { Some(first_record.at_ms) } else { None }
 }
 
 /// The audit records from the creation of the value until another secret was created with the same name.
@@ -305,12 +311,12 @@ fn records_during_lifetime<'a, 'b>(
     let since_creation = &records[start..];
     let Some(removed_at_ms) = leaked.removed_at_ms else { return since_creation };
 
-    let name_reused_at = since_creation.iter().position(|record| {
+    let name_reuse_position = since_creation.iter().position(|record| {
         record.at_ms >= removed_at_ms
             && record.action == "secret.create"
             && record.object.eq_ignore_ascii_case(&leaked.secret.name)
     });
-    &since_creation[..name_reused_at.unwrap_or(since_creation.len())]
+    &since_creation[..name_reuse_position.unwrap_or(since_creation.len())]
 }
 
 /// The suspect machines that may still have one of the secret's `versions`.
@@ -350,7 +356,7 @@ fn format_period(from_ms: i64, until_ms: Option<i64>) -> String {
     format!("{} until {end}", format_time(from_ms))
 }
 
-/// Formats a time for use in a sentence. A time of 0 was not recorded.
+/// Formats a time for use in a sentence.
 fn format_time(at_ms: i64) -> String {
-    if at_ms == 0 { "an unknown time".to_owned() } else { time::day_and_minute(at_ms) }
+    if at_ms == UNKNOWN_TIME_MS { "an unknown time".to_owned() } else { time::day_and_minute(at_ms) }
 }

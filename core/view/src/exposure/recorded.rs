@@ -7,7 +7,11 @@ use wardroom_api::ClusterView;
 use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{AuditRecord, Credential, CredentialStage, Secret, Version, VersionState};
 
+use super::UNKNOWN_TIME_MS;
 use crate::credentials;
+
+/// The version number that a caller passes if the user has named no version.
+const UNSPECIFIED_VERSION: u32 = 0;
 
 /// A secret and its leaked version. Either may have been reconstructed, in which case unknown times are 0.
 pub struct LeakedVersion<'a> {
@@ -15,7 +19,8 @@ pub struct LeakedVersion<'a> {
     pub version: Version,
     /// When the whole secret was removed, if it was.
     pub removed_at_ms: Option<i64>,
-    /// Whether the leak covers all versions, because the user named none and they were revoked together.
+    /// Whether the leak covers all versions. It does if the user named none, the secret has no current version, and
+    /// either it has credentials to withdraw or it still exists with all its versions revoked.
     pub covers_all_versions: bool,
 }
 
@@ -39,18 +44,19 @@ impl<'a> LeakedVersion<'a> {
         past_secrets.into_iter().rev().find_map(|past_secret| Self::from_removed_secret(view, past_secret, number))
     }
 
-    /// Selects a version that an existing secret still lists. A `number` of 0 selects the current or the last version.
+    /// Selects a version that an existing secret still lists: by default the current version, or else the last one.
     fn from_listed_version(secret: &'a Secret, number: u32) -> Option<Self> {
-        let version =
-            if number == 0 { secret.current_version().or(secret.versions.last())? } else { secret.version(number)? };
+        let version = if number == UNSPECIFIED_VERSION {
+            secret.current_version().or(secret.versions.last())?
+        } else {
+            secret.version(number)?
+        };
         let are_all_revoked = !secret.versions.iter().any(Version::has_value);
-        let is_whole = number == 0 && secret.current == 0 && (are_all_revoked || !secret.credentials.is_empty());
-        Some(Self {
-            secret: Cow::Borrowed(secret),
-            version: version.clone(),
-            removed_at_ms: None,
-            covers_all_versions: is_whole,
-        })
+        let has_current_version = secret.current != 0;
+        let covers_all_versions = number == UNSPECIFIED_VERSION
+            && !has_current_version
+            && (are_all_revoked || !secret.credentials.is_empty());
+        Some(Self { secret: Cow::Borrowed(secret), version: version.clone(), removed_at_ms: None, covers_all_versions })
     }
 
     /// Inserts a reconstructed version into a copy of the existing secret.
@@ -61,10 +67,11 @@ impl<'a> LeakedVersion<'a> {
         Self { secret: Cow::Owned(secret), version, removed_at_ms: None, covers_all_versions: false }
     }
 
-    /// Selects a version of a secret that only the audit log knows. A `number` of 0 selects the last version.
+    /// Selects a version, by default the last one, of a secret that only the audit log knows. Completes the secret with
+    /// what the view still has of it: its id, and the credentials whose withdrawal has not finished.
     fn from_removed_secret(view: &ClusterView, reconstructed: ReconstructedSecret, number: u32) -> Option<Self> {
         let ReconstructedSecret { mut secret, removed_at_ms } = reconstructed;
-        let version = if number == 0 { secret.versions.last()? } else { secret.version(number)? };
+        let version = if number == UNSPECIFIED_VERSION { secret.versions.last()? } else { secret.version(number)? };
         let version = version.clone();
 
         secret.id = find_removed_secret_id(view, &secret.name).unwrap_or_default();
@@ -72,8 +79,8 @@ impl<'a> LeakedVersion<'a> {
             credentials::of_removed_secrets(view).filter(|credential| credential.secret_name == secret.name);
         secret.credentials.extend(open_credentials.cloned());
 
-        let is_whole = number == 0 && !secret.credentials.is_empty();
-        Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, covers_all_versions: is_whole })
+        let covers_all_versions = number == UNSPECIFIED_VERSION && !secret.credentials.is_empty();
+        Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, covers_all_versions })
     }
 }
 
@@ -101,7 +108,7 @@ fn reconstruct_version(
     // On a Docker Swarm, only the rotation that erased the version may know when that happened.
     if let Some(rotation) = rotation
         && rotation.erases_old
-        && version.state_since_ms == 0
+        && version.state_since_ms == UNKNOWN_TIME_MS
     {
         version.state_since_ms = rotation.finished_at_ms;
     }
@@ -221,6 +228,8 @@ impl ReconstructedSecret {
                 {
                     versions.push(destroyed_version(from));
                 }
+                // A rollback repeats an earlier value. `Version::same_as` is the oldest version with that value, or 0
+                // if the value is new.
                 let same_as = match versions.iter().find(|version| Some(version.number) == same_as) {
                     Some(earlier) => earlier.first_with_value(),
                     None => 0,
@@ -240,7 +249,7 @@ impl ReconstructedSecret {
                 if versions.is_empty() {
                     versions.push(destroyed_version(1));
                 }
-                for version in versions.iter_mut().filter(|version| version.state_since_ms == 0) {
+                for version in versions.iter_mut().filter(|version| version.state_since_ms == UNKNOWN_TIME_MS) {
                     version.state_since_ms = record.at_ms;
                 }
                 self.removed_at_ms = Some(record.at_ms);

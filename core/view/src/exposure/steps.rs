@@ -7,7 +7,7 @@ use wardroom_api::service_of;
 use wardroom_api::v1::{CredentialUseEnd, Secret, TaskState};
 
 use super::remains::{self, list_or_count};
-use super::{Exposure, credential_steps, format_time};
+use super::{Exposure, UNKNOWN_TIME_MS, credential_steps, format_time};
 use crate::copies::{self, Copies};
 use crate::{Capabilities, credentials, format, history, rotations, secrets};
 
@@ -235,7 +235,7 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
         leak.versions.iter().copied().find(|number| secrets::is_value_stored(view, &secret.id, *number));
     let Some(number) = stored_version else {
         return match leak.destroyed_at_ms {
-            None | Some(0) => Step::done(goal, "it is no longer listed".to_owned()),
+            None | Some(UNKNOWN_TIME_MS) => Step::done(goal, "it is no longer listed".to_owned()),
             Some(at_ms) => Step::done(goal, format!("{}, on {}", leak.version_names(), format_time(at_ms))),
         };
     };
@@ -253,8 +253,10 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
     let name = &secret.name;
     let is_revoked = secret.version(number).is_some_and(|version| !version.has_value());
     let command = if number == secret.current {
+        // The value must be replaced first, and an earlier step has the command for that.
         String::new()
     } else if is_revoked && !destroys_revoked_values {
+        // Docker keeps storing a revoked version until the version is removed.
         format!("wardroom secret prune --keep 0 {name}")
     } else {
         format!("wardroom secret revoke {name}@{number}")
@@ -268,8 +270,8 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
     let mut pending = BTreeSet::new();
     let mut lost = BTreeSet::new();
     for number in &leak.versions {
-        // Use the machines that the leak analysis has found. The search below would miss them for a version that the
-        // view no longer lists.
+        // Use the suspect machines that the leak analysis has found. `Copies::find` would miss them for a version that
+        // the view no longer lists.
         let copies = Copies {
             suspect_machines: leak.suspect_machines.iter().collect(),
             ..Copies::find(view, &secret.id, *number)
@@ -278,6 +280,7 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
         lost.extend(copies.lost_locations(view));
     }
     if pending.is_empty() && lost.is_empty() {
+        // The view lists no copy, but the audit log may show a file whose node was removed before it confirmed.
         return match leak.holders.iter().find(|holder| !holder.is_erased()) {
             Some(holder) => Step::pending(goal, format!("{} held it on a removed node", holder.name)),
             None => Step::done(goal, "no task has a file with it".to_owned()),

@@ -9,6 +9,8 @@ use crate::{format, keys, members, time};
 /// The number of extra progress steps if a disk key (DEK) rotation also changes the unlock key. The manager switches to
 /// the new unlock key first.
 const UNLOCK_KEY_STEPS: u64 = 1;
+/// The start of the [`KeyChange::key`] of a DEK rotation. The rotation's number follows it.
+const DEK_ROTATION_KEY_PREFIX: &str = "order/";
 /// A duration below this limit is shown exactly. A longer one is shown in whole hours or days.
 const PRECISE_DURATION_LIMIT_MS: i64 = 3_600_000;
 
@@ -113,7 +115,7 @@ pub fn latest_unlock_key_rotation(view: &ClusterView) -> Option<u64> {
 
 /// Finds the change with this [`KeyChange::key`].
 pub fn find_by_key(view: &ClusterView, key: &str) -> Option<KeyChange> {
-    match key.strip_prefix("order/") {
+    match key.strip_prefix(DEK_ROTATION_KEY_PREFIX) {
         Some(number) => find_dek_rotation(view, number.parse().ok()?),
         None => Some(root_rotation(view)),
     }
@@ -189,12 +191,13 @@ fn dek_rotation(view: &ClusterView, dek_order: &DekOrder) -> KeyChange {
         let duration_ms = completion.at_ms.saturating_sub(dek_order.at_ms).max(0);
         managers.push(finished_manager_progress(view, &completion.node_id, duration_ms));
     }
+    // `owing` lists the managers that have not destroyed their old DEK yet.
     for node_id in &dek_order.owing {
         managers.push(pending_manager_progress(view, dek_order.number, node_id, changes_unlock_key));
     }
 
     KeyChange {
-        key: format!("order/{}", dek_order.number),
+        key: format!("{DEK_ROTATION_KEY_PREFIX}{}", dek_order.number),
         description: describe_reason(dek_order),
         at_ms: dek_order.at_ms,
         started_by: dek_order.by.clone(),
@@ -250,6 +253,7 @@ fn pending_manager_progress(
         && status.pending_dek_order >= order_number
     {
         let step = keys::step_number(&status.step);
+        // The current step is not done yet.
         progress.steps_done += step.saturating_sub(1);
         progress.status_text = format!(
             "disk key {}, step {step} of {}: {}",
@@ -258,6 +262,7 @@ fn pending_manager_progress(
             status.step
         );
     } else if manager.live_status().is_some_and(|status| status.dek_order >= order_number) {
+        // The manager has switched to the new DEK, but the cluster has not recorded that yet.
         progress.steps_done = progress.total_steps - 1;
         progress.status_text = "finishing".into();
     }

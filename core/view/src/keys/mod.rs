@@ -155,7 +155,9 @@ pub fn is_autolock_on(view: &ClusterView) -> bool {
 /// cluster's first key needs no confirmation.
 pub fn is_unlock_key_active(view: &ClusterView) -> bool {
     let Some(keys) = of_cluster(view) else { return true };
-    keys.unlock_key_kept_at_ms > 0 || keys.unlock_key_epoch <= 1
+    let is_confirmed = keys.unlock_key_kept_at_ms > 0;
+    let is_first_key = keys.unlock_key_epoch <= 1;
+    is_confirmed || is_first_key
 }
 
 /// The epoch of the latest confirmed unlock key, which the managers should be using. Returns 0 if it is unknown.

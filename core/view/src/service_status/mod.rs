@@ -11,7 +11,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Executor, Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
 
 pub(crate) use self::slot::is_update_paused;
-use self::slot::{Advice, PLACING_MS, STEP_MS, ServiceContext, SlotState, deadline, has_failed};
+use self::slot::{Advice, PLACEMENT_TIMEOUT_MS, STEP_TIMEOUT_MS, ServiceContext, SlotState, deadline, has_failed};
 use crate::{Backend, Capabilities, format, secrets};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +102,8 @@ pub fn tasks_by_service(view: &ClusterView) -> BTreeMap<&str, Vec<&Task>> {
 /// The status of a service, including the outcome of its last update.
 pub fn of_service(view: &ClusterView, service: &Service, now_ms: i64) -> ServiceStatus {
     let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
-    evaluate(view, service, &tasks, None, now_ms)
+    let ignored_update = None;
+    evaluate(view, service, &tasks, ignored_update, now_ms)
 }
 
 /// Computes the status of a service from its `tasks` and from the outcome of its last update.
@@ -141,9 +142,9 @@ pub fn evaluate(
 
 /// Whether a completed rollback was caused by a failed update, and not requested by an operator.
 fn was_rollback_automatic(view: &ClusterView, service: &Service, update: &UpdateStatus) -> bool {
-    // A rollback by an operator keeps `previous_spec`, and an automatic one clears it. But wardroom also clears it
-    // later if one of its secrets is removed, so we trust its absence only if the service has not changed since the
-    // rollback. Docker does not clear it for that reason.
+    // A rollback by an operator keeps `previous_spec`, and an automatic one clears it. But wardroom, unlike Docker,
+    // also clears the field when a secret that the previous spec grants is removed. So on a wardroom cluster, a missing
+    // `previous_spec` counts only if the service has not changed since the rollback.
     let is_last_change = service.updated_at_ms <= update.completed_at_ms;
     service.previous_spec.is_none() && (is_last_change || Capabilities::of(view).backend == Backend::DockerSwarm)
 }
@@ -209,12 +210,12 @@ pub fn last_event_ms(service: &Service, tasks: &[&Task]) -> i64 {
 
 /// The time limit for one update step of a service that syncs secrets into a Docker Swarm. It is long, because Docker
 /// has to restart whole Swarm services.
-const SWARM_STEP_MS: u64 = 15 * 60_000;
+const SWARM_STEP_TIMEOUT_MS: u64 = 15 * 60_000;
 
 /// The time limit for one step of an update: the old task stops, and the new one starts and is monitored.
 pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
     if spec.executor() == Executor::Swarm {
-        return SWARM_STEP_MS;
+        return SWARM_STEP_TIMEOUT_MS;
     }
     let run = spec.run.clone().unwrap_or_default();
     let health_check_ms = match &run.health {
@@ -231,7 +232,8 @@ pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
     let [update_ms, rollback_ms] = [spec.update_or_default(), spec.rollback_or_default()]
         .map(|settings| settings.monitor_ms.saturating_add(settings.delay_ms));
 
-    let durations = [STEP_MS, run.stop_grace_or_default_ms(), health_check_ms, reload_ms, update_ms.max(rollback_ms)];
+    let durations =
+        [STEP_TIMEOUT_MS, run.stop_grace_or_default_ms(), health_check_ms, reload_ms, update_ms.max(rollback_ms)];
     durations.into_iter().fold(0, u64::saturating_add)
 }
 
@@ -242,7 +244,7 @@ pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
 fn status_during_update(context: &ServiceContext<'_>, phase: Phase, status_of_tasks: ServiceStatus) -> ServiceStatus {
     let (what, timeout_ms) = match &status_of_tasks {
         ServiceStatus::Waiting(wait) => return ServiceStatus::Waiting(Wait { phase, ..wait.clone() }),
-        ServiceStatus::Failed(failure) => (failure.reason.clone(), STEP_MS),
+        ServiceStatus::Failed(failure) => (failure.reason.clone(), STEP_TIMEOUT_MS),
         _ => ("every task is running".to_owned(), longest_step_ms(context.spec)),
     };
     let until_ms = deadline(context.last_event_ms, timeout_ms);
@@ -337,11 +339,13 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
         let what = with_task_count(running, total, "waiting for the others");
         return wait_or_time_out(context, Phase::Starting, what, longest_step_ms(context.spec));
     }
-    match (running, slots.done) {
-        (0, 0) if context.spec.global => status_without_nodes(context),
-        (0, 1..) => wait_for_cleanup(context, ServiceStatus::Done),
-        _ => wait_for_cleanup(context, ServiceStatus::Settled),
+
+    // Every slot is now either settled or done.
+    if total == 0 && context.spec.global {
+        return status_without_nodes(context);
     }
+    let are_all_done = running == 0 && slots.done > 0;
+    wait_for_cleanup(context, if are_all_done { ServiceStatus::Done } else { ServiceStatus::Settled })
 }
 
 /// Puts a count such as `1 of 2 tasks running; ` before the text.
@@ -358,14 +362,15 @@ fn wait_or_time_out(context: &ServiceContext<'_>, phase: Phase, what: String, ti
     ServiceStatus::Waiting(Wait { phase, what, until_ms, previous_failure: None })
 }
 
-/// The status of a global service that has no tasks, because no node can run them.
+/// The status of a global service that has no tasks, because no node can run them. The service waits briefly for a
+/// node, and then fails with the advice to check the nodes.
 fn status_without_nodes(context: &ServiceContext<'_>) -> ServiceStatus {
     let what = if context.spec.constraints.is_empty() {
         "no node is ready for tasks"
     } else {
         "no ready node meets the service's constraints"
     };
-    match wait_or_time_out(context, Phase::Starting, what.to_owned(), PLACING_MS) {
+    match wait_or_time_out(context, Phase::Starting, what.to_owned(), PLACEMENT_TIMEOUT_MS) {
         ServiceStatus::Failed(_) => ServiceStatus::Failed(context.failure(what.to_owned(), Advice::CheckNodes)),
         waiting => waiting,
     }
@@ -377,7 +382,7 @@ fn wait_for_cleanup(context: &ServiceContext<'_>, final_status: ServiceStatus) -
     let (what, timeout_ms) = if context.tasks.iter().any(|task| is_being_stopped(context, task)) {
         ("old tasks are stopping", longest_step_ms(context.spec))
     } else if context.tasks.iter().any(|task| is_erasing_files(context, task)) {
-        ("files that are no longer granted are being erased", STEP_MS)
+        ("files that are no longer granted are being erased", STEP_TIMEOUT_MS)
     } else {
         return final_status;
     };

@@ -16,18 +16,18 @@ use crate::service_status::{Failure, Phase, Wait};
 use crate::{format, members, rotations, secrets};
 
 /// The default time limit for a step, such as a worker accepting a task.
-pub(super) const STEP_MS: u64 = 10_000;
+pub(super) const STEP_TIMEOUT_MS: u64 = 10_000;
 /// How long a worker may take to prepare a container. It may have to pull a large image first.
-const PULL_MS: u64 = 600_000;
+const PULL_TIMEOUT_MS: u64 = 600_000;
 /// How long an engine may take to create and start a container, which is slow while many start at once.
-const CONTAINER_START_MS: u64 = 120_000;
+const CONTAINER_START_TIMEOUT_MS: u64 = 120_000;
 /// How long a task may be without a usable node before that counts as a failure. A node may just be joining or
 /// reconnecting.
-pub(super) const PLACING_MS: u64 = 5_000;
+pub(super) const PLACEMENT_TIMEOUT_MS: u64 = 5_000;
 /// If a program fails and is due to restart within this time after its service was changed, we wait for that restart
 /// before reporting a failure. The services of a stack start in any order, so the program may just have started before
 /// a service that it needs.
-const START_ORDER_MS: u64 = 15_000;
+const START_ORDER_GRACE_MS: u64 = 15_000;
 
 pub(super) enum SlotState {
     /// The task is running, has its secret files, and has stayed healthy for the service's monitoring period.
@@ -109,6 +109,7 @@ fn creation_order(task: &Task) -> (u64, i64, &str) {
 impl ServiceContext<'_> {
     /// Whether the task belongs to a replica that is no longer wanted, for example because the service was scaled down.
     pub(super) fn is_surplus(&self, task: &Task) -> bool {
+        // Replicas are numbered from 1. Slot 0 is used only for the tasks of a global service.
         !self.spec.global && (task.slot == 0 || task.slot > self.spec.replicas)
     }
 
@@ -136,15 +137,17 @@ impl ServiceContext<'_> {
 
     /// The state of a global service on each node that should run it or still does.
     fn global_slot_states(&self) -> Vec<SlotState> {
-        // The key is the slot number, which is 0 for the tasks of a global service, and the node id.
+        /// The slot number of every task that was created for a global service.
+        const GLOBAL_SLOT: u32 = 0;
+        // The key is the slot number and the node id.
         let mut tasks_by_node: BTreeMap<(u32, &str), Vec<&Task>> = BTreeMap::new();
         for node in eligible_nodes(self.view, self.spec) {
-            tasks_by_node.insert((0, &node.id), Vec::new());
+            tasks_by_node.insert((GLOBAL_SLOT, &node.id), Vec::new());
         }
         for &task in self.tasks {
             // A node that accepts no new tasks may still keep the task that it has.
             let is_still_active = format::is_active(task) && !members::is_task_unreachable(self.view, task);
-            if is_still_active || tasks_by_node.contains_key(&(0, task.node_id.as_str())) {
+            if is_still_active || tasks_by_node.contains_key(&(GLOBAL_SLOT, task.node_id.as_str())) {
                 tasks_by_node.entry((task.slot, &task.node_id)).or_default().push(task);
             }
         }
@@ -203,6 +206,7 @@ impl ServiceContext<'_> {
         let what = format!("{}: {what}", self.task_name(task));
         if self.now_ms >= until_ms {
             return SlotState::Failed(match advice {
+                // A delay has this general advice only if nothing is known to be wrong, so the step is merely slow.
                 Advice::ListTasks => self.timeout_failure(what),
                 advice => self.failure(what, advice),
             });
@@ -225,7 +229,11 @@ impl ServiceContext<'_> {
         if task.node_id.is_empty() {
             let what = format::task_problem(task).unwrap_or("not assigned to a node yet").to_owned();
             let since_ms = task.created_at_ms.max(self.service.updated_at_ms);
-            return Some(Delay { what, until_ms: deadline(since_ms, PLACING_MS), advice: Advice::CheckNodes });
+            return Some(Delay {
+                what,
+                until_ms: deadline(since_ms, PLACEMENT_TIMEOUT_MS),
+                advice: Advice::CheckNodes,
+            });
         }
         if members::is_task_unreachable(self.view, task)
             && let Some(node) = self.view.nodes.get(&task.node_id)
@@ -233,7 +241,7 @@ impl ServiceContext<'_> {
             let what = format!("{} is down; the task may still be running there", self.view.hostname(&task.node_id));
             return Some(Delay {
                 what,
-                until_ms: deadline(node.state_since_ms, PLACING_MS),
+                until_ms: deadline(node.state_since_ms, PLACEMENT_TIMEOUT_MS),
                 advice: Advice::WaitForNode,
             });
         }
@@ -247,7 +255,7 @@ impl ServiceContext<'_> {
     fn starting_task_delay(&self, task: &Task, slot_tasks: &[&Task]) -> Delay {
         if task.state() == TaskState::Starting && !task.health.is_empty() {
             let health_check = self.spec.run.as_ref().and_then(|run| run.health.clone()).unwrap_or_default();
-            let timeout_ms = health_check.longest_start_ms().saturating_add(STEP_MS);
+            let timeout_ms = health_check.longest_start_ms().saturating_add(STEP_TIMEOUT_MS);
             let what = format::task_problem(task).unwrap_or("waiting for its health check").to_owned();
             return Delay { what, until_ms: deadline(task.state_since_ms, timeout_ms), advice: Advice::ReadLogs };
         }
@@ -259,9 +267,9 @@ impl ServiceContext<'_> {
 
         let what = format!("{} on {}", task.state().label(), self.view.hostname(&task.node_id));
         let timeout_ms = match (self.spec.executor(), task.state()) {
-            (Executor::Container, TaskState::Preparing) => PULL_MS,
-            (Executor::Container, TaskState::Starting) => CONTAINER_START_MS,
-            _ => STEP_MS,
+            (Executor::Container, TaskState::Preparing) => PULL_TIMEOUT_MS,
+            (Executor::Container, TaskState::Starting) => CONTAINER_START_TIMEOUT_MS,
+            _ => STEP_TIMEOUT_MS,
         };
         Delay { what, until_ms: deadline(task.state_since_ms, timeout_ms), advice: Advice::ListTasks }
     }
@@ -299,7 +307,7 @@ impl ServiceContext<'_> {
         }
         // The task is unhealthy. Its worker replaces it after enough failed health checks.
         let what = format::task_problem(task)?.to_owned();
-        Some(Delay { what, until_ms: deadline(task.state_since_ms, STEP_MS), advice: Advice::ReadLogs })
+        Some(Delay { what, until_ms: deadline(task.state_since_ms, STEP_TIMEOUT_MS), advice: Advice::ReadLogs })
     }
 
     /// Whether the file has been delivered to the task. On a Docker Swarm this stays true after a revocation, because a
@@ -325,7 +333,7 @@ impl ServiceContext<'_> {
         };
         Delay {
             what: format!("{} v{} is not delivered{cause}", file.secret_name, file.version),
-            until_ms: deadline(since_ms.max(task.state_since_ms), STEP_MS),
+            until_ms: deadline(since_ms.max(task.state_since_ms), STEP_TIMEOUT_MS),
             advice: Advice::ListHolders(file.secret_name.clone()),
         }
     }
@@ -385,8 +393,9 @@ impl ServiceContext<'_> {
         let reason = self.describe_task_failure(task);
         // A rejected task never ran, so it has no logs.
         let advice = if task.state() == TaskState::Rejected { Advice::ListTasks } else { Advice::ReadLogs };
-        let attempts = slot_tasks.iter().filter(|other| other.generation == task.generation && ended_by_itself(other));
-        let is_out_of_attempts = policy.max_attempts > 0 && attempts.count() as u64 > policy.max_attempts;
+        // `max_attempts` limits the restarts, which do not include the first run. A value of 0 means no limit.
+        let runs = slot_tasks.iter().filter(|other| other.generation == task.generation && ended_by_itself(other));
+        let is_out_of_attempts = policy.max_attempts > 0 && runs.count() as u64 > policy.max_attempts;
         if !will_restart || is_out_of_attempts {
             return SlotState::Failed(self.failure(format!("{reason}; it will not be restarted"), advice));
         }
@@ -394,9 +403,9 @@ impl ServiceContext<'_> {
         // Right after a change, the program may only have started before a service that it needs. Wait for its restart.
         let failure = self.failure(reason, advice);
         let restart_at_ms = deadline(task.state_since_ms, policy.delay_ms);
-        let until_ms = deadline(restart_at_ms, STEP_MS);
+        let until_ms = deadline(restart_at_ms, STEP_TIMEOUT_MS);
         let may_have_started_too_early =
-            task.exit_code != 0 && restart_at_ms < deadline(self.service.updated_at_ms, START_ORDER_MS);
+            task.exit_code != 0 && restart_at_ms < deadline(self.service.updated_at_ms, START_ORDER_GRACE_MS);
         if !may_have_started_too_early || self.now_ms >= until_ms {
             return SlotState::Failed(failure);
         }
@@ -472,6 +481,7 @@ fn eligible_nodes<'a>(view: &'a ClusterView, spec: &'a ServiceSpec) -> impl Iter
 /// Whether the node meets a constraint such as `node.role==worker` or `node.labels.zone!=us-*`. A constraint that this
 /// client does not understand counts as met, because the managers have the final say.
 fn meets_constraint(constraint: &str, node: &v1::Node) -> bool {
+    // If the text contains both operators, the first one counts.
     let (operator_at, must_match) = match (constraint.find("=="), constraint.find("!=")) {
         (Some(equal_at), Some(unequal_at)) => (equal_at.min(unequal_at), equal_at < unequal_at),
         (Some(equal_at), None) => (equal_at, true),

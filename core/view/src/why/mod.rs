@@ -76,8 +76,7 @@ pub struct Link {
     pub step: Step,
     pub result: StepResult,
     pub text: String,
-    /// Whether the step fails because the program has ended.
-    has_program_ended: bool,
+    uses_earlier_version: bool,
     /// The result in a few words, such as `v2` or `verified`. Empty if the step failed or is waiting.
     pub short_text: String,
     /// What the user should do next. Empty if the step succeeded.
@@ -95,7 +94,7 @@ impl Link {
             step,
             result,
             text: text.into(),
-            has_program_ended: false,
+            uses_earlier_version: false,
             short_text: String::new(),
             advice: String::new(),
             command: String::new(),
@@ -142,11 +141,8 @@ impl Link {
     }
 
     /// Whether this result says that a running program still uses an earlier version of the secret.
-    ///
-    /// We recognize that case by its suggested command: no other result of the `Read` step has one while the program
-    /// runs.
     pub fn uses_earlier_version(&self) -> bool {
-        self.step == Step::Read && !self.command.is_empty() && !self.has_program_ended
+        self.uses_earlier_version
     }
 }
 

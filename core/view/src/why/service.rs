@@ -173,6 +173,8 @@ fn is_obsolete(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task) -> b
         return true;
     }
 
+    // A global service no longer needs a task that was lost with its node, once that node is back or was removed. A
+    // replicated service no longer needs the task once it has enough active ones.
     if spec.global {
         let is_node_down = view.nodes.get(&task.node_id).is_some_and(members::is_down);
         return task.state() == TaskState::Orphaned && !is_node_down;

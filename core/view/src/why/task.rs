@@ -51,7 +51,7 @@ fn ended_program_links(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Ta
     let program = Link::failed(Step::Read, format!("{name} {}", describe_outcome(task)))
         .since(task.state_since_ms)
         .with_command(format!("wardroom service logs {}", spec.name));
-    vec![assignment, file, Link { has_program_ended: true, ..program }]
+    vec![assignment, file, program]
 }
 
 /// Checks that the task is on a ready node, and that the leader has assigned `version` of the grant's file to it.
@@ -156,6 +156,7 @@ fn check_delivery(
     if file_record.state() != FileRecordState::Present {
         return links;
     }
+    // The task of a sync service has no program. It passes the value on to Docker's store.
     if spec.executor() == Executor::Swarm && file_record.verified {
         links.push(super::swarm::check_docker_store(view, task, file_record));
         return links;
@@ -272,9 +273,10 @@ fn check_read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, file_
     match reads::version_in_use(view, task, &file_record.target) {
         Some(earlier) if earlier.secret_id == file_record.secret_id => {
             let command = reads::reread_command(spec, &file_record.secret_name);
-            Link::inconclusive(Step::Read, format!("{text} and still uses v{}", earlier.version))
+            let link = Link::inconclusive(Step::Read, format!("{text} and still uses v{}", earlier.version))
                 .with_advice(format!("restart the program to load v{version}: {command}"))
-                .with_command(command)
+                .with_command(command);
+            Link { uses_earlier_version: true, ..link }
         }
         _ => Link::inconclusive(Step::Read, text).with_short_text("not read yet"),
     }

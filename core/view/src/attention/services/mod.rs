@@ -31,10 +31,12 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
 
 /// Determines the status of one service, and adds the findings that apply in that status.
 fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms: i64, findings: &mut Findings) {
-    let status = service_status::evaluate(view, service, tasks, None, now_ms);
+    let ignored_update = None;
+    let status = service_status::evaluate(view, service, tasks, ignored_update, now_ms);
     match &status {
         ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_) => {
             let update = service.update_status.as_ref();
+            // A paused update is reported for as long as it is paused, and a rollback only for a limited time.
             let is_old =
                 update.is_some_and(|update| now_ms.saturating_sub(update.completed_at_ms) > ROLLBACK_REPORTED_FOR_MS);
             if !is_old || matches!(status, ServiceStatus::Paused(_)) {
@@ -49,7 +51,9 @@ fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms:
             report_repeated_failures(service, tasks, now_ms, findings);
             report_missing_files(view, service, tasks, findings);
         }
-        _ => report_failure(service, &status, Check::Service, Severity::Warning, findings),
+        // A waiting service has a failure only while a failed task is being replaced.
+        ServiceStatus::Waiting(_) => report_failure(service, &status, Check::Service, Severity::Warning, findings),
+        ServiceStatus::Done => {}
     }
 
     if !matches!(status, ServiceStatus::Waiting(_)) {

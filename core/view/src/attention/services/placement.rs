@@ -58,12 +58,14 @@ pub(in crate::attention) fn add_findings(view: &ClusterView, findings: &mut Find
         return;
     }
 
+    // A service on several shared networks is checked only for the first of them.
     let mut checked_service_ids = BTreeSet::new();
     for (network, services) in services_by_network(view) {
         let [first, second, ..] = services.as_slice() else { continue };
         for (position, running) in services.iter().enumerate() {
             let could_spread = running.nodes.len() > 1 && !running.has_explicit_placement();
             if could_spread && checked_service_ids.insert(&running.service.id) {
+                // The message names one other service of the network as an example.
                 let neighbor = if position == 0 { second } else { first };
                 report_placement(running, network, neighbor, &services, findings);
             }
