@@ -56,8 +56,8 @@ pub fn to_text(plan: &v1::Plan, text: &PlanText) -> String {
     }
     page.push_str(&render_details(&details));
 
-    // The text of a rotation's plan has no steps, because its detail lines already describe the steps and the hosts.
-    // Listing the hosts again would only repeat them.
+    // If the plan has steps but its text has none, as for a rotation, the detail lines describe the steps and the hosts
+    // instead. Do not list the hosts a second time.
     let details_replace_steps = steps.is_empty() && !plan.steps.is_empty();
     if !details_replace_steps {
         append_hosts(&mut page, "New files on:", &plan.arrives);

@@ -115,6 +115,7 @@ impl TypedLine {
     /// Bash replaces only the end of an argument. To complete `source=d` to `source=db`, it replaces `d` with `db`.
     /// Returns `None` if the candidate does not fit the typed text, or would insert a control character.
     fn replacement(&self, candidate: &str, replaced_text: &str) -> Option<String> {
+        // `replaced_text` is as the user typed it. Remove its quoting, so that it can be compared with `self.args`.
         let replaced_suffix = Self::split(&format!("{}{replaced_text}", self.open_quote))?.args.pop()?;
         let unchanged_prefix = self.args.last()?.strip_suffix(&replaced_suffix)?;
         let new_suffix = candidate.strip_prefix(unchanged_prefix)?;
@@ -129,6 +130,7 @@ impl TypedLine {
         let mut escaped = String::new();
         for (index, character) in text.char_indices() {
             match (self.open_quote, character) {
+                // Close the quotes, add an escaped quote, and let the `push` below open the quotes again.
                 ("'", '\'') => escaped.push_str(r"'\'"),
                 ("\"", '"' | '$' | '`' | '\\') => escaped.push('\\'),
                 // A leading `~` must still expand to the home directory.

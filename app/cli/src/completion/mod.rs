@@ -39,6 +39,7 @@ pub fn complete_if_requested() {
 fn parser_with_completers() -> clap::Command {
     let mut parser = grammar::parser().mut_arg("context", add_context_completer);
     for command in COMMANDS.iter() {
+        // A command without a noun, such as `run`, is a direct subcommand of the program.
         parser = match command.noun {
             "" => add_completers(parser, command),
             noun => parser.mut_subcommand(noun, |noun_parser| add_completers(noun_parser, command)),
@@ -151,6 +152,7 @@ fn complete_path(typed: &str) -> Vec<CompletionCandidate> {
 fn complete_command(typed: &str) -> Vec<CompletionCandidate> {
     let args = typed_args();
     let Some(dashes_index) = args.iter().position(|arg| arg == "--") else { return Vec::new() };
+    // The parser does not say which argument is being completed, so recognize the first one by its text.
     let is_first_arg = args.get(dashes_index + 1).is_none_or(|arg| arg == typed);
     if is_first_arg && !typed.contains('/') { complete_program(typed) } else { complete_path(typed) }
 }
@@ -201,6 +203,7 @@ async fn list_objects(kind: Kind, name_prefix: &str) -> Option<v1::ListResponse>
         kind: kind.into(),
         name_prefix: name_prefix.to_owned(),
         limit: NAMES_MAX,
+        // Accept an answer from a manager that has no leader.
         stale: true,
         ..v1::ListRequest::default()
     };

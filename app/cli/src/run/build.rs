@@ -63,6 +63,7 @@ pub fn prepare(
     let temp_dir = tempfile::tempdir()
         .map_err(|error| Report::failure(format!("cannot create a temporary directory for the image id: {error}")))?;
 
+    // Our options go directly after the word `build`, before the user's own.
     let mut args = command[..=build_index].to_vec();
     for grant in grants {
         if Some(grant.target.as_str()) != ssh_target {
@@ -139,7 +140,8 @@ pub fn buildkit_variable() -> Option<EnvVariable> {
 
 impl ImageBuild {
     /// Searches the layers and the history of the built image for the secret values. Fails if it finds one. Also fails
-    /// if the search is incomplete, unless `allow_unsearched` is set.
+    /// if the search is incomplete, unless `allow_unsearched` is set, or the image cannot be read and the command has
+    /// sent it to a registry or a file.
     pub fn check_for_leaks(
         &self,
         command: &[String],

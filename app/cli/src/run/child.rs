@@ -142,7 +142,7 @@ impl Child {
         let _ = kill_process_group(self.pid, Signal::CONT);
     }
 
-    /// Moves the program to the foreground of the terminal if this process was there.
+    /// Moves the program to the foreground of the terminal, unless the shell has put this job in the background.
     fn move_to_foreground(&self) {
         if self.mode == TerminalMode::Foreground && (is_in_foreground(getpgrp()) || is_in_foreground(self.pid)) {
             set_foreground(self.pid);

@@ -1,13 +1,12 @@
 //! Reads the options of `wardroom run --image`, which are those of `docker run`, and runs the container.
 
 use std::env::VarError;
-use std::fmt::Display;
 use std::io::{ErrorKind, IsTerminal, stdin, stdout};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use signal_hook::consts::SIGPIPE;
-use wardroom_agent::executor::LocalEngine;
+use wardroom_agent::executor::{ContainerError, LocalEngine};
 use wardroom_agent::one_off::{Attachment, OneOff, OneOffError, PortBinding, fetch_image, run_attached};
 use wardroom_api::v1::{self, MountKind};
 use wardroom_commands::arguments::{ContainerOptions, Run};
@@ -20,6 +19,9 @@ use wardroom_spec::ports::parse_short_bindings;
 
 use super::grants::{EnvVariable, PLAIN_VARIABLE_HINT};
 use super::signals::{Signals, Termination};
+
+/// The hint for a container that cannot be run, if there is no more specific one.
+const ENGINE_HINT: &str = "check `docker images`, or select another engine with DOCKER_HOST";
 
 /// The validated settings of the container that `wardroom run --image` starts.
 pub struct Container(OneOff);
@@ -89,7 +91,10 @@ impl Container {
         let forward_signals = async { while sender.send(signals.next_not_ignored().await).is_ok() {} };
         let result = tokio::select! {
             result = run_attached(&engine, one_off, secrets_dir, &mut container_signals) => result,
-            () = forward_signals => return Err(container_error(&"signals can no longer be forwarded to the container")),
+            () = forward_signals => {
+                let message = "signals can no longer be forwarded to the container";
+                return Err(Report::new(Exit::CannotRun, message).hint(ENGINE_HINT));
+            }
         };
 
         match result {
@@ -99,7 +104,7 @@ impl Container {
                 Ok(Termination::Signalled(SIGPIPE))
             }
             Err(OneOffError::Output(error)) => Err(Report::from(error).with_context("the container was removed")),
-            Err(OneOffError::Engine(error)) => Err(container_error(&error)),
+            Err(OneOffError::Engine(error)) => Err(container_error(&error.into())),
             Err(error @ OneOffError::Remover(_)) => {
                 Err(Report::new(Exit::CannotRun, error.to_string())
                     .hint("check the limits on processes and open files"))
@@ -261,8 +266,10 @@ fn hides_secrets(target: &Path) -> bool {
 }
 
 /// Converts an error of the engine to a report. The exit code and the hint depend on the engine's message.
-fn container_error(error: &dyn Display) -> Report {
+fn container_error(error: &ContainerError) -> Report {
     let message = error.to_string();
+    // A failed pull can mention a network too, but not the one after `--network`.
+    let is_pull_error = matches!(error, ContainerError::Pull { .. });
     let (exit, hint) = if message.contains("is already in use by container") {
         (Exit::CannotRun, "choose another --name; `docker ps --all` shows the other container")
     } else if message.contains("Invalid container name") {
@@ -276,10 +283,10 @@ fn container_error(error: &dyn Display) -> Report {
         (Exit::CannotRun, "check the names and paths after -v")
     } else if contains_any(&message, &["executable file not found", "no such file or directory"]) {
         (Exit::NoProgram, "choose a program that the image contains")
-    } else if !message.starts_with("image ") && contains_any(&message, &["network ", "No such container"]) {
+    } else if !is_pull_error && contains_any(&message, &["network ", "No such container"]) {
         (Exit::CannotRun, "check the name after --network with `docker network ls` or `docker ps`")
     } else {
-        (Exit::CannotRun, "check `docker images`, or select another engine with DOCKER_HOST")
+        (Exit::CannotRun, ENGINE_HINT)
     };
     Report::new(exit, sanitize_lines(&message)).hint(hint)
 }

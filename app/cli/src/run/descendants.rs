@@ -80,7 +80,7 @@ impl Descendants {
         }
     }
 
-    /// Sends SIGTERM to the program and all its descendants.
+    /// Sends SIGTERM to the program and all its descendants, even to those that received it in an earlier call.
     pub fn terminate(&mut self) {
         self.signalled.clear();
         self.terminate_once(&own_descendants(&self.unrelated));
@@ -116,7 +116,8 @@ impl Descendants {
 
             if Instant::now() >= kill_at {
                 self.kill();
-                if timeout_at(kill_at + GRACE_PERIOD, self.next_exit()).await.is_err() {
+                let give_up_at = kill_at + GRACE_PERIOD;
+                if timeout_at(give_up_at, self.next_exit()).await.is_err() {
                     return false;
                 }
             } else {
@@ -165,6 +166,7 @@ impl Drop for RunningCommand {
         let Some(pid) = self.0.id() else { return };
         let Ok(pid) = i32::try_from(pid) else { return };
         let Some(command) = read_process(pid) else { return };
+        // A process that is not our child is not the command, but another process with the same pid.
         if command.parent_pid != getpid().as_raw_pid() {
             return;
         }

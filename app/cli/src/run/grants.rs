@@ -91,6 +91,7 @@ pub fn required_secrets(arguments: &Run, user: &User, secret_names: &[String]) -
         add_original_spellings(&mut required, prefix, secret_names);
     }
 
+    // With `--keep-env`, a variable that this process already has keeps its value.
     if arguments.keep_env {
         required.variables.retain(|variable| std::env::var_os(&variable.name).is_none());
     }
@@ -139,6 +140,7 @@ pub fn explain_refused_variable(report: Report, arguments: &Run) -> Report {
     if !matches!(report.exit, Exit::NotFound | Exit::Permission) {
         return report;
     }
+    // The report has no field for the refused secret, so look for each option's secret in its message.
     let message = pad_words(&report.message);
     for option in explicit_variable_options(arguments) {
         if let Some((_, secret_name)) = option.text.split_once('=')
@@ -182,7 +184,7 @@ fn add_env_advice(report: Report, option: &VariableOption, arguments: &Run) -> R
     report.hint(advice + &second_line)
 }
 
-/// Adds a second variable for each secret that `--env-prefix` selects, with the name not converted to upper case.
+/// Adds a second variable for each secret that `--env-prefix` selects, with the name spelled as in the secret's name.
 ///
 /// With the prefix `prod.`, the secret `prod.TF_VAR_db` sets `TF_VAR_DB`. Terraform needs `TF_VAR_db`, so that is set
 /// as well.

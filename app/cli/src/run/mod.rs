@@ -83,6 +83,7 @@ async fn run_with_rendering(
         return result.map(Termination::pass_to_caller);
     };
 
+    // While `render` runs, and once more after it has exited, tell the managers which versions have left its files.
     let result = tokio::select! {
         result = execution => result,
         never = rendered_copies.confirm_continually() => match never {},
@@ -114,7 +115,8 @@ struct RunSetup<'a> {
     rendering: &'a Rendering,
 }
 
-/// Waits for the secret files, and then runs the container or program until it exits.
+/// Waits for the secret files, and then runs the container or program until it exits. If the program has built an
+/// image, also searches the image for the secret values.
 async fn execute(
     arguments: &Run,
     RunSetup { container, user, mut outcomes, rendering }: RunSetup<'_>,
@@ -150,7 +152,8 @@ async fn execute(
     let program = Program { launch, command, required, files: &files };
 
     let status = if let Some(on_change) = arguments.on_change {
-        Supervisor::new(on_change, required, &files, signals, &outcomes)?.run(|| program.start(None)).await?
+        let supervisor = Supervisor::new(on_change, required, &files, signals, &outcomes)?;
+        supervisor.run(|| program.start(None)).await?
     } else if rendering.watches {
         program.run_and_forward_outcomes(&outcomes, signals).await?
     } else {
@@ -186,7 +189,8 @@ struct Program<'a> {
 }
 
 impl Program<'_> {
-    /// Starts the program. Its variables get the values that the secret files have at this moment.
+    /// Starts the program. Its variables get the values that the secret files have at this moment. `extra_variable` is
+    /// set in addition to those.
     fn start(&self, extra_variable: Option<EnvVariable>) -> Result<Child, Report> {
         let mut variables = grants::read_variables(self.required, self.files, Recipient::Process)?;
         if let Some(variable) = extra_variable {

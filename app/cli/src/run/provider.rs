@@ -109,7 +109,8 @@ impl<'a> SecretProvider<'a> {
             }
             Self::Runner(token) => {
                 if arguments.env_prefix.is_none() {
-                    // Validate the options first, so that a mistake is reported before anything is sent.
+                    // Validate the options first, so that a mistake is reported before anything is sent. With
+                    // `--env-prefix`, validation has to wait for the managers' list of secret names.
                     grants::required_secrets(arguments, user, &[])?;
                 }
                 let runner = join_as_runner(token).await?;
@@ -202,6 +203,7 @@ async fn request_for_runner(
 ) -> Result<RequiredSecrets, Report> {
     let secret_names = match &arguments.env_prefix {
         Some(prefix) => {
+            // With a prefix, this call only lists the matching names.
             let list_request = v1::LendSecretsRequest { prefix: Some(prefix.clone()), ..Default::default() };
             runner.call(&list_request).await.map_err(call_failure)?.names
         }
@@ -228,7 +230,8 @@ fn restarts_on_rotation(arguments: &Run) -> bool {
     arguments.on_change == Some(OnChange::Restart) && arguments.renders.is_empty()
 }
 
-/// Waits until the runner has written all secret files. Fails after a timeout, or if the cluster stops the runner.
+/// Waits until the runner has written all secret files. Fails after a timeout, or if the cluster stops the runner. On
+/// success, starts a background task that prints a note if the cluster stops the runner later.
 async fn wait_for_runner_files(runner: &mut Runner) -> Result<SecretFiles, Report> {
     let removal = runner.removed();
     let files = tokio::select! {
@@ -256,6 +259,7 @@ impl ProvidedSecrets<'_> {
         match self {
             Self::LocalWorker(service, session) => {
                 let dir = service.wait_for_delivery(session).await?.secrets_dir.into();
+                // Only root can create the mount namespace in which the program finds its files at `/run/secrets`.
                 Ok(SecretFiles { dir, is_mounted: rustix::process::geteuid().is_root(), reads: None })
             }
             Self::Runner(runner) => wait_for_runner_files(runner).await,

@@ -51,6 +51,7 @@ impl ProgramLaunch {
             .envs(variables.iter().map(|variable| (&variable.name, &variable.value)))
             .stdin(Stdio::from(error_writer));
         if has_own_group {
+            // Group 0 stands for a new group with the id of the child.
             command.process_group(0);
         }
         let mut child = command.spawn().map_err(|error| cannot("start the program", &error))?;
@@ -97,7 +98,8 @@ fn read_start_error(mut error_reader: io::PipeReader, helper: &mut Child) -> Opt
     Some(message)
 }
 
-/// Turns the `reason` why the program could not be started into a report with a hint about the likely mistake.
+/// Turns the `reason` why the program could not be started into a report with a hint about the likely mistake. The
+/// helper process sends its error only as text, so the cause must be recognized from that text.
 fn explain_start_error(program: &str, workdir: Option<&str>, reason: &str) -> Report {
     if !reason.contains("No such file or directory") {
         return cannot_run(Exit::CannotRun, program, reason)

@@ -106,6 +106,7 @@ impl<'a> Supervisor<'a> {
                 },
                 Err(report) => Some(Failure { reason: report.message.clone(), result: Err(report) }),
             };
+            // The program has ended, or did not start. After a failure, restart it only if the rotation is rolled back.
             if let Some(failure) = failure {
                 match self.request_rollback(&failure.reason).await {
                     Rollback::Arrived => {}
@@ -195,6 +196,7 @@ impl<'a> Supervisor<'a> {
                         self.start_monitoring();
                     }
                     OnChange::Restart => {
+                        // The files that were being monitored have been replaced, so their outcome no longer matters.
                         self.monitor_until = None;
                         if !is_exit_requested {
                             self.descendants.terminate();
@@ -206,6 +208,7 @@ impl<'a> Supervisor<'a> {
                     self.descendants.kill();
                     is_killed = true;
                 }
+                // The program has kept running with its new files for the whole monitoring period.
                 () = sleep_until_deadline(self.monitor_until) => self.report_outcome(Outcome::Accepted),
                 () = self.descendants.next_exit() => self.descendants.reap_orphans(child.pid()),
             }
@@ -254,7 +257,8 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Stops the processes that have outlived the program. `kill_at` is set if they were already sent SIGTERM. Returns
-    /// `next_step`, unless the user ends the run in the meantime.
+    /// `next_step`, unless the user ends the run in the meantime. Fails if the program is to be started again but some
+    /// of its processes cannot be stopped.
     async fn stop_remaining_processes(
         &mut self,
         mut next_step: NextStep,

@@ -216,6 +216,7 @@ impl fmt::Write for TemplateOutput {
 
 /// Returns an empty template with all the functions that `wardroom render` offers.
 fn template_functions(source: &str, secrets_dir: &Path, budget: &Budget) -> Template {
+    // Each template function is a closure, which needs its own handle to the reader or to the raw JSON texts.
     let text_reader =
         Arc::new(SecretReader { dir: secrets_dir.to_owned(), source: source.to_owned(), budget: budget.clone() });
     let fields_reader = Arc::clone(&text_reader);
@@ -351,8 +352,8 @@ impl SecretReader {
         if bytes.len() > SOURCE_BYTES_MAX {
             return Err(self.error(&name, "is larger than 1 MiB"));
         }
-        // The budget limits how much data a template may process. Count the whole file against it, because all of it
-        // was read even if the template uses only one field.
+        // A template may process only a limited amount of data. Count the whole file against that limit, because the
+        // whole file was read even if the template uses only one field.
         self.budget.charge_bytes(bytes.len())?;
         Ok(Zeroizing::new(binary::encode(&bytes).into_owned()))
     }

@@ -21,7 +21,7 @@ const WATCHED_KINDS: &[Kind] = &[Kind::Service, Kind::Task, Kind::FileRecord, Ki
 pub const RUN_PID_VARIABLE: &str = "WARDROOM_RUN_PID";
 /// The name of each temporary service consists of this prefix and a random suffix.
 const NAME_PREFIX: &str = "run-";
-/// How long to wait for the worker to confirm the erasure of another secret file before giving up.
+/// We stop waiting for the erasure if the worker confirms no further file for this long.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the spec of a service that holds the files of `grants` for as long as this process runs. If `node_id` is
@@ -92,6 +92,7 @@ impl TemporaryService {
             Ok(Ok(task)) => Ok(task),
             Ok(Err(reason)) => Err(Report::failure(format!("cannot provide the secrets: {reason}"))
                 .hint("check with `wardroom node ls` that a worker is running on this machine")),
+            // The delivery made no progress for too long, or the connection was lost.
             Err(last_view) => {
                 let progress = match self.observe(&last_view) {
                     Observation::Pending { progress, .. } => progress,
@@ -226,8 +227,8 @@ fn node_id_from_response(
 ) -> Result<Option<String>, Report> {
     match response {
         Ok(info) => active_node_id(&info).map(Some),
-        // An embedded cluster, whose nodes all run in one process, does not implement `Info`. Any of its nodes will do,
-        // unless the secrets belong to a different, remote cluster, which is the error below.
+        // An embedded cluster, whose nodes all run in one process, does not implement `Info`. Any of its nodes can hold
+        // the secrets of that cluster, but not those of a remote one.
         Err(CallError::UnknownCall(_)) if !is_remote => Ok(None),
         Err(error) => Err(Report::from(error).hint(
             "a worker on this machine must provide the secrets: start `wardroom daemon` here, and join the cluster",

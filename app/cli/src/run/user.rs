@@ -26,7 +26,8 @@ pub fn resolve(text: Option<&str>) -> Result<User, Report> {
     if text.is_empty() || text.starts_with(':') {
         return Err(Report::usage("the user name is empty").hint("specify a name, or a numeric uid:gid"));
     }
-    let account = look_up(text, &[]).map_err(|error| lookup_error(&error))?;
+    let additional_groups = &[];
+    let account = look_up(text, additional_groups).map_err(|error| lookup_error(&error))?;
     let is_root = current.uid == 0;
     if !is_root && (account.uid, account.gid) != (current.uid, current.gid) {
         return Err(Report::usage(format!("only root can run a program as {text}")).hint("remove --user, or use sudo"));
@@ -48,11 +49,24 @@ pub fn resolve(text: Option<&str>) -> Result<User, Report> {
     Ok(User { uid: account.uid, gid: account.gid, switch_groups, variables })
 }
 
-/// Converts the error to a report. The advice after the last semicolon of its message becomes the hint.
+/// Converts an error of [`look_up`] to a report with a hint.
 fn lookup_error(error: &UserError) -> Report {
-    let message = error.to_string();
-    let (problem, hint) = message.rsplit_once("; ").unwrap_or((&message, "specify a numeric uid:gid"));
-    Report::usage(problem).hint(hint)
+    match error {
+        UserError::UnknownUser { user } => {
+            Report::usage(format!("user '{}' is unknown on this machine", user.escape_default()))
+                .hint("create it, or specify a numeric uid:gid")
+        }
+        UserError::UnknownGroup { group } => {
+            Report::usage(format!("group '{}' is unknown on this machine", group.escape_default()))
+                .hint("create it, or specify its numeric id")
+        }
+        UserError::NoPrimaryGroup { user } => {
+            Report::usage(format!("user {user} is unknown on this machine, so its group is unknown too"))
+                .hint(format!("specify both, for example {user}:{user}"))
+        }
+        // Only a worker reports this error. `look_up` does not check who is asking.
+        UserError::NotRoot { .. } => Report::usage(error.to_string()),
+    }
 }
 
 /// Returns the owner of a container's secret files: the user in `text` if it is numeric, and otherwise the current

@@ -125,10 +125,11 @@ impl<'a> RenderedCopies<'a> {
         loop {
             // While copies are outdated, the files must be checked again even if nothing changes in the cluster.
             let pause = if self.outdated.is_empty() { IDLE_TIMEOUT } else { backoff.record_failure() };
-            if let Ok(is_connected) = timeout(pause, self.update_outdated(Stage::Running)).await {
-                if is_connected {
+            if let Ok(is_updated) = timeout(pause, self.update_outdated(Stage::Running)).await {
+                if is_updated {
                     backoff.reset();
                 } else {
+                    // The connection is probably lost, so pause before trying again.
                     sleep(backoff.record_failure()).await;
                 }
             }
@@ -139,9 +140,10 @@ impl<'a> RenderedCopies<'a> {
     /// Confirms the erasures once more, after `render` has exited. Errors are ignored, which is safe because the
     /// managers then keep reporting the copies.
     pub async fn confirm_now(&mut self) {
+        // A new subscription starts with the current state, whereas the existing one may have unread changes.
         self.live_view = watch_cluster(&self.client, self.files_with_command);
-        let is_connected = self.update_outdated(Stage::Ended).await;
-        if is_connected {
+        let is_updated = self.update_outdated(Stage::Ended).await;
+        if is_updated {
             self.confirm_erased(Stage::Ended).await;
         }
     }
@@ -169,17 +171,19 @@ impl<'a> RenderedCopies<'a> {
             self.outdated = outdated;
             Observation::Done(())
         };
+        // Call `observe` on each new view until it returns `Done`. There is no progress to show in the meantime.
         self.live_view.until_stalled(self.min_index, observe, |()| {}).await.is_some()
     }
 
     /// Confirms the erasure of the outdated copies to the managers, provided that no file still contains an old value.
+    /// While the command of an output file is pending, only revoked versions are confirmed.
     async fn confirm_erased(&mut self, stage: Stage) {
         let Some(task) = &self.task else { return };
         if self.outdated.is_empty() {
             return;
         }
-        // The order matters: the view came first, so the worker has already removed the old versions from the secrets
-        // directory. An output file that matches that directory now cannot contain them.
+        // `outdated` was computed before this check, so the worker has already removed those versions from the secrets
+        // directory. An output file that matches the directory now cannot contain them.
         if !self.files.iter().all(|file| has_no_outdated_values(file, Path::new(&task.secrets_dir))) {
             return;
         }

@@ -227,6 +227,7 @@ pub async fn render_from_dir(render: &Render, secrets_dir: &Path) -> Result<(), 
     let access = parse_access(render)?;
     if !render.watch {
         let mut failures = write_changed_files(&jobs, &access, secrets_dir);
+        // Without `--watch`, nothing rewrites the files while the commands run.
         let has_newer_files = Cell::new(false);
         failures.extend(run_pending_commands(&jobs, &has_newer_files).await);
         return batch::combine_errors(failures.into_iter().map(|failure| failure.report).collect());
@@ -408,6 +409,7 @@ fn check_file_type(file: &Path) -> Result<(), Report> {
     let kind = describe_special_file(metadata.file_type());
     let report = Report::usage(format!("{} is {kind}, and render writes only regular files", file.display()));
     match std::fs::canonicalize(file) {
+        // `/dev/stdout` is a link too, but the file to which the output is redirected would be a misleading hint.
         Ok(target) if target.is_file() && !file.starts_with("/dev/stdout") => {
             Err(report.hint(format!("specify the file that it points to: {}", target.display())))
         }

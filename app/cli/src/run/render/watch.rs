@@ -38,6 +38,7 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: 
             }
         };
         failures.extend(command_failures);
+        // The failures are about older files, so do not report them. Start over with the newer files.
         if has_newer_files.get() {
             backoff.reset();
             continue;
@@ -50,6 +51,7 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: 
             let _ = writeln!(std::io::stderr(), "warning: {}; retrying in {} s", report.message, pause.as_secs());
         }
 
+        // Wait for the next change of the secrets or, after a failure, for the time to retry.
         tokio::select! {
             () = changes.next() => backoff.reset(),
             () = tokio::time::sleep(pause), if !failures.is_empty() => {
@@ -73,6 +75,7 @@ impl<'a> OutputFiles<'a> {
     fn update(&mut self) -> Vec<Failure<'a>> {
         for (job, used_secrets) in self.jobs.iter().zip(&mut self.used_secrets) {
             remove_if_revoked(job, used_secrets, self.secrets_dir);
+            // Remember which of the template's secrets exist now, so that the next update notices if one disappears.
             *used_secrets = job.secret_paths(self.secrets_dir);
             used_secrets.retain(|secret| secret.exists());
         }
@@ -80,7 +83,8 @@ impl<'a> OutputFiles<'a> {
     }
 }
 
-/// Returns the outcome to report to the worker after a change of the secrets.
+/// Returns the outcome to report to the worker after a change of the secrets: the first failure that is not caused by a
+/// missing secret, or else `Accepted`.
 fn outcome_of_change(failures: &[Failure<'_>], secrets_dir: &Path) -> Outcome {
     for Failure { job, .. } in failures {
         // If one of a template's secrets was revoked, its output file is gone and the job fails on every change. Ignore
