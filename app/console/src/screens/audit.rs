@@ -46,7 +46,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else {
         list::settings_note(records, &table.columns)
     };
-    let inner = canvas.section(area, "Audit", note, true);
+    let inner = canvas.focused_section(area, "Audit", note);
     let selector_end = draw_view_selector(canvas, inner, model);
     let mut list_area = below(inner, VIEW_SELECTOR_HEIGHT);
 
@@ -148,11 +148,14 @@ impl Chart {
         let selected_record = model.selected(ListId::Audit).and_then(|key| model.record_of(key));
         let selected_ms = selected_record.map(|record| step.start_of(record.at_ms));
 
-        let newest_ms = step.start_of(model.now_ms).max(selected_ms.unwrap_or(0));
-        let page_ms = bar_count * step.ms();
-        let pages_back = (newest_ms - selected_ms.unwrap_or(newest_ms)) / page_ms;
-        let last_bar_ms = newest_ms - pages_back * page_ms;
+        let mut last_bar_ms = step.start_of(model.now_ms).max(selected_ms.unwrap_or(0));
+        if let Some(selected_ms) = selected_ms {
+            let page_ms = bar_count * step.ms();
+            let pages_back = (last_bar_ms - selected_ms) / page_ms;
+            last_bar_ms -= pages_back * page_ms;
+        }
 
+        // If the very first record (sequence number 1) is loaded, nothing older exists, so every bar's count is known.
         let loaded_from_ms = match model.records().next() {
             Some(oldest) if oldest.sequence > 1 => step.start_of(oldest.at_ms),
             _ => i64::MIN,
@@ -208,9 +211,11 @@ impl Chart {
     /// Draws one bar of the chart, scaled so that the highest bar fills `area`. An interval without records gets a thin
     /// baseline, and one whose records are not loaded stays blank.
     fn draw_bar(&self, canvas: &mut Canvas<'_>, area: Rect, bar: &Bar) {
+        const BASELINE_LEVELS: usize = 1;
+
         let Some(count) = bar.count else { return };
         if count.records == 0 {
-            canvas.text((area.x, area.bottom() - 1), area.width, line(bar_segment(1, area.width)));
+            canvas.text((area.x, area.bottom() - 1), area.width, line(bar_segment(BASELINE_LEVELS, area.width)));
             return;
         }
         let tone = if self.selected_ms == Some(bar.start_ms) {
@@ -221,11 +226,11 @@ impl Chart {
             Tone::Dim
         };
 
-        // Draw at least two levels. A bar of one level would look like the baseline that is drawn where there are no
-        // records.
+        // Even the lowest bar must be higher than the baseline.
         let max_levels = LEVELS_PER_LINE * usize::from(area.height);
-        let levels = (count.records * max_levels).div_ceil(self.max_records).max(2);
-        for (y, levels_below) in (area.y..area.bottom()).rev().zip((0..levels).step_by(LEVELS_PER_LINE)) {
+        let levels = (count.records * max_levels).div_ceil(self.max_records).max(BASELINE_LEVELS + 1);
+        let lines_from_bottom = (area.y..area.bottom()).rev();
+        for (y, levels_below) in lines_from_bottom.zip((0..levels).step_by(LEVELS_PER_LINE)) {
             canvas.text((area.x, y), area.width, styled(bar_segment(levels - levels_below, area.width), tone));
         }
     }

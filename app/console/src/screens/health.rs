@@ -44,7 +44,7 @@ pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
             Height::new(third, list::height_within(model, ListId::Due, area)),
         ],
     );
-    list::draw(canvas, findings_area, model, ListId::Checks, "", findings_summary(model));
+    list::draw_under_tabs(canvas, findings_area, model, ListId::Checks, findings_summary(model));
     if let Some(fix) = fix {
         details::draw(canvas, fix_area, &fix);
     }
@@ -55,14 +55,17 @@ pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
 fn findings_summary(model: &Model) -> Text {
     // The checklist has all findings first, followed by the passed checks.
     let checklist = &model.screen_cache.checklist;
-    let entries = &checklist[..checklist.partition_point(|entry| entry.finding().is_some())];
-    if entries.is_empty() {
+    let failed_checks = &checklist[..checklist.partition_point(|entry| entry.finding().is_some())];
+    if failed_checks.is_empty() {
         return good(format!("{} all checks have passed", symbol::GOOD));
     }
 
-    let advice_count =
-        entries.iter().filter_map(CheckResult::finding).filter(|finding| finding.severity == Severity::Advice).count();
-    let findings = format::count(entries.len() - advice_count, "finding");
+    let advice_count = failed_checks
+        .iter()
+        .filter_map(CheckResult::finding)
+        .filter(|finding| finding.severity == Severity::Advice)
+        .count();
+    let findings = format::count(failed_checks.len() - advice_count, "finding");
     if advice_count == 0 {
         dim(findings)
     } else {
@@ -91,7 +94,7 @@ pub fn draw_passed_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let column_count = usize::from(area.width / column_width).max(1);
     let goals_per_column = goals.len().div_ceil(column_count).min(usize::from(area.height - TITLE_HEIGHT));
     let visible_count = goals.len().min(goals_per_column * column_count);
-    let inner = canvas.section(area, "Passed checks", dim(format!("{visible_count} of {}", goals.len())), false);
+    let inner = canvas.section(area, "Passed checks", dim(format!("{visible_count} of {}", goals.len())));
     for (index, column) in goals.chunks(goals_per_column).take(column_count).enumerate() {
         let x = inner.x + to_u16(index) * column_width;
         canvas.lines(Rect { x, width: column_width.min(inner.width), ..inner }, column.to_vec());

@@ -88,11 +88,11 @@ fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Expo
 
     // Draw only as many of the limitations as fit completely, because half a sentence could be misleading.
     let limits = &exposure.limitations;
-    let fitting_count = (1..=limits.len())
-        .rfind(|count| wrap_sentences(&limits[..*count], width).len() < usize::from(limits_area.height));
+    let max_lines = usize::from(limits_area.height.saturating_sub(TITLE_HEIGHT));
+    let fitting_count = (1..=limits.len()).rfind(|count| wrap_sentences(&limits[..*count], width).len() <= max_lines);
     let Some(fitting_count) = fitting_count else { return };
     let note = if fitting_count < limits.len() { dim("more in the report") } else { Text::default() };
-    let inner = canvas.section(limits_area, LIMITS_TITLE, note, false);
+    let inner = canvas.section(limits_area, LIMITS_TITLE, note);
     canvas.lines(inner, wrap_sentences(&limits[..fitting_count], width));
     draw_map(canvas, area, model);
 }
@@ -149,8 +149,8 @@ fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, ti
         stack(area, [Height::exact(steps_height), Height::exact(explanation_height), Height::new(0, holders_height)]);
 
     let note = open_credential_warning(exposure) + progress_note(model, exposure);
-    list::draw_spaced(canvas, steps_area, model, ListId::LeakSteps, title, note, BLANK_LINE);
-    let inner = canvas.section(explanation_area, explanation_title, Text::default(), false);
+    list::draw_spaced(canvas, steps_area, model, ListId::LeakSteps, list::Title::Text(title), note, BLANK_LINE);
+    let inner = canvas.section(explanation_area, explanation_title, Text::default());
     canvas.lines(inner, explanation);
     draw_holders(canvas, holders_area, model, exposure);
 }
@@ -171,7 +171,8 @@ fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>
     let Some(step) = row.step else {
         let Some(remainder) = &row.remainder else { return Vec::new() };
         let mut lines = wrap_styled(&remainder.reason, width, Tone::Plain);
-        lines.extend([Text::default(), fix_line(0, &remainder.command)]);
+        let restart_count = 0;
+        lines.extend([Text::default(), fix_line(restart_count, &remainder.command)]);
         return lines;
     };
 

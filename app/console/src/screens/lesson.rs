@@ -63,7 +63,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         return;
     }
     let inner = draw_title(canvas, area, lesson_state);
-    if area.height > MAX_BOTTOM_HEIGHT {
+    let is_beside_screen = area.height > MAX_BOTTOM_HEIGHT;
+    if is_beside_screen {
         draw_at_side(canvas, below(inner, BLANK_LINE), model, lesson_state);
     } else {
         draw_at_bottom(canvas, inner, model, lesson_state);
@@ -84,7 +85,7 @@ fn draw_title(canvas: &mut Canvas<'_>, area: Rect, lesson_state: &LessonState) -
     // A long title is cut, so that the progress stays visible.
     let title_width = usize::from(area.width).saturating_sub(progress.len() + TITLE_SPACING);
     let title = SafeText::new(&format!("{number}{}", lesson_state.lesson.title)).cut(title_width);
-    canvas.section(area, title, dim(progress), false)
+    canvas.section(area, title, dim(progress))
 }
 
 /// Draws the longest form of the lesson's text that fits, followed by its keys.
@@ -123,8 +124,8 @@ pub fn highlight_goal_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(goal) = model.visible_lesson().and_then(LessonState::latest_goal) else { return };
     let matches = canvas.find(area, prose_text(model, &goal.look).trim());
     // Prefer a match near the left edge, where it is the name of a row. Otherwise take the first match anywhere.
-    let best_match = matches.into_iter().min_by_key(|text_area| text_area.x > area.x + MAX_NAME_INDENT);
-    if let Some(text_area) = best_match {
+    let row_name = matches.iter().find(|text_area| text_area.x <= area.x + MAX_NAME_INDENT);
+    if let Some(&text_area) = row_name.or(matches.first()) {
         canvas.tint(text_area, Tint::Warning);
         canvas.text((area.x, text_area.y), 1, warning(symbol::RIGHT));
     }
@@ -242,18 +243,21 @@ fn goal_lines(lesson_state: &LessonState, index: usize, goal: &file::Goal, width
     } else {
         goal_keys(goal).dimmed()
     };
-    let are_keys_beside = keys.width() * 3 <= width;
+    let are_keys_beside = keys.width() <= width / 3;
     let keys_column = width.saturating_sub(keys.width());
-    let spacing = usize::from(MARKER_WIDTH + COLUMN_GAP);
-    let task_width =
-        if are_keys_beside { keys_column.saturating_sub(spacing) } else { width.saturating_sub(MARKER_WIDTH.into()) };
+    let marker_and_gap = usize::from(MARKER_WIDTH + COLUMN_GAP);
+    let task_width = if are_keys_beside {
+        keys_column.saturating_sub(marker_and_gap)
+    } else {
+        width.saturating_sub(MARKER_WIDTH.into())
+    };
 
     let mut task_lines = wrap(&goal.task, task_width).into_iter();
     let first_line = goal_marker(lesson_state, index) + plain(format!(" {}", task_lines.next().unwrap_or_default()));
     let mut lines = vec![first_line];
     lines.extend(task_lines.map(|line| plain(format!("  {line}"))));
     if are_keys_beside {
-        lines[0] = std::mem::take(&mut lines[0]).padded(task_width + spacing) + keys;
+        lines[0] = std::mem::take(&mut lines[0]).padded(task_width + marker_and_gap) + keys;
     } else {
         lines.push(Text::default().padded(keys_column) + keys);
     }

@@ -39,7 +39,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &UnlockS
         [manager] => format!("{} is locked", manager_name(manager)),
         _ => format!("{} managers are locked", managers.len()),
     };
-    let mut free_area = canvas.section(area, title, note, true);
+    let mut free_area = canvas.focused_section(area, title, note);
 
     let is_spacious = area.height >= MIN_SPACIOUS_HEIGHT;
     if is_spacious {

@@ -52,7 +52,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         Some(logs) if matches!(logs.subject, Subject::Screen(_)) => logs,
         _ => {
             let area = draw_page_title(canvas, area, "Services", &name, dim("logs"));
-            canvas.section(area, "Logs", dim("opening"), true);
+            canvas.focused_section(area, "Logs", dim("opening"));
             return;
         }
     };
@@ -70,13 +70,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if let Some(list) = model.list(ListId::Logs)
         && !list.keys.is_empty()
     {
-        let inner = canvas.section(area, "Logs", status_note(logs, list.selected.as_deref()), true);
+        let inner = canvas.focused_section(area, "Logs", status_note(logs, list.selected.as_deref()));
         Output::new(inner, model, logs, list).draw(canvas);
     } else if let Stream::Broken(reason) = &logs.stream {
-        let inner = canvas.section(area, "Logs", bad("cannot be read"), true);
+        let inner = canvas.focused_section(area, "Logs", bad("cannot be read"));
         canvas.lines(inner, wrap_styled(reason, wrap_width(inner), Tone::Bad));
     } else {
-        let inner = canvas.section(area, "Logs", status_note(logs, None), true);
+        let inner = canvas.focused_section(area, "Logs", status_note(logs, None));
         canvas.lines(inner, [dim("no output yet")]);
     }
 }
@@ -194,7 +194,7 @@ impl<'a> Output<'a> {
         let name_width = to_u16(task_names.iter().map(SafeText::width).max().unwrap_or(0));
         let mut text_x = x_after_time(area);
         if task_names.len() > 1 {
-            text_x += TASK_MARKER_WIDTH + name_width + 1;
+            text_x += TASK_MARKER_WIDTH + name_width + MARGIN;
         }
         Self { area, model, logs, list, milestones: rotation_milestones(model), task_names, name_width, text_x }
     }
@@ -203,6 +203,7 @@ impl<'a> Output<'a> {
     fn draw(&self, canvas: &mut Canvas<'_>) {
         let height = usize::from(self.area.height);
         let first_row = self.scroll_to_selection(canvas);
+        // This has an entry for each screen line that is drawn, so its length is the height used so far.
         let mut row_of_line = Vec::new();
         for (row, key) in self.list.keys.iter().enumerate().skip(first_row) {
             if row_of_line.len() >= height {
@@ -210,7 +211,9 @@ impl<'a> Output<'a> {
             }
             let Some(line) = self.line(key) else { continue };
             for (index, part) in self.text_parts(key).into_iter().take(height - row_of_line.len()).enumerate() {
-                self.draw_part(canvas, self.area.y + to_u16(row_of_line.len()), line, part, index == 0);
+                let y = self.area.y + to_u16(row_of_line.len());
+                let is_first_part = index == 0;
+                self.draw_part(canvas, y, line, part, is_first_part);
                 row_of_line.push(row);
             }
             for milestone in self.milestones_after(key).iter().take(height - row_of_line.len()) {
@@ -219,7 +222,7 @@ impl<'a> Output<'a> {
             }
         }
         canvas.geometry.viewport(ListId::Logs, self.list).set_lines(self.area, row_of_line);
-        list::highlight_selected(canvas, self.area, ListId::Logs, self.list, true);
+        list::highlight_selected(canvas, self.area, ListId::Logs, self.list);
     }
 
     /// Scrolls so that the selected log line is visible, and returns the index of the first log line to draw.
@@ -232,6 +235,7 @@ impl<'a> Output<'a> {
         let viewport = canvas.geometry.viewport(ListId::Logs, self.list);
         let first_row = viewport.scroll_to(Some(selected_row), self.list.keys.len(), height);
 
+        // Go upwards from the selected row, and start below the first row that no longer fits.
         let mut needed_height = 0;
         for row in (first_row..=selected_row).rev() {
             let key = &self.list.keys[row];
@@ -324,7 +328,9 @@ fn draw_milestone(canvas: &mut Canvas<'_>, area: Rect, milestone: &Milestone) {
 
 /// Puts a message on a horizontal rule, which sets it apart from the output of the tasks.
 fn message_on_rule(message: Text, width: usize) -> Text {
-    let start = horizontal_rule(2, Tone::Line) + " ".into() + message + " ".into();
+    const LEADING_RULE_WIDTH: usize = 2;
+
+    let start = horizontal_rule(LEADING_RULE_WIDTH, Tone::Line) + " ".into() + message + " ".into();
     let remaining_width = width.saturating_sub(start.width());
     start + horizontal_rule(remaining_width, Tone::Line)
 }
@@ -396,7 +402,7 @@ pub fn draw_failure_output(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         [only_name] => format!("Last output of {only_name}"),
         _ => format!("Last output of {}", format::count(failed_task_count, "failed task")),
     };
-    let inner = canvas.section(area, title, Text::default(), false);
+    let inner = canvas.section(area, title, Text::default());
 
     let newest_numbers = logs.line_numbers().rev().take(inner.height.into());
     let newest_lines: Vec<&Line> = newest_numbers.filter_map(|number| logs.get(number)).collect();

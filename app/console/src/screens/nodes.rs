@@ -7,7 +7,7 @@ use wardroom_view::{Backend, Capabilities, format, keys, members, time};
 
 use super::charts::diagram::{ChainBox, draw_chain};
 use super::parts::details;
-use super::parts::layout::{BLANK_LINE, COLUMN_GAP, Height, TITLE_HEIGHT, stack, table_height, width_from};
+use super::parts::layout::{BLANK_LINE, COLUMN_GAP, Height, TITLE_HEIGHT, from_line, stack, table_height, width_from};
 use super::parts::list;
 use super::parts::page::{draw_page_title, draw_removed_notice};
 use super::{Canvas, tasks};
@@ -44,17 +44,17 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &N
 
 /// The state of a node, when it joined, when its certificate expires, and which disk key it uses.
 fn summary(model: &Model, node: &Node) -> Details {
-    let lost_reason = model.cluster.unreachable_managers.get(&node.id);
+    let unreachable_reason = model.cluster.unreachable_managers.get(&node.id);
     // `state_since_ms` is when the node's connection as a worker last changed state. It says nothing about a manager's
     // state in Raft, so show it only where the worker's state is meant.
-    let since = if node.runs_tasks && lost_reason.is_none() {
+    let since = if node.runs_tasks && unreachable_reason.is_none() {
         format!(" since {}", time::clock_or_day(model.now_ms, node.state_since_ms))
     } else {
         String::new()
     };
     let mut fields = vec![
         ("state", status_text(model, node) + dim(since)),
-        ("why", warning(lost_reason.map(String::as_str).unwrap_or_default())),
+        ("why", warning(unreachable_reason.map(String::as_str).unwrap_or_default())),
         ("joined", date_and_age(model, node.created_at_ms)),
     ];
 
@@ -90,7 +90,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let [files_area, tasks_area] = stack(area, [files_height, tasks_height]);
     list::draw(canvas, files_area, model, ListId::NodeFiles, "Secrets in memory", Text::default());
     list::draw(canvas, tasks_area, model, ListId::NodeTasks, "Tasks", Text::default());
-    tasks::draw_activity(canvas, below(area, tasks_area.bottom() + BLANK_LINE - area.y), model, id);
+    tasks::draw_activity(canvas, from_line(area, tasks_area.bottom() + BLANK_LINE), model, id);
 }
 
 /// Draws a node that runs no tasks: its log, its disk and its keys, and below them a table of all managers.
@@ -113,7 +113,7 @@ pub fn draw_join(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let [instructions_area, tokens_area, joined_area] =
         stack(area, [Height::exact(instructions_height), Height::exact(TOKENS_HEIGHT), joined_height]);
 
-    let mut inner = canvas.section(instructions_area, "How to add a node", Text::default(), false);
+    let mut inner = canvas.section(instructions_area, "How to add a node", Text::default());
     if has_diagram {
         inner = below(draw_join_diagram(canvas, inner, model), BLANK_LINE);
     }

@@ -27,7 +27,7 @@ pub fn draw_text_page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
         Some(link) => dim(format!("enter opens {}", link.section.page().name)),
         None => dim("esc back"),
     };
-    let inner = canvas.section(area, &page.title, note, true);
+    let inner = canvas.focused_section(area, &page.title, note);
 
     let height = usize::from(inner.height);
     let top = page.top.min(page.lines.len().saturating_sub(height));
@@ -55,7 +55,7 @@ pub fn draw_menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: u
         Some(name) => format!("What you can do with {name}"),
         None => "What you can do here".to_owned(),
     };
-    let inner = canvas.section(area, title, dim("you review a plan before any change"), true);
+    let inner = canvas.focused_section(area, title, dim("you review a plan before any change"));
     let offers = keymap::menu(model);
     let common_offers = keymap::common_offers(model);
     if offers.is_empty() && common_offers.is_empty() {
@@ -74,7 +74,8 @@ pub fn draw_menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: u
     let first = scroll_offset(Some(selected), menu_area.height.into());
     let rows: Vec<Vec<Text>> = offers.iter().skip(first).map(menu_cells).collect();
     table::draw(canvas, menu_area, &vec![Column::untitled(); 3], &rows);
-    canvas.select(line_at(menu_area, menu_area.y + to_u16(selected - first)).intersection(menu_area));
+    let selected_y = menu_area.y + to_u16(selected - first);
+    canvas.select(line_at(menu_area, selected_y).intersection(menu_area));
 }
 
 /// The first key of an action, and its label. `None` if the action has no key.
@@ -92,7 +93,7 @@ fn menu_cells(offer: &Offer) -> Vec<Text> {
 
 /// Draws a checkbox for each column of a list, with which the user hides or shows that column.
 pub fn draw_column_picker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, columns: &Columns) {
-    let inner = canvas.section(area, "Columns of this list", dim("esc back"), true);
+    let inner = canvas.focused_section(area, "Columns of this list", dim("esc back"));
     let hidden_titles = model.hidden_columns.get(&columns.list);
     let sort_order = model.list(columns.list).and_then(|list| list.sort);
     for (index, (y, title)) in (inner.y..inner.bottom()).zip(&columns.titles).enumerate() {
@@ -119,7 +120,7 @@ pub fn draw_reveal(canvas: &mut Canvas<'_>, area: Rect, model: &Model, reveal: &
         RevealKind::UnlockKey => "Unlock key",
         RevealKind::RunnerToken => "Token of the new runner",
     };
-    let inner = canvas.section(first_lines(area, REVEAL_HEIGHT), title, Text::default(), true);
+    let inner = canvas.focused_section(first_lines(area, REVEAL_HEIGHT), title, Text::default());
     let text_area = Rect { x: inner.x + MARGIN, width: content_width(inner), ..inner };
 
     match &reveal.stage {
@@ -167,6 +168,7 @@ fn usage_hint(model: &Model, reveal: &Reveal, address: &str) -> String {
 /// Draws the token or key below the countdown, which is on the first line of the area, and then how to use it.
 fn draw_revealed_text(canvas: &mut Canvas<'_>, area: Rect, secret_text: &[u8], usage_hint: String) {
     const COUNTDOWN_HEIGHT: u16 = 1;
+    const HINTS_HEIGHT: u16 = 2;
 
     let lines = token_lines(secret_text, area.width.into());
     let offset = COUNTDOWN_HEIGHT + BLANK_LINE;
@@ -181,7 +183,7 @@ fn draw_revealed_text(canvas: &mut Canvas<'_>, area: Rect, secret_text: &[u8], u
         canvas.secret_ascii((area.x, y), area.width, line);
         y += 1;
     }
-    if y + 1 < area.bottom() {
+    if y + HINTS_HEIGHT <= area.bottom() {
         canvas.text((area.x, y), area.width, dim("ignore the line breaks, or press c to copy it"));
         canvas.text((area.x, y + 1), area.width, plain(usage_hint));
     }

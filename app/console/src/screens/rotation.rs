@@ -51,11 +51,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let area = draw_page_title(canvas, area, "Secrets", &rotation.secret_name, dim(summary));
     let Some(list) = model.list(ListId::RotationTasks) else { return };
 
-    let task_symbols = tasks_with_progress(model, rotation);
+    let tasks = tasks_with_progress(model, rotation);
     let tasks_by_worker = strips::group_rows(&list.keys, |task_id| worker_name(model, task_id));
     let strips = Strips::new(ListId::RotationTasks, &tasks_by_worker, area.width);
     let has_task_rows = list.total <= usize::from(area.height / 3);
-    let tasks_height = if task_symbols.is_empty() {
+    let tasks_height = if tasks.is_empty() {
         0
     } else if has_task_rows {
         list::full_height(model, ListId::RotationTasks)
@@ -80,13 +80,15 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 
     // If the tasks are drawn as lines of symbols, they have no section title that could show the focus marker. So the
     // title of the progress section shows it instead.
-    let inner = canvas.section(progress_area, title(rotation), title_note(model, rotation), !has_task_rows);
+    let has_focus = !has_task_rows;
+    let inner =
+        canvas.focusable_section(progress_area, strong(title(rotation)), title_note(model, rotation), has_focus);
     canvas.text((inner.x + MARGIN, inner.y), content_width(inner), progress_bar(model, rotation, inner.width));
     canvas.paragraph(below(inner, PROGRESS_BAR_HEIGHT), outcome.text, outcome.tone);
     if has_task_rows {
         list::draw(canvas, tasks_area, model, ListId::RotationTasks, "Tasks", Text::default());
     } else {
-        draw_task_strips(canvas, tasks_area, model, rotation, &task_symbols, &strips);
+        draw_task_strips(canvas, tasks_area, model, rotation, &tasks, &strips);
     }
     draw_services(canvas, services_area, model, rotation);
     swarm::draw(canvas, swarm_area, &swarm_rows);
@@ -106,7 +108,7 @@ fn swarm_rows(model: &Model, rotation: &Rotation) -> Vec<Vec<Text>> {
 /// Draws the preview of a rotation: a small tree with a row for each affected service, and below it the versions of the
 /// secret.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
-    let inner = canvas.section(area, title(rotation), title_note(model, rotation), false);
+    let inner = canvas.section(area, title(rotation), title_note(model, rotation));
     let root = strong(display_name(&rotation.secret_name));
     let branches = rotation.services.iter().map(|service| service_branch(model, rotation, service));
     let free_area = draw_fan(canvas, inner, root, rotation.services.len(), branches);
@@ -198,10 +200,11 @@ fn count_tasks(model: &Model, rotation: &Rotation, only_service: Option<&str>) -
         return count;
     }
 
-    let mut task_symbols = tasks_with_progress(model, rotation);
-    task_symbols.retain(|(task, _)| only_service.is_none_or(|id| id == task.service_id));
-    let updated = task_symbols.iter().filter(|(_, symbol)| *symbol == TaskProgress::Updated).count();
-    TaskCount { updated, total: task_symbols.len() }
+    // The rotation has failed or is rolling back, so look at each task.
+    let mut tasks = tasks_with_progress(model, rotation);
+    tasks.retain(|(task, _)| only_service.is_none_or(|id| id == task.service_id));
+    let updated = tasks.iter().filter(|(_, progress)| *progress == TaskProgress::Updated).count();
+    TaskCount { updated, total: tasks.len() }
 }
 
 /// Returns a progress bar with a caption such as `3 of 4 tasks, rotating`. It counts the tasks that have the new
@@ -212,7 +215,8 @@ pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
 
     let status = lists::services::tasks::rotation_state(rotation);
     let Status { tone, label: phase_label, .. } = status;
-    let TaskCount { updated, total } = count_tasks(model, rotation, None);
+    let only_service = None;
+    let TaskCount { updated, total } = count_tasks(model, rotation, only_service);
     if total == 0 {
         return status.text() + dim(format!(", {}", lists::services::tasks::no_tasks_note(rotation)));
     }
@@ -235,13 +239,14 @@ pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
 pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgress) -> Text {
     let Versions { to, from } = effective_versions(rotation);
     let TaskCount { updated, total } = count_tasks(model, rotation, Some(&service.service_id));
+    let is_rollback = to < from;
     let mut active_tasks = model.cluster.tasks_of_service(&service.service_id).filter(|task| format::is_active(task));
 
     if total == 0 {
         dim(format!("{} no running task", symbol::WAITING))
     } else if rotation.phase() == RotationPhase::Failed && updated < total {
         bad(symbol::BAD) + plain(format!(" {updated} of {total} have v{to}"))
-    } else if updated == total && to < from {
+    } else if updated == total && is_rollback {
         good(symbol::GOOD) + plain(format!(" back on v{to}"))
     } else if rotation.phase() == RotationPhase::Done {
         good(symbol::GOOD) + plain(format!(" every task got v{to}"))
@@ -281,7 +286,8 @@ pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
 
 /// Says what will happen if a task fails during the rotation.
 fn failure_policy_text(rotation: &Rotation) -> String {
-    if rotation.from == 0 {
+    let is_first_value = rotation.from == 0;
+    if is_first_value {
         "If a task fails, the rotation waits: there is no earlier value to restore.".to_owned()
     } else {
         format!("If a task fails, every service returns to v{} automatically.", rotation.from)
@@ -315,17 +321,17 @@ fn draw_task_strips(
     area: Rect,
     model: &Model,
     rotation: &Rotation,
-    task_symbols: &[(&Task, TaskProgress)],
+    tasks: &[(&Task, TaskProgress)],
     strips: &Strips,
 ) {
     let Some(list) = model.list(ListId::RotationTasks) else { return };
     let by_id: BTreeMap<&str, (&Task, TaskProgress)> =
-        task_symbols.iter().map(|(task, symbol)| (task.id.as_str(), (*task, *symbol))).collect();
+        tasks.iter().map(|(task, progress)| (task.id.as_str(), (*task, *progress))).collect();
     let style = StripStyle {
         title: "WORKER",
-        legend: strips_legend(rotation, task_symbols),
+        legend: strips_legend(rotation, tasks),
         symbol: &|task_id| match by_id.get(task_id) {
-            Some((_, symbol)) => progress_symbol(*symbol),
+            Some((_, progress)) => progress_symbol(*progress),
             None => dim(" "),
         },
         urgency: &|task_id| match by_id.get(task_id) {
@@ -335,7 +341,7 @@ fn draw_task_strips(
         },
         max_urgency: 2,
         note: &|task_id| match by_id.get(task_id) {
-            Some((task, symbol)) => task_note(model, rotation, task, *symbol),
+            Some((task, progress)) => task_note(model, rotation, task, *progress),
             None => Text::default(),
         },
     };
@@ -343,28 +349,28 @@ fn draw_task_strips(
 }
 
 /// Returns the legend for the task symbols of a rotation. It explains only the symbols that occur.
-fn strips_legend(rotation: &Rotation, task_symbols: &[(&Task, TaskProgress)]) -> Text {
+fn strips_legend(rotation: &Rotation, tasks: &[(&Task, TaskProgress)]) -> Text {
     let mut legend = heading("TASKS   ");
-    for symbol in [TaskProgress::Updated, TaskProgress::Changing, TaskProgress::NotStarted, TaskProgress::Failed] {
-        if task_symbols.iter().any(|(_, task_symbol)| *task_symbol == symbol) {
-            legend = legend + progress_symbol(symbol) + dim(format!(" {}   ", progress_label(rotation, symbol)));
+    for progress in [TaskProgress::Updated, TaskProgress::Changing, TaskProgress::NotStarted, TaskProgress::Failed] {
+        if tasks.iter().any(|(_, task_progress)| *task_progress == progress) {
+            legend = legend + progress_symbol(progress) + dim(format!(" {}   ", progress_label(rotation, progress)));
         }
     }
     legend
 }
 
 /// The name of a task and its state in the rotation.
-fn task_note(model: &Model, rotation: &Rotation, task: &Task, symbol: TaskProgress) -> Text {
+fn task_note(model: &Model, rotation: &Rotation, task: &Task, progress: TaskProgress) -> Text {
     let name = format::with_hostnames(&model.cluster, &task.name);
     // Say how long a task has been in its state only if it is not running. A running task gets the new file without a
     // restart, so that time would have nothing to do with the rotation.
-    let text = if symbol == TaskProgress::Changing && task.state() != TaskState::Running {
+    let text = if progress == TaskProgress::Changing && task.state() != TaskState::Running {
         let duration = time::elapsed(model.now_ms.saturating_sub(task.state_since_ms));
         format!("{name} {}, for {duration}", task.state().label())
     } else {
-        format!("{name} {}", progress_label(rotation, symbol))
+        format!("{name} {}", progress_label(rotation, progress))
     };
-    let tone = match symbol {
+    let tone = match progress {
         TaskProgress::Changing => Tone::Accent,
         TaskProgress::Failed => Tone::Bad,
         TaskProgress::Updated | TaskProgress::NotStarted => Tone::Dim,
@@ -373,7 +379,7 @@ fn task_note(model: &Model, rotation: &Rotation, task: &Task, symbol: TaskProgre
 }
 
 fn draw_services(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
-    let inner = canvas.section(area, "Services", Text::default(), false);
+    let inner = canvas.section(area, "Services", Text::default());
     let mut rows = Vec::new();
     for service in &rotation.services {
         let TaskCount { updated, total } = count_tasks(model, rotation, Some(&service.service_id));

@@ -57,7 +57,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let is_spacious = is_spacious_page(area);
     let rotation = recent_rotation(model, secret);
     let copy_count = model.cluster.unconfirmed_copies.owned_by(id).count()
-        + Copies::find(&model.cluster, id, 0).suspect_machines.len();
+        + Copies::find_for_all_versions(&model.cluster, secret).suspect_machines.len();
     let versions_height = list::full_height(model, ListId::Versions);
     let rotation_height = rotation.map(|rotation| rotation_height(rotation, is_spacious)).unwrap_or_default();
     let copies_height = if copy_count == 0 { 0 } else { table_height(copy_count.min(MAX_COPIES)) };
@@ -151,7 +151,7 @@ fn draw_history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, s
     };
 
     let people = people::with_access_to(model, secret);
-    let overflows = people.len() >= usize::from(people_area.height);
+    let overflows = usize::from(TITLE_HEIGHT) + people.len() > usize::from(people_area.height);
     let note = if overflows { dim("more in the . menu") } else { Text::default() };
     let table = Table::from_objects(
         vec![Column::untitled(); 2],
@@ -227,7 +227,7 @@ pub fn draw_newest_versions(canvas: &mut Canvas<'_>, area: Rect, model: &Model, 
     if area.height <= TITLE_HEIGHT {
         return below(area, area.height);
     }
-    let inner = canvas.section(area, display_name(&secret.name), summary(model, secret), false);
+    let inner = canvas.section(area, display_name(&secret.name), summary(model, secret));
     let versions = versions_table(model, &secret.id, area.width);
     let newest = versions.rows().into_iter().take(inner.height.min(MAX_PREVIEW_VERSIONS).into());
     let rows: Vec<Vec<Text>> = newest.map(|row| versions.cells(&row.key)).collect();
@@ -267,7 +267,7 @@ fn compact_rotation_height(rotation: &Rotation) -> u16 {
 /// Draws the progress of a rotation: a bar, the state of each service, and a sentence about the outcome. If the
 /// rotation has failed, that sentence comes before the services, so that it is not lost when space is short.
 fn draw_rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
-    let inner = canvas.section(area, rotation::title(rotation), rotation::title_note(model, rotation), false);
+    let inner = canvas.section(area, rotation::title(rotation), rotation::title_note(model, rotation));
     canvas.lines(inner, [rotation::progress_bar(model, rotation, inner.width)]);
     let gap = blank_line_if(inner.height >= MIN_HEIGHT_FOR_BAR_GAP);
     let body = below(inner, rotation::PROGRESS_BAR_HEIGHT + gap);
@@ -277,7 +277,8 @@ fn draw_rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &
         states.push(state);
     }
     let Outcome { text, tone } = rotation::outcome(model, rotation);
-    if tone == Tone::Bad {
+    let has_failed = tone == Tone::Bad;
+    if has_failed {
         let states_area = canvas.paragraph(body, text, tone);
         draw_flowing(canvas, states_area, states);
     } else {
@@ -286,7 +287,8 @@ fn draw_rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &
     }
 }
 
-/// Says whether the version that a rotation replaces is erased. `None` if the rotation does not erase it.
+/// Says whether the version that a rotation replaces is erased. `None` if there is no such version, if the rotation is
+/// not meant to erase it, or if the rotation has ended without erasing it although it is not pinned.
 fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
     let old_version = rotation.from;
     if !rotation.erases_old || old_version == 0 {

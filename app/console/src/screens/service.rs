@@ -7,7 +7,7 @@ use wardroom_view::{copies, format, service_status, time};
 
 use super::charts::axis;
 use super::parts::layout::{
-    BLANK_LINE, HEADINGS_HEIGHT, Height, TABLE_HEADER_HEIGHT, TITLE_HEIGHT, below_part, first_lines, free_space,
+    BLANK_LINE, Height, TABLE_HEADER_HEIGHT, TITLE_HEIGHT, below_part, first_lines, free_space, from_line,
     split_columns, stack, table_height, wrap_width,
 };
 use super::parts::list;
@@ -21,7 +21,7 @@ use crate::model::{ListId, Model};
 use crate::rows::details::Details;
 use crate::rows::lists;
 use crate::rows::lists::services::service::{grants_table, image_name, status_text, tasks_table};
-use crate::rows::lists::services::tasks::{TIME_LINE, recent_period, time_line_width};
+use crate::rows::lists::services::tasks::{recent_period, time_line_width};
 use crate::rows::{Table, selection};
 use crate::theme::Tone;
 use crate::widgets::{SafeText, Text, below, dim, plain, table};
@@ -42,7 +42,7 @@ const MAX_FAILURE_HEIGHT: u16 = 6;
 pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let max_list_height = if area.height >= MIN_HEIGHT_TO_RESERVE_PREVIEW { area.height * 3 / 5 } else { area.height };
     let list_height = list::height_within(model, ListId::Services, area).min(max_list_height);
-    list::draw(canvas, first_lines(area, list_height), model, ListId::Services, "", totals_note(model));
+    list::draw_under_tabs(canvas, first_lines(area, list_height), model, ListId::Services, totals_note(model));
 
     let preview_area = below(area, list_height + BLANK_LINE);
     if preview_area.height < preview::MIN_HEIGHT {
@@ -98,10 +98,11 @@ fn is_about_service(record: &AuditRecord, service_name: &str) -> bool {
 fn draw_stack(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, stack: &Stack) {
     let tasks = lists::services::tasks::table(model, |task| stack.services.contains(&task.service_id));
     let active_task_ids = list::current_row_keys(&tasks);
-    let [left, right] = split_columns(area, if area.width >= WIDEST { area.width * 2 / 5 } else { area.width });
+    let is_side_by_side = area.width >= WIDEST;
+    let [left, right] = split_columns(area, if is_side_by_side { area.width * 2 / 5 } else { area.width });
     draw_first_rows(canvas, left, &format!("Tasks of {name}"), &tasks, &active_task_ids, active_task_ids.len());
 
-    let secrets_area = if right.width > 0 { right } else { free_space(canvas, area) };
+    let secrets_area = if is_side_by_side { right } else { free_space(canvas, area) };
     if stack.secret_count > 0 && secrets_area.height >= preview::MIN_HEIGHT {
         let secrets = lists::table(model, ListId::Secrets);
         draw_first_rows(canvas, secrets_area, "Secrets and configs", &secrets, &stack.secrets, stack.secret_count);
@@ -113,7 +114,7 @@ fn draw_first_rows(canvas: &mut Canvas<'_>, area: Rect, title: &str, table: &Tab
     let max_rows = usize::from(area.height.saturating_sub(TABLE_HEADER_HEIGHT));
     let rows: Vec<_> = keys.iter().take(max_rows).map(|key| table.cells(key)).collect();
     let note = if rows.len() < total { format!("{} of {}", rows.len(), format::number(total)) } else { String::new() };
-    let inner = canvas.section(area, title, dim(note), false);
+    let inner = canvas.section(area, title, dim(note));
     if rows.is_empty() {
         canvas.lines(inner, [table.empty_message.styled().dimmed()]);
     } else {
@@ -147,7 +148,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     swarm::draw(canvas, swarm_area, &swarm_rows);
 
     let last_part = if swarm_rows.is_empty() { secrets_area } else { swarm_area };
-    draw_settings(canvas, below(area, last_part.bottom() + BLANK_LINE - area.y), model, service);
+    draw_settings(canvas, from_line(area, last_part.bottom() + BLANK_LINE), model, service);
 }
 
 /// If this service syncs secrets into a Docker Swarm, returns table rows for the Swarm's services that use those
@@ -175,7 +176,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service:
     if free_area.height > TITLE_HEIGHT
         && let Some(row) = tasks.rows().into_iter().find(|row| !row.is_foldable)
         && let Some(task) = model.cluster.tasks.get(&*row.key)
-        && task.files.len() < usize::from(free_area.height)
+        && task.files.len() <= usize::from(free_area.height - TITLE_HEIGHT)
     {
         tasks::draw_preview(canvas, free_area, model, task);
     }
@@ -184,11 +185,11 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service:
 /// Draws the table of a service's active tasks. The heading of its time line column is overwritten with a time axis.
 /// Returns the area below.
 fn draw_tasks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service, table: &Table<'_>) -> Rect {
-    let free_area = list::draw_static(canvas, area, format::service_name(service), summary(model, service), table);
-    let headings_area = Rect { height: HEADINGS_HEIGHT, ..below(area, TITLE_HEIGHT) };
-    if let Some(heading) = canvas.find(headings_area, TIME_LINE).first() {
-        let width = time_line_width(model, area.width);
-        axis::draw(canvas, heading.x..heading.x + width, heading.y, &recent_period(model));
+    let title = format::service_name(service);
+    let (free_area, column_layout) = list::draw_static_with_layout(canvas, area, title, summary(model, service), table);
+    if let Some(time_line) = column_layout.time_line {
+        let axis_columns = time_line.start..time_line.start + time_line_width(model, area.width);
+        axis::draw(canvas, axis_columns, area.y + TITLE_HEIGHT, &recent_period(model));
     }
     free_area
 }
@@ -208,7 +209,7 @@ fn draw_failure(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Se
     if !failure.advice.is_empty() {
         free_area = canvas.paragraph(free_area, &failure.advice, Tone::Dim);
     }
-    below(area, free_area.y + BLANK_LINE - area.y)
+    from_line(area, free_area.y + BLANK_LINE)
 }
 
 /// Draws the most important settings, and the activity of the last hour. The editor and the details have all settings.
@@ -242,7 +243,7 @@ fn draw_settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &S
     ];
     let details = Details::new("Settings", fields);
     let note = if model.is_read_only() { Text::default() } else { dim("press e to edit") };
-    let inner = canvas.section(area, &details.title, note, false);
+    let inner = canvas.section(area, &details.title, note);
     canvas.lines(inner, details.lines(wrap_width(inner)));
     if has_chart {
         tasks::draw_activity(canvas, free_space(canvas, area), model, &service.id);

@@ -49,7 +49,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &T
     if matches!(status.tone, Tone::Bad | Tone::Warning) && !task.files.is_empty() {
         note = note + "   ".into() + key("w") + dim(" why");
     }
-    let mut free_area = canvas.section(area, format::with_hostnames(view, &task.name), note, false);
+    let mut free_area = canvas.section(area, format::with_hostnames(view, &task.name), note);
     if let Some(problem) = format::task_problem(task) {
         free_area = canvas.paragraph(free_area, problem, Tone::Warning);
     }
@@ -92,7 +92,7 @@ pub fn draw_latest_records<'a>(
     if area.height <= TITLE_HEIGHT {
         return;
     }
-    let inner = canvas.section(area, title, Text::default(), false);
+    let inner = canvas.section(area, title, Text::default());
     let newest_records = model.records().rev().take(MAX_RECORDS_SEARCHED);
     let records = newest_records.filter(|record| is_relevant(record)).take(inner.height.into());
     let mut lines: Vec<Text> = records.map(|record| audit::record_line(model, record)).collect();

@@ -9,7 +9,9 @@ use wardroom_view::{copies, format};
 
 use super::Canvas;
 use super::logs;
-use super::parts::layout::{BLANK_LINE, Height, MARGIN, TITLE_HEIGHT, content_width, first_lines, stack, wrap_width};
+use super::parts::layout::{
+    BLANK_LINE, Height, MARGIN, TITLE_HEIGHT, content_width, first_lines, from_line, stack, wrap_width,
+};
 use super::parts::list;
 use super::parts::page::draw_page_title;
 use crate::model::{ListId, Model, ScreenId};
@@ -99,18 +101,18 @@ fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> 
 /// step and its fix. Otherwise it lists all steps. Returns the area below.
 fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_selected: bool) -> Rect {
     let Some(problem) = chain.problem() else {
-        let inner = canvas.section(area, format!("{}: complete", chain.name), Text::default(), false);
+        let inner = canvas.section(area, format!("{}: complete", chain.name), Text::default());
         return below(draw_complete_steps(canvas, inner, chain), BLANK_LINE);
     };
-    let inner = canvas.section(area, problem_title(chain, problem), Text::default(), false);
+    let inner = canvas.section(area, problem_title(chain, problem), Text::default());
     let mut free_area = canvas.paragraph(inner, chain.text(problem), Tone::Plain);
 
     if !problem.advice.is_empty() && problem.advice != problem.command {
         let label = strong("Fix") + " ".into();
         let label_end = canvas.text((free_area.x + MARGIN, free_area.y), content_width(free_area), label);
         let advice_area = Rect { x: label_end, width: free_area.right().saturating_sub(label_end), ..free_area };
-        let Rect { y, height, .. } = canvas.paragraph(advice_area, &problem.advice, Tone::Dim);
-        free_area = Rect { y, height, ..free_area };
+        let advice_bottom = canvas.paragraph(advice_area, &problem.advice, Tone::Dim).y;
+        free_area = from_line(free_area, advice_bottom);
     }
     // The key `f` opens the fix of the selected row, so offer it only in that row's explanation.
     if is_selected && let Some(command) = chain.fix() {

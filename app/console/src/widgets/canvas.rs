@@ -11,6 +11,9 @@ use super::{SafeText, line, strong, styled};
 use crate::input::LineInput;
 use crate::theme::{Theme, Tint, Tone, symbol};
 
+/// The free column between an edge of an area and its text.
+pub const MARGIN: u16 = 1;
+
 /// The surface on which one frame of the console is drawn. While drawing, screens record in a value of type `G` where
 /// they have put things, because the caller needs that layout afterwards.
 pub struct Canvas<'a, G> {
@@ -84,7 +87,7 @@ impl<'a, G> Canvas<'a, G> {
     /// Writes each text on a row of its own, with a margin of one column on both sides.
     pub fn lines(&mut self, area: Rect, lines: impl IntoIterator<Item = Text>) {
         for (y, line) in (area.y..area.bottom()).zip(lines) {
-            self.text((area.x + 1, y), area.width.saturating_sub(2), line);
+            self.text((area.x + MARGIN, y), area.width.saturating_sub(2 * MARGIN), line);
         }
     }
 
@@ -111,7 +114,7 @@ impl<'a, G> Canvas<'a, G> {
 
     /// Writes word-wrapped text, with a margin of one column on both sides. Returns the area below the text.
     pub fn paragraph(&mut self, area: Rect, text: impl Into<SafeText>, tone: Tone) -> Rect {
-        let lines = wrap(text.into().as_str(), area.width.saturating_sub(2).into());
+        let lines = wrap(text.into().as_str(), area.width.saturating_sub(2 * MARGIN).into());
         let height = to_u16(lines.len());
         self.lines(area, lines.into_iter().map(|line| styled(line, tone)));
         below(area, height)
@@ -186,46 +189,59 @@ impl<'a, G> Canvas<'a, G> {
 
     /// Draws the heading of a section in the first row of `area`: the title, a horizontal line, and the note at the
     /// right end. Returns the area below the heading.
-    pub fn section(&mut self, area: Rect, title: impl Into<SafeText>, note: Text, focused: bool) -> Rect {
-        self.titled_section(area, strong(title), note, focused)
+    pub fn section(&mut self, area: Rect, title: impl Into<SafeText>, note: Text) -> Rect {
+        let has_focus = false;
+        self.focusable_section(area, strong(title), note, has_focus)
     }
 
-    /// Draws like [`Self::section`], but with a title that may have several tones.
-    pub fn titled_section(&mut self, area: Rect, title: Text, note: Text, focused: bool) -> Rect {
-        if area.height == 0 || area.width < 4 {
+    /// Like [`Self::section`], but for a section that always has the focus.
+    pub fn focused_section(&mut self, area: Rect, title: impl Into<SafeText>, note: Text) -> Rect {
+        let has_focus = true;
+        self.focusable_section(area, strong(title), note, has_focus)
+    }
+
+    /// Like [`Self::section`], but puts a marker into the left margin if the section has the focus. The caller styles
+    /// the title.
+    pub fn focusable_section(&mut self, area: Rect, title: Text, note: Text, has_focus: bool) -> Rect {
+        const MIN_WIDTH: u16 = 4;
+        const GAP_BEFORE_NOTE: u16 = 1;
+
+        if area.height == 0 || area.width < MIN_WIDTH {
             return Rect { height: 0, ..area };
         }
-        if focused {
-            self.text((area.x, area.y), 1, styled(symbol::FOCUS.to_string(), Tone::Accent));
+        if has_focus {
+            self.text((area.x, area.y), MARGIN, styled(symbol::FOCUS.to_string(), Tone::Accent));
         }
 
-        let inner_width = area.width - 2;
-        let end_x = area.x + 1 + inner_width;
-        let title_end = self.text((area.x + 1, area.y), inner_width, title + " ".into());
+        let title_x = area.x + MARGIN;
+        let end_x = area.right() - MARGIN;
+        let title_end = self.text((title_x, area.y), end_x - title_x, title + " ".into());
 
         // The rule fills the space between the title and the note.
         let note_width = to_u16(note.width());
-        let rule_limit = if note_width == 0 { end_x } else { end_x.saturating_sub(note_width + 1) };
+        let rule_limit = if note_width == 0 { end_x } else { end_x.saturating_sub(note_width + GAP_BEFORE_NOTE) };
         let rule_width = rule_limit.saturating_sub(title_end);
         let rule: String = std::iter::repeat_n(symbol::RULE, usize::from(rule_width)).collect();
         let rule_end = self.text((title_end, area.y), rule_width, line(rule));
 
         if note_width > 0 {
-            self.text((rule_end + 1, area.y), end_x.saturating_sub(rule_end + 1), note);
+            let note_x = rule_end + GAP_BEFORE_NOTE;
+            self.text((note_x, area.y), end_x.saturating_sub(note_x), note);
         }
         below(area, 1)
     }
 
     /// Draws a one-line text field, and returns the x coordinate just after its text. If the text is too long, the part
-    /// around the cursor is shown.
-    pub fn input(&mut self, (x, y): (u16, u16), width: u16, line: &LineInput, focused: bool) -> u16 {
+    /// around its cursor is shown. If the field has the focus, the terminal's cursor is moved there.
+    pub fn input(&mut self, (x, y): (u16, u16), width: u16, line: &LineInput, has_focus: bool) -> u16 {
         let (before, after) = line.split_at_cursor();
         // Keep one column free for a cursor after the last character.
         let head = SafeText::new(before).tail(usize::from(width.saturating_sub(1)));
-        let cursor = self.text((x, y), width, head);
-        let end = self.text((cursor, y), width.saturating_sub(cursor - x), after);
-        if focused {
-            self.cursor = Some(Position::new(cursor, y));
+        let cursor_x = self.text((x, y), width, head);
+        let head_width = cursor_x - x;
+        let end = self.text((cursor_x, y), width.saturating_sub(head_width), after);
+        if has_focus {
+            self.cursor = Some(Position::new(cursor_x, y));
         }
         end
     }
@@ -274,7 +290,7 @@ mod tests {
         for (width, height) in [(0, 0), (1, 1), (3, 2), (20, 3)] {
             let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
             let mut canvas = Canvas::<()>::new(&mut buffer, Theme::default());
-            let inner = canvas.section(Rect::new(0, 0, 200, 100), "a title that is long", "note".into(), true);
+            let inner = canvas.focused_section(Rect::new(0, 0, 200, 100), "a title that is long", "note".into());
             canvas.text((inner.x, inner.y), 500, "text");
             canvas.text((u16::MAX, u16::MAX), u16::MAX, "text");
             canvas.text_right_aligned((0, 0), u16::MAX, "right");

@@ -13,6 +13,7 @@ use crate::theme::symbol;
 
 /// The maximum number of characters that are kept of a text. The rest is dropped, since a screen shows far less.
 const LENGTH_MAX: usize = 4096;
+pub const ELLIPSIS_WIDTH: usize = 1;
 
 /// Text without characters that a terminal would act on, or that would mislead a reader.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +50,7 @@ impl SafeText {
         if self.width() <= width {
             return self.clone();
         }
-        let mut text = prefix_of_width(&self.0, width.saturating_sub(1)).to_owned();
+        let mut text = prefix_of_width(&self.0, width.saturating_sub(ELLIPSIS_WIDTH)).to_owned();
         if width > 0 {
             text.push(symbol::MORE);
         }
@@ -59,14 +60,15 @@ impl SafeText {
     /// Shortens the text to `width` columns by replacing its middle with an ellipsis. Both ends stay readable, which
     /// helps to tell long names apart.
     pub fn cut_middle(&self, width: usize) -> Self {
-        if self.width() <= width {
-            return self.clone();
-        }
-        if width < 5 {
+        /// The width for an ellipsis and two columns at each end. A narrower text keeps only its start.
+        const MIN_WIDTH: usize = 5;
+
+        if self.width() <= width || width < MIN_WIDTH {
             return self.cut(width);
         }
-        let tail_width = (width - 1) / 2;
-        let head = prefix_of_width(&self.0, width - 1 - tail_width);
+        let kept_width = width - ELLIPSIS_WIDTH;
+        let tail_width = kept_width / 2;
+        let head = prefix_of_width(&self.0, kept_width - tail_width);
         let tail = suffix_of_width(&self.0, tail_width);
         Self(format!("{head}{}{tail}", symbol::MORE))
     }
@@ -133,16 +135,16 @@ fn is_harmless(character: char) -> bool {
 /// Whether this is an invisible character that can reorder, break or disguise the text around it.
 fn is_formatting(character: char) -> bool {
     const RANGES: [RangeInclusive<u32>; 10] = [
-        0x80..=0x9f,
-        0xad..=0xad,
-        0x061c..=0x061c,
-        0x180e..=0x180e,
-        0x200b..=0x200f,
-        0x2028..=0x202e,
-        0x2060..=0x206f,
-        0xfeff..=0xfeff,
-        0xfff9..=0xfffb,
-        0xe0000..=0xe007f,
+        0x80..=0x9f,       // C1 control characters
+        0xad..=0xad,       // soft hyphen
+        0x061c..=0x061c,   // Arabic letter mark
+        0x180e..=0x180e,   // Mongolian vowel separator
+        0x200b..=0x200f,   // zero-width characters and direction marks
+        0x2028..=0x202e,   // line and paragraph separators, direction overrides
+        0x2060..=0x206f,   // word joiner, invisible operators, direction isolates
+        0xfeff..=0xfeff,   // byte order mark
+        0xfff9..=0xfffb,   // interlinear annotations
+        0xe0000..=0xe007f, // tag characters
     ];
     RANGES.iter().any(|range| range.contains(&u32::from(character)))
 }

@@ -9,11 +9,18 @@ use std::ops::Range;
 use ratatui::layout::Rect;
 use wardroom_view::{Requirement, format};
 
+use super::canvas::MARGIN;
+use super::safe_text::ELLIPSIS_WIDTH;
 use super::{Canvas, SafeText, Text, heading, line, styled, to_u16};
 use crate::theme::symbol;
 
 /// The gap between two columns, if there is enough space.
 const GAP: u16 = 3;
+/// The gap that still keeps two headings apart. With a single space between them, they would look like one.
+const NARROW_GAP: u16 = 2;
+const MIN_GAP: u16 = 1;
+/// The maximum number of columns by which a gap is widened if a line that links two cells is drawn in it.
+const MAX_EXTRA_GAP_FOR_LINKS: u16 = 6;
 /// When a table is too wide, its last column may be cut down to this width before any column is dropped.
 const LAST_COLUMN_MIN: u16 = 12;
 /// When a table is too wide, columns that are wider than this may be cut down to it before any column is dropped.
@@ -148,8 +155,7 @@ fn cut_to_fit(columns: &[Column], widths: &[u16], gap: u16, space: u16) -> Optio
 fn fit(columns: &[Column], desired_widths: &[u16], space: u16) -> Spacing {
     let mut widths = desired_widths.to_vec();
     let highest_drop_level = columns.iter().map(|column| column.drop_level).max().unwrap_or(0);
-    // With a single space between them, two headings would look like one.
-    let min_gap = if has_headings(columns) { 2 } else { 1 };
+    let min_gap = if has_headings(columns) { NARROW_GAP } else { MIN_GAP };
 
     for drop_level in (0..=highest_drop_level).rev() {
         for gap in (min_gap..=GAP).rev() {
@@ -168,19 +174,19 @@ fn fit(columns: &[Column], desired_widths: &[u16], space: u16) -> Spacing {
     }
 
     // The remaining columns cannot be dropped, so shrink the widest one until they fit.
-    while total_width(&widths, 1) > space {
+    while total_width(&widths, MIN_GAP) > space {
         match widths.iter_mut().max() {
             Some(widest) if *widest > 1 => *widest -= 1,
             _ => break,
         }
     }
-    Spacing { widths, gap: 1 }
+    Spacing { widths, gap: MIN_GAP }
 }
 
 /// Fits a table that the user has scrolled sideways by `skip` columns. It shows the first column, and then as many of
 /// the columns after the skipped ones as fit into `space`.
 fn fit_scrolled(desired_widths: &[u16], skip: usize, space: u16) -> Spacing {
-    let gap = 2;
+    let gap = NARROW_GAP;
     let mut widths = desired_widths.to_vec();
     for skipped_width in widths.iter_mut().filter(|width| **width > 0).skip(1).take(skip) {
         *skipped_width = 0;
@@ -223,7 +229,7 @@ pub fn draw_with<G>(
         }
     }
 
-    let space = area.width.saturating_sub(2);
+    let space = area.width.saturating_sub(2 * MARGIN);
     let is_scrolled = options.skip > 0;
     let mut spacing = if is_scrolled {
         fit_scrolled(&desired_widths, options.skip, space)
@@ -234,7 +240,7 @@ pub fn draw_with<G>(
         // Widen the gaps with the spare space, because the connecting lines are drawn there.
         let visible_count = to_u16(spacing.widths.iter().filter(|width| **width > 0).count()).max(1);
         let spare_per_column = space.saturating_sub(total_width(&spacing.widths, spacing.gap)) / visible_count;
-        spacing.gap += spare_per_column.min(6);
+        spacing.gap += spare_per_column.min(MAX_EXTRA_GAP_FOR_LINKS);
     }
 
     let has_more = has_more_columns(&spacing.widths, &desired_widths, is_scrolled);
@@ -246,7 +252,7 @@ pub fn draw_with<G>(
         rows,
         spacing,
         common_prefix_lengths,
-        x: area.x + 1,
+        x: area.x + MARGIN,
         space,
         is_linked: options.is_linked,
     };
@@ -272,9 +278,8 @@ fn measure_columns(columns: &[Column], rows: &[Vec<Text>], options: Options<'_>)
     }
 
     for (index, (width, column)) in widths.iter_mut().zip(columns).enumerate() {
-        // A row may have fewer cells than the table has columns. Its last cell then spans the rest of the line, so that
-        // cell must not widen the column in which it starts.
-        let measured_rows = rows.iter().filter(|row| row.len() > index + 1 || row.len() == columns.len());
+        // A cell that spans several columns must not widen the one in which it starts.
+        let measured_rows = rows.iter().filter(|row| !spans_rest_of_line(row, index, columns));
         let widest_cell = measured_rows.filter_map(|row| row.get(index)).map(Text::width).max().unwrap_or(0);
         let has_content = column_cells(rows, index).any(|cell| cell.width() > 0);
 
@@ -292,11 +297,17 @@ fn measure_columns(columns: &[Column], rows: &[Vec<Text>], options: Options<'_>)
     widths
 }
 
+/// Whether the cell at `index` may use the rest of the line, because it ends a row that has fewer cells than columns.
+fn spans_rest_of_line(row: &[Text], index: usize, columns: &[Column]) -> bool {
+    index + 1 == row.len() && row.len() < columns.len()
+}
+
 fn column_cells(rows: &[Vec<Text>], column_index: usize) -> impl Iterator<Item = &Text> {
     rows.iter().filter_map(move |row| row.get(column_index))
 }
 
-/// Whether scrolling to the right would bring another column into view.
+/// Whether scrolling to the right would bring another column into view. In a scrolled table, that is a column after the
+/// last visible one. Before the user scrolls, it is any column that was dropped for lack of space.
 fn has_more_columns(widths: &[u16], desired_widths: &[u16], is_scrolled: bool) -> bool {
     if is_scrolled {
         let last_visible = widths.iter().rposition(|width| *width > 0).unwrap_or(0);
@@ -330,15 +341,16 @@ struct FittedTable<'a> {
 impl FittedTable<'_> {
     /// Draws one row on line `y`, and records in `layout` where the headings and the time line are.
     fn draw_row<G>(&self, canvas: &mut Canvas<'_, G>, y: u16, row: &[Text], kind: RowKind, layout: &mut Layout) {
+        let table_end = self.x + self.space;
         let mut x = self.x;
         for (index, (column, cell)) in self.columns.iter().zip(row).enumerate() {
             let column_width = self.spacing.widths[index];
             if column_width == 0 {
                 continue;
             }
-            let remaining_space = (self.x + self.space).saturating_sub(x);
+            let remaining_space = table_end.saturating_sub(x);
             let is_last_cell = index + 1 == row.len();
-            let uses_rest_of_line = is_last_cell && row.len() < self.columns.len();
+            let uses_rest_of_line = spans_rest_of_line(row, index, self.columns);
             let width = if uses_rest_of_line { remaining_space } else { column_width.min(remaining_space) };
             let cell_end = x.saturating_add(width);
             let next_x = cell_end.saturating_add(self.spacing.gap);
@@ -347,11 +359,12 @@ impl FittedTable<'_> {
                 canvas.text_right_aligned((x, y), width, cell.clone());
             } else {
                 let text_end = canvas.text((x, y), width, self.fit_cell(index, cell, usize::from(width)));
+                // The first cell names the row and is not a step, so no line starts there.
                 let links_to_next_cell = self.is_linked && kind == RowKind::Data && index > 0 && !is_last_cell;
-                if links_to_next_cell && next_x > text_end + 2 {
-                    // The connecting line leaves one space on both sides.
-                    let rule: String = std::iter::repeat_n(symbol::RULE, usize::from(next_x - text_end - 2)).collect();
-                    canvas.text((text_end + 1, y), remaining_space.saturating_sub(text_end + 1 - x), line(rule));
+                if links_to_next_cell {
+                    let rule_columns = text_end.saturating_add(MARGIN)..next_x.saturating_sub(MARGIN);
+                    let rule = symbol::RULE.to_string().repeat(rule_columns.len());
+                    canvas.text((rule_columns.start, y), table_end.saturating_sub(rule_columns.start), line(rule));
                 }
             }
 
@@ -390,8 +403,8 @@ fn listed_names(cells: &[String]) -> impl Iterator<Item = &str> {
     cells.iter().flat_map(|cell| cell.split(", ")).filter(|name| name.contains(char::is_alphanumeric))
 }
 
-/// Checks whether cutting `cell` to `width` would make it look the same as another name in its column. If so, returns
-/// the length of the prefix that the two names share. Otherwise returns 0.
+/// Returns the length in bytes of the prefix that `cell` shares with another name in its column, if the two names would
+/// look the same once they are cut to `width`. Returns 0 otherwise, and for a cell that is not a single name.
 fn lookalike_prefix_length(rows: &[Vec<Text>], column_index: usize, cell: &Text, width: usize) -> usize {
     if cell.width() <= width {
         return 0;
@@ -410,14 +423,15 @@ fn lookalike_prefix_length(rows: &[Vec<Text>], column_index: usize, cell: &Text,
         let prefix_length = shared_characters.map(|(character, _)| character.len_utf8()).sum();
         longest_prefix = longest_prefix.max(prefix_length);
     }
-    if longest_prefix + 1 >= width { longest_prefix } else { 0 }
+    let shows_only_prefix = longest_prefix + ELLIPSIS_WIDTH >= width;
+    if shows_only_prefix { longest_prefix } else { 0 }
 }
 
-/// Makes a cell fit into `width` by dropping as little as possible of its first `prefix_length` bytes. Prefers to cut
-/// after a separator such as `_`.
+/// Makes a cell fit into `width` by dropping as little as possible of the first `prefix_length` bytes of each name in
+/// it. Prefers to cut after a separator such as `_`. A shortened cell is drawn entirely in the tone of its last part.
 fn without_prefix(cell: &Text, width: usize, prefix_length: usize) -> Text {
     let Some((_, tone)) = cell.0.last() else { return cell.clone() };
-    if cell.width() <= width || prefix_length < 2 {
+    if cell.width() <= width || prefix_length <= ELLIPSIS_WIDTH {
         return cell.clone();
     }
 

@@ -153,12 +153,15 @@ fn repeat(glyph: char, count: usize) -> String {
 
 /// Returns a sparkline with one bar for each count, scaled so that the highest bar is full. `None` leaves a blank.
 pub fn sparkline(counts: &[Option<u32>], tone: Tone) -> Text {
+    /// The index of the full bar in `symbol::LEVELS`.
+    const TOP_LEVEL: u32 = 7;
+
     let highest = counts.iter().flatten().max().copied().unwrap_or(0);
     let bars: String = counts
         .iter()
         .map(|count| match count {
             None => ' ',
-            Some(count) => symbol::LEVELS[(count * 7).div_ceil(highest.max(1)).min(7) as usize],
+            Some(count) => symbol::LEVELS[(count * TOP_LEVEL).div_ceil(highest.max(1)).min(TOP_LEVEL) as usize],
         })
         .collect();
     styled(bars, if highest == 0 { Tone::Line } else { tone })
@@ -227,7 +230,8 @@ impl Track {
         }
     }
 
-    /// Draws a bar from `start` to `end`, or to now if it has no end.
+    /// Draws a bar from the time `start` to the time `end`, or to the right edge if `end` is `None`. Its last cell
+    /// shows whether it has ended or is still going on.
     pub fn span(&mut self, start: i64, end: Option<i64>, tone: Tone) {
         let last = end.unwrap_or(self.period.end).max(start);
         self.fill(start..last, symbol::FULL, tone);

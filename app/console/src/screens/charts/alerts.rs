@@ -57,8 +57,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         free_area = free_space(canvas, area);
         // Show the selected receiver's details only if it has a problem. Otherwise they would just repeat its row.
         let selected_receiver = selection::current(model).receiver;
-        let works = selected_receiver.is_some_and(|receiver| receiver.error.is_empty() && receiver.dropped == 0);
-        if !works && let Some(row_details) = selection::details(model) {
+        let is_healthy = selected_receiver.is_some_and(|receiver| receiver.error.is_empty() && receiver.dropped == 0);
+        if !is_healthy && let Some(row_details) = selection::details(model) {
             free_area = details::draw(canvas, free_area, &row_details);
         }
         free_area = draw_sent_messages(canvas, free_area, model, monitoring);
@@ -124,7 +124,7 @@ fn draw_sent_messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monito
     for SentMessage { at_ms, receiver, text } in messages.into_iter().take((area.height / 2).into()) {
         rows.push(vec![dim(time::clock_or_day(model.now_ms, at_ms)), plain(receiver), plain(text)]);
     }
-    let inner = canvas.section(area, "Messages sent", dim("those that this console has seen"), false);
+    let inner = canvas.section(area, "Messages sent", dim("those that this console has seen"));
     table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
     below(inner, to_u16(rows.len()) + BLANK_LINE)
 }
@@ -141,7 +141,7 @@ fn draw_receiver_kinds(canvas: &mut Canvas<'_>, area: Rect) -> Rect {
     if area.height < TITLE_HEIGHT + to_u16(rows.len()) {
         return area;
     }
-    let inner = canvas.section(area, "Where alerts can go", Text::default(), false);
+    let inner = canvas.section(area, "Where alerts can go", Text::default());
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
     below(inner, to_u16(rows.len()) + BLANK_LINE)
 }
@@ -161,19 +161,20 @@ fn draw_check_goals(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         0 => Text::default(),
         hidden_count => dim(format!("{hidden_count} more in Health")),
     };
-    let inner = canvas.section(area, "What should be true, and is checked", note, false);
+    let inner = canvas.section(area, "What should be true, and is checked", note);
     table::draw(canvas, inner, &vec![Column::untitled(); column_count], &rows);
 }
 
 /// Draws a time line for each receiver, and below them time lines for the most important findings.
 fn draw_deliveries(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
     let legend = good(symbol::GOOD) + dim(" delivered   ") + warning(symbol::FULL.to_string()) + dim(" open finding");
-    let inner = canvas.section(area, "Deliveries", legend, false);
+    let inner = canvas.section(area, "Deliveries", legend);
     let max_rows = usize::from(inner.height.saturating_sub(axis::HEIGHT));
 
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
     receivers.sort_by_key(|receiver| Natural(&receiver.name));
     let mut findings: Vec<&Finding> = alerting_findings(monitoring, model.now_ms).collect();
+    // Failures come before warnings, and newer findings before older ones.
     findings.sort_by_key(|finding| (finding.severity() != Severity::Failure, Reverse(finding.since_ms)));
     let rows_for_findings = max_rows.saturating_sub(receivers.len()).min(MAX_FINDINGS);
     let hidden_findings = findings.split_off(rows_that_fit(findings.len(), rows_for_findings));
@@ -224,7 +225,7 @@ fn deliveries_period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
 /// note about waiting messages. `track` is an empty time line to draw on.
 fn receiver_cells(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<Text> {
     let is_failing = !receiver.error.is_empty();
-    // Start with a thin line across the whole time line.
+    // The background is a thin rule from edge to edge.
     track.fill(i64::MIN..i64::MAX, symbol::RULE, Tone::Line);
     if is_failing {
         track.fill(receiver.failing_since_ms..model.now_ms, symbol::BROKEN_RULE, Tone::Warning);

@@ -54,9 +54,11 @@ pub fn labels(period: &Range<i64>, width: usize) -> Text {
     let mut text = Text::default();
     let mut previous_label = String::new();
     for column in (0..now_column).step_by(LABEL_PITCH) {
-        let offset_ms = i128::from(length_ms) * column as i128 / (width as i128 - 1);
+        let last_column = width - 1;
+        let offset_ms = i128::from(length_ms) * column as i128 / last_column as i128;
         let label = format_time(period.start.saturating_add(i64::try_from(offset_ms).unwrap_or(0)));
-        if label != previous_label && column + label.len() + usize::from(COLUMN_GAP) <= now_column {
+        let fits_before_now = column + label.len() + usize::from(COLUMN_GAP) <= now_column;
+        if label != previous_label && fits_before_now {
             text = text.padded(column) + dim(&label);
         }
         previous_label = label;

@@ -78,12 +78,13 @@ fn draw_without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         (dim("$"), "restore", "wardroom backup restore FILE, on a machine without a cluster"),
     ];
     let rows = steps.map(|(key, step, effect)| vec![key + plain(format!(" {step}")), dim(effect)]);
-    let inner = canvas.section(steps_area, "How to protect the cluster", Text::default(), false);
+    let inner = canvas.section(steps_area, "How to protect the cluster", Text::default());
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
 
     let changes_area = below(inner, to_u16(rows.len()) + BLANK_LINE);
-    // Without a backup, every change since time 0 is unprotected.
-    draw_changes_since(canvas, first_lines(changes_area, TITLE_HEIGHT + MAX_CHANGES_WITHOUT_BACKUP), model, 0);
+    let changes_area = first_lines(changes_area, TITLE_HEIGHT + MAX_CHANGES_WITHOUT_BACKUP);
+    let beginning_of_time_ms = 0;
+    draw_changes_since(canvas, changes_area, model, beginning_of_time_ms);
 }
 
 /// Returns the audit records of successful changes to data that backups contain, such as secrets and services, newest
@@ -101,8 +102,11 @@ fn chart_period(model: &Model) -> Range<i64> {
         None => model.now_ms,
     };
     let oldest_ms = backups::newest_first(model).map(|backup| backup.at_ms).min().unwrap_or(created_at_ms);
-    let lead_ms = (model.now_ms.saturating_sub(oldest_ms) / 8).max(time::DAY_MS);
-    let start_ms = oldest_ms.saturating_sub(lead_ms).max(created_at_ms).min(oldest_ms);
+    let oldest_age_ms = model.now_ms.saturating_sub(oldest_ms);
+    let margin_ms = (oldest_age_ms / 8).max(time::DAY_MS);
+    let earliest_start_ms = created_at_ms.min(oldest_ms);
+    let start_ms = oldest_ms.saturating_sub(margin_ms).max(earliest_start_ms);
+    // The period must not be empty, or its time line would have no cells.
     start_ms..model.now_ms.max(start_ms + 1)
 }
 
@@ -110,11 +114,12 @@ fn chart_period(model: &Model) -> Range<i64> {
 /// area below.
 fn draw_chart(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64) -> Rect {
     let note = dim(format!("the newest is from {}", time::relative(model.now_ms, newest_ms.min(model.now_ms))));
-    let inner = canvas.section(area, "What the backups cover", note, false);
+    let inner = canvas.section(area, "What the backups cover", note);
 
     let period = chart_period(model);
     let width = wrap_width(inner).saturating_sub(LABEL_WIDTH);
     let mut track = Track::new(period.clone(), width);
+    // Draw the whole period as not backed up, and then overwrite the part up to the newest backup.
     track.fill(period.clone(), symbol::UNCOMMITTED.chars().next().unwrap_or(' '), Tone::Warning);
     track.fill(period.start..newest_ms, symbol::FULL, Tone::Good);
     for backup in backups::newest_first(model) {
@@ -139,8 +144,8 @@ fn draw_chart(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64
     below(inner, used_height)
 }
 
-/// Draws a small bar chart of the number of changes, with one bar for each cell of `track`. The chart is blank for the
-/// time before the oldest audit record that the console has loaded.
+/// Returns a small bar chart of the number of changes, with one bar for each cell of `track`. The chart is blank for
+/// the time before the oldest audit record that the console has loaded.
 fn change_bars(model: &Model, track: &Track, period: &Range<i64>, width: usize) -> Text {
     let loaded_from_ms = match model.records().next() {
         Some(oldest_record) => oldest_record.at_ms,
@@ -170,7 +175,7 @@ fn draw_changes_since(canvas: &mut Canvas<'_>, area: Rect, model: &Model, since_
         ]);
     }
     if !rows.is_empty() {
-        let inner = canvas.section(area, "Recent changes that are not backed up", Text::default(), false);
+        let inner = canvas.section(area, "Recent changes that are not backed up", Text::default());
         table::draw(canvas, inner, &[Column::untitled(), Column::untitled().optional(1), Column::untitled()], &rows);
     }
 }

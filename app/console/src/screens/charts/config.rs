@@ -28,14 +28,15 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&
         return;
     };
 
-    let text_area = first_lines(area, area.height - READERS_HEIGHT.min(area.height / 2));
+    let readers_height = READERS_HEIGHT.min(area.height / 2);
+    let text_area = first_lines(area, area.height - readers_height);
     let text_height = if let Some(difference) = model.config_text.as_ref().and_then(|text| text.difference.as_ref()) {
         let title = format!("Changes from v{} to v{}", difference.since_version, config.current);
-        let inner = canvas.section(text_area, title, changed_line_counts(difference), false);
+        let inner = canvas.section(text_area, title, changed_line_counts(difference));
         draw_difference(canvas, inner, difference)
     } else {
         let title = format!("Text of v{}", config.current);
-        let inner = canvas.section(text_area, title, dim("d shows the full text"), false);
+        let inner = canvas.section(text_area, title, dim("d shows the full text"));
         draw_text(canvas, inner, model)
     };
     secret::draw_readers_and_history(canvas, below(area, TITLE_HEIGHT + text_height + BLANK_LINE), model, config);
@@ -73,7 +74,7 @@ fn draw_difference(canvas: &mut Canvas<'_>, area: Rect, difference: &Difference)
     let max_skipped = lines.len().saturating_sub(area.height.into());
     let skipped_count = first_change.saturating_sub(CONTEXT_LINES).min(max_skipped);
 
-    // Line numbers refer to the new version, so deleted lines get none.
+    // Line numbers refer to the new version, so deleted lines get none. The skipped lines are all unchanged.
     let mut line_number = skipped_count;
     for (row, (tag, text)) in area.rows().zip(&lines[skipped_count..]) {
         if *tag != ChangeTag::Delete {

@@ -85,20 +85,21 @@ pub fn draw_fan(
         return area;
     }
     let column_count = rows.iter().map(Vec::len).max().unwrap_or(0);
+    // A single line is better spent on a row than on the count of the others.
     if total > rows.len() && height > 1 {
         rows.truncate(height - 1);
         rows.push(vec![dim(format!("and {} more", format::number(total - rows.len())))]);
     }
 
     let root_end = canvas.text((area.x + MARGIN, area.y), area.width / 3, root);
-    let branch_x = root_end + 1;
+    let branch_x = root_end + MARGIN;
     for (index, y) in (area.y..).take(rows.len()).enumerate() {
         canvas.text((branch_x, y), BRANCH_WIDTH + MARGIN, line(fan_branch(index, rows.len())));
     }
 
     // The first two columns are always drawn. If space is short, the others are dropped from the right.
-    let columns: Vec<Column> =
-        (0..u8::MAX).take(column_count).map(|index| Column::untitled().optional(index.saturating_sub(1))).collect();
+    let drop_levels = [0, 0].into_iter().chain(1..u8::MAX).take(column_count);
+    let columns: Vec<Column> = drop_levels.map(|level| Column::untitled().optional(level)).collect();
     let table_x = branch_x + BRANCH_WIDTH;
     table::draw(canvas, Rect { x: table_x, width: area.right().saturating_sub(table_x), ..area }, &columns, &rows);
     below(area, to_u16(rows.len()))

@@ -49,7 +49,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         area.height >= MIN_HEIGHT_TO_RESERVE_PREVIEW || preferred_list_height + min_reserved_height <= area.height;
     let reserved_height = if has_preview { (area.height * 2 / 5).max(min_reserved_height) } else { 0 };
     let list_area = first_lines(area, preferred_list_height.min(area.height - reserved_height));
-    list::draw(canvas, list_area, model, ListId::Nodes, "", uptime::legend(model));
+    list::draw_under_tabs(canvas, list_area, model, ListId::Nodes, uptime::legend(model));
     axis::draw_over_heading(canvas, list_area, ListId::Nodes, &recent_period(model));
 
     let preview_area = below(area, list_area.height + BLANK_LINE);
@@ -67,7 +67,7 @@ fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node)
     } else {
         draw_manager(canvas, left, model, node);
     }
-    let inner = canvas.section(right, "If it is lost", Text::default(), false);
+    let inner = canvas.section(right, "If it is lost", Text::default());
     canvas.lines(inner, consequences_of_loss(model, node).iter().flat_map(|text| wrapped(text, wrap_width(inner))));
     draw_latest_records(canvas, free_space(canvas, right), model, node);
 }
@@ -136,7 +136,8 @@ fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
 fn task_rows(model: &Model, mut tasks: Vec<&Task>, area: Rect) -> Vec<Vec<Text>> {
     tasks.sort_by_cached_key(|task| (task_status(model, task).tone == Tone::Good, Natural(&task.name)));
     let height = usize::from(area.height);
-    let has_file_rows = tasks.iter().map(|task| 1 + task.files.len()).sum::<usize>() <= height;
+    let height_with_files: usize = tasks.iter().map(|task| 1 + task.files.len()).sum();
+    let has_file_rows = height_with_files <= height;
     let max_name_width = usize::from(area.width) * 3 / 5;
     let (visible_tasks, hidden_tasks) = tasks.split_at(rows_that_fit(tasks.len(), height));
 
@@ -251,16 +252,15 @@ fn name_or_count(services: &[&Service]) -> String {
 /// Says whether the other managers would still have a quorum without this one.
 fn quorum_without(model: &Model, node: &Node) -> Text {
     let view = &model.cluster;
-    let Quorum { voters: members, reachable: answering, stalled, .. } = Quorum::of(view);
+    let Quorum { voters, reachable, stalled, .. } = Quorum::of(view);
     let is_reachable = view.managers.contains_key(&node.id) && !view.unreachable_managers.contains_key(&node.id);
     let is_stalled = view.leader().is_some_and(|leader| leader.stalled.contains(&node.id));
+    let is_working_voter = is_reachable && !is_stalled && !is_learner(view, node);
 
-    let mut working_voters = answering - stalled;
-    if is_reachable && !is_stalled && !is_learner(view, node) {
-        working_voters = working_voters.saturating_sub(1);
-    }
-    if working_voters * 2 > members {
-        good(symbol::GOOD) + plain(format!(" {working_voters} of {members} managers keep the quorum"))
+    let working_voters = reachable - stalled;
+    let remaining_voters = if is_working_voter { working_voters.saturating_sub(1) } else { working_voters };
+    if remaining_voters > voters / 2 {
+        good(symbol::GOOD) + plain(format!(" {remaining_voters} of {voters} managers keep the quorum"))
     } else {
         bad(symbol::BAD) + plain(" no quorum: nothing can change")
     }
@@ -286,6 +286,7 @@ fn draw_latest_records(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node:
             return false;
         }
         match record.receipt() {
+            // The records arrive newest first, and `insert` is true only the first time that it sees a file.
             Some(receipt) => listed_files.insert((receipt.secret, receipt.task)),
             None => true,
         }

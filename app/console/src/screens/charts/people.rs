@@ -28,7 +28,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let list_area = first_lines(area, list::height_within(model, ListId::People, area).min(max_list_height));
     let has_rows = model.list(ListId::People).is_some_and(|list| !list.keys.is_empty());
     let note = if has_rows { dim("the secrets that each can read") } else { Text::default() };
-    list::draw(canvas, list_area, model, ListId::People, "", note);
+    list::draw_under_tabs(canvas, list_area, model, ListId::People, note);
 
     let free_area = canvas.unused_area(area);
     canvas.lines(free_area, [people::unnamed_admins_note(model)]);
@@ -60,7 +60,7 @@ fn draw_access_and_refusals(canvas: &mut Canvas<'_>, area: Rect, model: &Model) 
 
     let mut refusals_area = area;
     if let Some(access) = teams::AccessScope::of_selection(model, &selection::current(model)) {
-        let inner = canvas.section(area, "Services and secrets within reach", Text::default(), false);
+        let inner = canvas.section(area, "Services and secrets within reach", Text::default());
         canvas.lines(inner, teams::access_tree(model, access, inner.height.saturating_sub(RESERVED_HEIGHT).into()));
         refusals_area = free_space(canvas, area);
     }

@@ -27,10 +27,12 @@ const PREVIEW_HEIGHT: u16 = 22;
 /// If the preview of a group of secrets has at least this many lines below its title, a blank line separates the counts
 /// by state from the table of secrets.
 const MIN_HEIGHT_FOR_STATES_GAP: u16 = 9;
+/// The height of a note such as `and 5 more` below a table.
+const MORE_NOTE_HEIGHT: usize = 1;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(list) = model.list(ListId::Secrets) else { return };
-    list::draw(canvas, area, model, ListId::Secrets, "", title_note(model, list));
+    list::draw_under_tabs(canvas, area, model, ListId::Secrets, title_note(model, list));
 
     let rows_area = below(area, TABLE_HEADER_HEIGHT);
     if model.cluster.secret_count() == 0 {
@@ -61,16 +63,16 @@ fn title_note(model: &Model, list: &List) -> Text {
 /// Draws the preview of a group of secrets with a common name prefix: how many of them are in each state, and as many
 /// of the secrets as fit.
 pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row_key: &str, fold: &PrefixFold) {
-    let inner = canvas.section(area, format!("{}*", fold.text), dim(prefixes::count_text(model, fold)), false);
+    let inner = canvas.section(area, format!("{}*", fold.text), dim(prefixes::count_text(model, fold)));
     let states_height = draw_flowing(canvas, inner, prefixes::state_counts(model, fold));
     let table_area = below(inner, states_height + blank_line_if(inner.height >= MIN_HEIGHT_FOR_STATES_GAP));
     let max_rows = usize::from(table_area.height.saturating_sub(HEADINGS_HEIGHT));
-    if max_rows < 2 {
+    if max_rows <= MORE_NOTE_HEIGHT {
         return;
     }
 
     let secrets = lists::table(model, ListId::Secrets);
-    let max_secrets = if fold.count > max_rows { max_rows - 1 } else { max_rows };
+    let max_secrets = if fold.count > max_rows { max_rows - MORE_NOTE_HEIGHT } else { max_rows };
     let mut rows = Vec::new();
     for secret in
         prefixes::secret_ids_in_fold(model, row_key).take(max_secrets).filter_map(|id| model.cluster.secrets.get(id))
@@ -90,8 +92,8 @@ fn time_lines_height(secret_count: usize) -> u16 {
     to_u16(secret_count).saturating_add(TITLE_HEIGHT + axis::HEIGHT)
 }
 
-/// Draws the time lines of all listed secrets at the bottom of the area, if they leave enough space for the preview.
-/// Returns the area above them.
+/// Draws the time lines of all listed secrets at the bottom of the area, if there are several, the list is not grouped
+/// by prefix, and enough space is left for the preview. Returns the area above them.
 pub fn draw_time_lines_at_bottom(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let Some(list) = model.list(ListId::Secrets) else { return area };
     let height = time_lines_height(list.keys.len());
@@ -99,8 +101,9 @@ pub fn draw_time_lines_at_bottom(canvas: &mut Canvas<'_>, area: Rect, model: &Mo
         return area;
     }
     let secrets: Vec<&Secret> = list.keys.iter().filter_map(|id| model.cluster.secrets.get(id)).collect();
-    draw_time_lines(canvas, below(area, area.height - height), model, &secrets);
-    first_lines(area, area.height - height - BLANK_LINE)
+    let lines_above = area.height - height;
+    draw_time_lines(canvas, below(area, lines_above), model, &secrets);
+    first_lines(area, lines_above - BLANK_LINE)
 }
 
 /// Draws a time line with the versions of each secret, if all of them fit. Returns the area below.
@@ -112,17 +115,18 @@ pub fn draw_time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secre
         return area;
     }
     let legend = line(format!("{0}{0}{1}", symbol::FULL, symbol::END)) + dim(" an earlier value");
-    let inner = canvas.section(first_lines(area, height), "Values over time", legend, false);
+    let inner = canvas.section(first_lines(area, height), "Values over time", legend);
 
     let longest_name = secrets.iter().map(|secret| secret.name.len()).max().unwrap_or(0);
     let name_width = to_u16(longest_name).min(inner.width / 3);
-    let track_columns = inner.x + MARGIN + name_width + COLUMN_GAP..inner.right().saturating_sub(MARGIN);
+    let track_x = inner.x + MARGIN + name_width + COLUMN_GAP;
+    let track_columns = track_x..inner.right().saturating_sub(MARGIN);
     for (row, secret) in inner.rows().zip(secrets) {
         let is_selected = model.selected(ListId::Secrets) == Some(&secret.id);
         let name = if is_selected { strong(&secret.name) } else { dim(&secret.name) };
         canvas.text((row.x + MARGIN, row.y), name_width, name);
         let track = versions_track(model, secret, Track::new(period.clone(), track_columns.len()));
-        canvas.text((track_columns.start, row.y), to_u16(track_columns.len()), track);
+        canvas.text((track_x, row.y), to_u16(track_columns.len()), track);
     }
     axis::draw(canvas, track_columns, inner.bottom() - axis::HEIGHT, &period);
     below(area, height + BLANK_LINE)

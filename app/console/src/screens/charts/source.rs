@@ -41,7 +41,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
     if note.width() > 0 {
         note = dim("next sync ") + note;
     }
-    let mut free_area = canvas.section(area, "From the source to the tasks", note, false);
+    let mut free_area = canvas.section(area, "From the source to the tasks", note);
     let problem = failure_cause(source, &synced_secrets);
     if !problem.is_empty() {
         free_area = canvas.paragraph(free_area, problem, Tone::Warning);
@@ -80,7 +80,7 @@ fn draw_validity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &[
         return area;
     }
     let legend = good(symbol::NOW.to_string()) + dim(" now   ") + accent(symbol::RENEWED) + dim(" renewal");
-    let inner = canvas.section(area, "How long the values are valid", legend, false);
+    let inner = canvas.section(area, "How long the values are valid", legend);
     let columns = [
         Column::new("SECRET"),
         Column::new("ISSUED").optional(2),

@@ -16,8 +16,8 @@ use crate::rows::lists::secrets::versions::history_table;
 use crate::rows::lists::services::grants::people;
 use crate::rows::{Selection, lists, selection};
 use crate::screens::parts::layout::{
-    BLANK_LINE, COLUMN_GAP, HEADINGS_HEIGHT, MARGIN, blank_line_if, draw_flowing, draw_selected_cell, first_lines,
-    split_columns,
+    BLANK_LINE, COLUMN_GAP, HEADINGS_HEIGHT, MARGIN, TITLE_HEIGHT, blank_line_if, draw_flowing, draw_selected_cell,
+    first_lines, split_columns,
 };
 use crate::screens::parts::{list, tabs};
 use crate::screens::{Canvas, map};
@@ -38,12 +38,15 @@ const MIN_COLUMN_WIDTH: u16 = 4;
 const SCROLL_HINT_WIDTH: u16 = 10;
 /// The lines above the explanation on a screen without environments: the title, a message and a blank line.
 const EMPTY_LIST_HEIGHT: u16 = 3;
+/// The index of the reference environment, and of the first environment whose column can scroll sideways.
+const REFERENCE: usize = 0;
+const FIRST_SCROLLING: usize = 1;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let environments = &model.screen_cache.environments;
     let Some(list) = model.list(ListId::Variables) else { return };
     if list.keys.is_empty() {
-        list::draw(canvas, area, model, ListId::Variables, "", Text::default());
+        list::draw_under_tabs(canvas, area, model, ListId::Variables, Text::default());
         if environments.names.is_empty() {
             let text = "An environment is a set of secrets such as prod.DATABASE_URL. This list compares environments, \
                         and shows which variables are missing.";
@@ -52,7 +55,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         return;
     }
 
-    let inner = tabs::draw_section(canvas, area, model, summary(model, list), true);
+    let inner =
+        tabs::draw_section(canvas, area, model, summary(model, list), list::is_focused(model, ListId::Variables));
     let full_grid_height = to_u16(list.keys.len()).saturating_add(HEADINGS_HEIGHT);
     let has_many_variables = environments.variables.len() > usize::from(inner.height / 2);
     if inner.width >= WIDEST && has_many_variables {
@@ -135,7 +139,7 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     let selected_environment = variables::selected_column(model);
     let longest_name = environments.variables.keys().map(String::len).max().unwrap_or(0).max("VARIABLE".len());
     let name_width = to_u16(longest_name).min(area.width / 2);
-    let left = area.x + MARGIN + name_width + COLUMN_GAP;
+    let columns_x = area.x + MARGIN + name_width + COLUMN_GAP;
     let right = area.right().saturating_sub(MARGIN);
 
     // The selected environment is shown even if the user has hidden its column.
@@ -143,15 +147,16 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     let enabled_environments: Vec<usize> = (0..environments.names.len())
         .filter(|index| *index == selected_environment || !hidden_titles.contains(&environments.names[*index]))
         .collect();
-    let columns = scroll_columns(environments, &enabled_environments, list, selected_environment, left..right);
+    let columns = scroll_columns(environments, &enabled_environments, list, selected_environment, columns_x..right);
     let columns_end = match columns.last() {
         Some(last_column) => last_column.x.end + COLUMN_GAP,
-        None => left,
+        None => columns_x,
     };
     let readers_x = columns_end + COLUMN_GAP;
-    let has_readers = columns.len() == enabled_environments.len()
-        && columns_end + SCROLL_HINT_WIDTH < right
-        && !hidden_titles.iter().any(|title| title == USED_BY);
+    // The services take the place of the scroll hint, which is not needed if all environments fit.
+    let all_environments_fit = columns.len() == enabled_environments.len();
+    let has_space_for_readers = all_environments_fit && columns_end + SCROLL_HINT_WIDTH < right;
+    let has_readers = has_space_for_readers && !hidden_titles.iter().any(|title| title == USED_BY);
 
     canvas.text((area.x + MARGIN, area.y), name_width, heading("VARIABLE"));
     draw_environment_headings(canvas, area.y, environments, &columns, selected_environment);
@@ -201,7 +206,7 @@ fn draw_environment_headings(
     for column in columns {
         let index = environment_index(column);
         let name = &environments.names[index];
-        let title = if index == 0 || index == selected_environment { strong(name) } else { heading(name) };
+        let title = if index == REFERENCE || index == selected_environment { strong(name) } else { heading(name) };
         let indent = to_u16(column.x.len().saturating_sub(title.width())) / 2;
         canvas.text((column.x.start + indent, y), to_u16(column.x.len()), title);
     }
@@ -225,12 +230,16 @@ fn scroll_columns(
     }
 
     let bounds = bounds.start..bounds.end.saturating_sub(SCROLL_HINT_WIDTH);
-    let previous_first = match list.viewport.columns.headings.get(1) {
+    let previous_first = match list.viewport.columns.headings.get(FIRST_SCROLLING) {
         Some(first_scrolling_column) => environment_index(first_scrolling_column),
-        None => 1,
+        None => FIRST_SCROLLING,
     };
-    for first in previous_first.min(selected).max(1)..=selected.max(1) {
-        let indexes = enabled.iter().copied().filter(|index| *index == 0 || *index >= first);
+    // Start at the previous scroll position, or at the selection if that is further left. Then scroll to the right, one
+    // environment at a time, until the selected one fits.
+    let max_first = selected.max(FIRST_SCROLLING);
+    let min_first = previous_first.clamp(FIRST_SCROLLING, max_first);
+    for first in min_first..=max_first {
+        let indexes = enabled.iter().copied().filter(|index| *index == REFERENCE || *index >= first);
         let columns = place_columns(environments, indexes, bounds.clone());
         if columns.iter().any(|column| environment_index(column) == selected) {
             return columns;
@@ -279,7 +288,7 @@ fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let environments = &model.screen_cache.environments;
     let environment = &environments.names[variables::selected_column(model)];
     let note = row.secret.map(|secret| value_summary(model, secret)).unwrap_or_default();
-    let inner = canvas.section(area, format!("{environment}.{}", row.key), note, false);
+    let inner = canvas.section(area, format!("{environment}.{}", row.key), note);
 
     let mut lines = vec![comparison_sentence(model, &row, environment)];
     if let Some(secret) = row.secret {
@@ -288,7 +297,7 @@ fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     lines.retain(|line| line.width() > 0);
     let free_area = below(inner, to_u16(lines.len()) + BLANK_LINE);
     canvas.lines(inner, lines);
-    if usize::from(free_area.height) <= environments.names.len() {
+    if usize::from(free_area.height) < usize::from(TITLE_HEIGHT) + environments.names.len() {
         return;
     }
 
@@ -358,7 +367,7 @@ fn draw_all_environments(
     let current_versions = secrets.iter().flatten().filter_map(|secret| secret.current_version());
     let max_size = current_versions.map(|version| version.size).max().unwrap_or(0);
     let branches = names.iter().zip(secrets).map(|(name, secret)| environment_cells(model, name, *secret, max_size));
-    let inner = canvas.section(area, "In each environment", Text::default(), false);
+    let inner = canvas.section(area, "In each environment", Text::default());
     draw_fan(canvas, inner, strong(variable), names.len(), branches)
 }
 

@@ -53,10 +53,12 @@ pub struct Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    /// Lays out the services of `list`, with the first column at `left`, and scrolls to the selected service.
+    /// Lays out the services of `list`, with the first column at `left`. Scrolls the list's viewport to the selected
+    /// service.
     pub fn new(canvas: &mut Canvas<'_>, area: Rect, left: u16, model: &'a Model, list: &List) -> Self {
         let services: Vec<&Service> = list.keys.iter().filter_map(|id| model.cluster.services.get(id)).collect();
         let selected = services.iter().position(|service| list.selected.as_ref() == Some(&service.id));
+        // The services are columns, so they have no screen lines that a click could select.
         canvas.geometry.viewport(ListId::Matrix, list).set_lines(Rect::default(), 0..services.len());
         for pitch in NAMED_PITCHES {
             if let Some(columns) = Self::with_all_names(area, left, pitch, &services, selected) {
@@ -67,7 +69,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Tries to place the columns `pitch` cells apart, each with its service's name above it. Returns `None` if the
-    /// columns or the names do not fit.
+    /// columns do not fit, or if a name does not fit to the right of its column.
     fn with_all_names(
         area: Rect,
         left: u16,
@@ -107,11 +109,12 @@ impl<'a> Columns<'a> {
         // Compute the offset of each column as if the screen were wide enough for all of them.
         let mut offsets = Vec::new();
         let mut total_width = 0;
-        let mut selected_stack = 0..0;
+        let mut selected_stack_cells = 0..0;
         for stack in services.chunk_by(|a, b| stacks::stack_name(a) == stacks::stack_name(b)) {
             let stack_cells = total_width..total_width + stack.len() * STACKED_PITCH;
-            if selected.is_some_and(|index| index >= offsets.len()) {
-                selected_stack = stack_cells.clone();
+            let stack_indexes = offsets.len()..offsets.len() + stack.len();
+            if selected.is_some_and(|index| stack_indexes.contains(&index)) {
+                selected_stack_cells = stack_cells.clone();
             }
             total_width = stack_cells.end + STACK_GAP;
             offsets.extend(stack_cells.step_by(STACKED_PITCH));
@@ -122,10 +125,11 @@ impl<'a> Columns<'a> {
         }
 
         // Bring the whole stack of the selected service into view if it fits, and in any case the service itself.
+        // Here the viewport scrolls over screen cells, not over the rows of a list.
         let viewport = canvas.geometry.viewport(ListId::Matrix, list);
-        if selected_stack.len() <= view_width {
-            viewport.scroll_to(Some(selected_stack.end.saturating_sub(1)), total_width, view_width);
-            viewport.scroll_to(Some(selected_stack.start), total_width, view_width);
+        if selected_stack_cells.len() <= view_width {
+            viewport.scroll_to(Some(selected_stack_cells.end.saturating_sub(1)), total_width, view_width);
+            viewport.scroll_to(Some(selected_stack_cells.start), total_width, view_width);
         }
         let view_start = viewport.scroll_to(selected.map(|index| offsets[index]), total_width, view_width);
         let first = offsets.partition_point(|offset| *offset < view_start);
@@ -145,6 +149,7 @@ impl<'a> Columns<'a> {
         }
     }
 
+    /// Whether the columns are grouped by stack, in which case they do not all have a label.
     fn is_grouped_by_stack(&self) -> bool {
         self.all_labels.len() < self.visible.len()
     }
@@ -163,6 +168,7 @@ impl<'a> Columns<'a> {
         const MIN_HEIGHT_FOR_STACK_NAMES: u16 = 6;
         const MIN_HEIGHT_FOR_LONGER_STEMS: u16 = 16;
 
+        // A tall area has one more line below the names: for the names of the stacks, or else to lengthen the stems.
         let min_height =
             if self.is_grouped_by_stack() { MIN_HEIGHT_FOR_STACK_NAMES } else { MIN_HEIGHT_FOR_LONGER_STEMS };
         if self.area.height >= min_height { self.levels + 1 } else { self.levels }
@@ -219,9 +225,11 @@ impl<'a> Columns<'a> {
         let name = stacks::strip_stack_prefix(omitted_stack, format::service_name(service));
 
         let bounds = label_bounds(self.area);
+        // The label may extend to either side of its column, and includes the column's own cell.
         let space_on_left = (x + 1).saturating_sub(bounds.start);
         let space_on_right = bounds.end.saturating_sub(x);
-        SafeText::new(name).tail(space_on_left.max(space_on_right).saturating_sub(CORNER_WIDTH).into())
+        let max_name_width = space_on_left.max(space_on_right).saturating_sub(CORNER_WIDTH);
+        SafeText::new(name).tail(max_name_width.into())
     }
 
     /// Draws each service name, and a vertical line from the name down to its column. The lines end just above screen
@@ -260,7 +268,9 @@ impl<'a> Columns<'a> {
             let width = stack.len() * STACKED_PITCH;
             let name = SafeText::new(stacks::stack_name(stack[0].service).unwrap_or("no stack")).cut(width);
             // The horizontal line starts one space after the name, and ends above the stack's last column.
-            let rule = symbol::RULE.to_string().repeat(width.saturating_sub(name.width() + 2));
+            let rule_start = name.width() + 1;
+            let rule_end = width - 1;
+            let rule = symbol::RULE.to_string().repeat(rule_end.saturating_sub(rule_start));
             let name = if has_grant { strong(name) } else { dim(name) };
             let rule = if rule.is_empty() { Text::default() } else { line(format!(" {rule}")) };
             canvas.text((stack[0].x, y), to_u16(width), name + rule);

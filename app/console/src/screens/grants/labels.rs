@@ -29,9 +29,14 @@ pub struct Label {
 impl Label {
     /// The horizontal range that the name and its corner occupy.
     pub fn cells(self) -> Range<u16> {
-        let stem_x = self.name.x;
+        let stem = self.stem();
         let width = self.name.width + CORNER_WIDTH;
-        if self.is_left_of_stem { (stem_x + 1).saturating_sub(width)..stem_x + 1 } else { stem_x..stem_x + width }
+        if self.is_left_of_stem { stem.end.saturating_sub(width)..stem.end } else { stem.start..stem.start + width }
+    }
+
+    /// The one cell of each line that the stem occupies. On the label's own line, it holds the corner.
+    fn stem(self) -> Range<u16> {
+        self.name.x..self.name.x + 1
     }
 
     fn fits(self, bounds: &Range<u16>) -> bool {
@@ -44,7 +49,7 @@ impl Label {
     /// vertical line that leads down from the upper label can collide with the lower one.
     fn touches(self, other: Self) -> bool {
         let [lower, upper] = if self.level <= other.level { [self, other] } else { [other, self] };
-        let obstacle = if lower.level == upper.level { upper.cells() } else { upper.name.x..upper.name.x + 1 };
+        let obstacle = if lower.level == upper.level { upper.cells() } else { upper.stem() };
         lower.cells().start <= obstacle.end && obstacle.start <= lower.cells().end
     }
 }

@@ -132,6 +132,7 @@ impl<'a> Matrix<'a> {
 
     fn draw_row(&self, canvas: &mut Canvas<'_>, y: u16, row: &Row<'_>) {
         let is_selected = self.is_selected(row);
+        // The summary row of the ungranted secrets and the heading of an open group use the whole line for their name.
         let has_cells = row.key != OLDER_ROWS_KEY && !self.secrets.open_folds.contains(row.key);
         let name_width = if has_cells { self.name_width } else { content_width(self.area) };
         let name = row_name(self.model, self.secrets, row.key, name_width.into());
@@ -154,11 +155,8 @@ impl<'a> Matrix<'a> {
         if row.hidden_service_count > 0 {
             let count = format!("+{}", format::number(row.hidden_service_count));
             let tone = if is_selected { Tone::Strong } else { Tone::Dim };
-            canvas.text_right_aligned(
-                (self.area.x, y),
-                self.area.width.saturating_sub(COLUMN_GAP + MARGIN),
-                styled(count, tone),
-            );
+            let width = self.area.width.saturating_sub(COLUMN_GAP + MARGIN);
+            canvas.text_right_aligned((self.area.x, y), width, styled(count, tone));
         }
     }
 
@@ -183,7 +181,8 @@ impl<'a> Matrix<'a> {
             return Text::default();
         }
 
-        let granted_count = self.model.screen_cache.grants.services.len();
+        let services_by_granted_secret = &self.model.screen_cache.grants.services;
+        let granted_count = services_by_granted_secret.len();
         let ungranted_so_far =
             keys_so_far.iter().rev().take_while(|key| *key != OLDER_ROWS_KEY && !is_granted(self.model, key));
         let remaining_count = self.secrets.total.saturating_sub(granted_count + ungranted_so_far.count());

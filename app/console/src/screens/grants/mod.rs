@@ -40,7 +40,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let (Some(services), Some(secrets)) = (model.list(ListId::Matrix), model.list(ListId::MatrixSecrets)) else {
         return;
     };
-    let inner = tabs::draw_section(canvas, area, model, summary(model, services, secrets), true);
+    // Both lists of this screen are axes of the matrix, so the matrix always has the focus.
+    let has_focus = true;
+    let inner = tabs::draw_section(canvas, area, model, summary(model, services, secrets), has_focus);
     if secrets.keys.is_empty() {
         canvas.lines(inner, [dim(empty_matrix_message(model, services, secrets))]);
         return;
@@ -91,7 +93,7 @@ fn draw_selected_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model, key: &s
     } else if let Some(prefix) = group_name(key) {
         draw_group(canvas, area, model, prefix, &secrets_of_row(model, key));
     } else if key == OLDER_ROWS_KEY {
-        let inner = canvas.section(area, "Not granted to any service", Text::default(), false);
+        let inner = canvas.section(area, "Not granted to any service", Text::default());
         canvas.lines(inner, [dim("enter lists the first of them, and / finds any of them")]);
     }
 }
@@ -99,7 +101,7 @@ fn draw_selected_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model, key: &s
 /// Lists the secrets of a group, each with the services that read it.
 fn draw_group(canvas: &mut Canvas<'_>, area: Rect, model: &Model, prefix: &str, secrets: &[&Secret]) {
     let note = dim(format::count(secrets.len(), "granted secret"));
-    let inner = canvas.section(area, format!("Services that read {prefix}*"), note, false);
+    let inner = canvas.section(area, format!("Services that read {prefix}*"), note);
 
     let visible_count = rows_that_fit(secrets.len(), inner.height.into());
     let mut rows = Vec::new();

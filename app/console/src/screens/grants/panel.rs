@@ -30,7 +30,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, legend: &[CellSt
         draw_marked_edits(canvas, body, model);
     } else if let Some((service, secret)) = selected_pair(model) {
         let title = format!("{} {} {}", format::service_name(service), symbol::INTO, secret.name);
-        let inner = canvas.section(body, title, Text::default(), false);
+        let inner = canvas.section(body, title, Text::default());
         canvas.lines(inner, describe_grant(model, service, secret));
     }
 }
@@ -91,8 +91,9 @@ pub fn draw_marked_edits(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let view = &model.cluster;
     let edit_count = model.staged.len();
     let title = format!("{} marked", format::count(edit_count, "change"));
-    let inner = canvas.section(area, title, key_hint(model, Action::Plan, "shows the plan"), false);
+    let inner = canvas.section(area, title, key_hint(model, Action::Plan, "shows the plan"));
     let height = usize::from(inner.height);
+    let has_two_lines_per_edit = edit_count * 2 <= height;
 
     let mut lines = Vec::new();
     for (GrantCell { service_id, secret_id }, edit) in model.staged.iter().take(height) {
@@ -106,7 +107,7 @@ pub fn draw_marked_edits(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         let change =
             state.symbol() + plain(format!(" {} {verb} ", format::service_name(service))) + strong(&secret.name);
         let effect = plain("  ") + edit_effect(model, &active_tasks(view, service_id), secret, edit);
-        if edit_count * 2 <= height {
+        if has_two_lines_per_edit {
             lines.extend([change, effect]);
         } else if change.width() + effect.width() <= wrap_width(inner) {
             lines.push(change + effect);
@@ -118,7 +119,8 @@ pub fn draw_marked_edits(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if edit_count > height
         && let Some(last_line) = lines.last_mut()
     {
-        *last_line = dim(format!("and {} more", format::number(edit_count - rows_that_fit(edit_count, height))));
+        let hidden_count = edit_count - rows_that_fit(edit_count, height);
+        *last_line = dim(format!("and {} more", format::number(hidden_count)));
     }
     canvas.lines(inner, lines);
 }

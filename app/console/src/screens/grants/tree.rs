@@ -66,7 +66,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     if !has_root {
         note = current_version(secret) + "   ".into() + note;
     }
-    let inner = canvas.section(area, format!("Who can read {}", secret.name), note, false);
+    let inner = canvas.section(area, format!("Who can read {}", secret.name), note);
 
     let people = people_branches(&people);
     // In the detailed form, each file takes a line per task, but at least two, because its permissions are shown below
@@ -99,8 +99,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     };
     table::draw(canvas, inner, &columns, &attach_to_trunk(&root, branches));
 
-    let root_tint = if secret.current == 0 { Tint::Bad } else { Tint::Good };
-    canvas.tint(Rect::new(inner.x + MARGIN, inner.y + HEADINGS_HEIGHT, to_u16(root.width()), 1), root_tint);
+    let has_value = secret.current != 0;
+    let root_area = Rect::new(inner.x + MARGIN, inner.y + HEADINGS_HEIGHT, to_u16(root.width()), 1);
+    canvas.tint(root_area, if has_value { Tint::Good } else { Tint::Bad });
 }
 
 /// Returns a text such as `4 services, 9 tasks, 5 people`.
@@ -222,7 +223,8 @@ fn compact_branches(
     height: usize,
 ) -> Vec<Branch> {
     let total = files.len() + people.len();
-    let line_count = if total > height { height - 1 } else { height };
+    let has_more_note = total > height;
+    let line_count = if has_more_note { height - 1 } else { height };
     // People get at least a third of the lines, so that a large number of services does not hide them.
     let lines_for_people = (line_count / 3).max(line_count.saturating_sub(files.len()));
     let visible_people = people.len().min(lines_for_people);
@@ -236,7 +238,7 @@ fn compact_branches(
         branches.push(Branch { rows, is_selected, is_dashed: false });
     }
     branches.extend(people.into_iter().take(visible_people));
-    if total > height {
+    if has_more_note {
         let note = dim(format!("and {} more: d lists all", format::number(total - visible_files - visible_people)));
         branches.push(Branch { rows: vec![vec![note]], is_selected: false, is_dashed: false });
     }
@@ -302,7 +304,9 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, is_selected: bo
         };
         let is_first = index == 0;
         let is_last = index + 1 == file.len();
-        let fork = symbol::joint(!is_first, !is_last, is_first, true);
+        // Only the first row connects to the file name on its left. Each row leads to its task on the right.
+        let (up, down, left, right) = (!is_first, !is_last, is_first, true);
+        let fork = symbol::joint(up, down, left, right);
         let prefix = start + styled(format!("{fork}{} ", symbol::RULE), line_tone(is_selected));
 
         let mut cells = task_cells(model, reader, widths.task);
@@ -373,11 +377,13 @@ fn attach_to_trunk(root: &Text, branches: Vec<Branch>) -> Vec<Vec<Text>> {
             if is_first { root.clone() + horizontal_rule(x - root.width(), joint_tone) } else { Text::default() };
         // The first junction normally connects left, to the root label. If there is no such label, it is a corner
         // instead, or a plain line if this is the only branch.
-        let connects_left = is_first && (x > 0 || is_last);
-        let joint = symbol::joint(!is_first, !is_last, connects_left, true);
+        let has_root = root.width() > 0;
+        let (up, down, left, right) = (!is_first, !is_last, is_first && (has_root || is_last), true);
+        let joint = symbol::joint(up, down, left, right);
         let dash = if branch.is_dashed { symbol::BROKEN_RULE } else { symbol::RULE };
         let arm = styled(format!("{dash}{dash} "), line_tone(branch.is_selected));
 
+        // The first row of a branch starts with the junction. In its other rows, the trunk only passes by.
         let mut prefix = start.padded(x) + styled(joint.to_string(), joint_tone) + arm;
         for mut row in branch.rows {
             row[0] = prefix + std::mem::take(&mut row[0]);

@@ -76,7 +76,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let has_focus = list::is_focused(model, ListId::Keys);
     let title = "What protects a value";
     let note = secret_selector(model, usize::from(area.width).saturating_sub(title.len() + SECTION_TITLE_SPACING));
-    let inner = below(canvas.section(area, title, note, has_focus), gap_below_title(area));
+    let inner = below(canvas.focusable_section(area, strong(title), note, has_focus), gap_below_title(area));
 
     let picture = Picture::new(model);
     let max_height = MAX_HEIGHT_PER_BOX * to_u16(picture.nested.len()) + CONTENT_HEIGHT;
@@ -141,6 +141,8 @@ impl<'a> Picture<'a> {
             needed_height += 1;
         }
 
+        // A caption wraps at the width of its box. Each box is narrower than the one around it, and the side boxes take
+        // their width from the inside of the outermost one.
         let mut width = area.width;
         let mut captions_height = 0;
         for (depth, layer) in self.nested.iter().enumerate() {
@@ -157,6 +159,7 @@ impl<'a> Picture<'a> {
         Spacing { margin, has_side_boxes, are_captions_inside, spare_lines: area.height.saturating_sub(needed_height) }
     }
 
+    /// Draws the boxes from the outside in, and then the value. Records the lines of each box for the mouse.
     fn draw(&self, canvas: &mut Canvas<'_>, whole_area: Rect) {
         let spacing = self.spacing(whole_area);
         let list = self.model.list(ListId::Keys);
@@ -166,11 +169,13 @@ impl<'a> Picture<'a> {
             // Record which box a mouse click on each screen line selects. That is the innermost box on the line, so
             // inner boxes overwrite what outer ones have recorded.
             let row = list.and_then(|list| list.keys.iter().position(|key| *key == layer.key));
-            for line in row_of_line.iter_mut().skip((area.y - whole_area.y).into()).take(area.height.into()) {
+            let lines_above_box = usize::from(area.y - whole_area.y);
+            for line in row_of_line.iter_mut().skip(lines_above_box).take(area.height.into()) {
                 *line = row.unwrap_or(NO_ROW);
             }
 
-            area = self.draw_layer(canvas, area, layer, spacing, self.nested.len() - depth - 1);
+            let inner_box_count = self.nested.len() - depth - 1;
+            area = self.draw_layer(canvas, area, layer, spacing, inner_box_count);
             if depth == 0 {
                 area = self.draw_other_disks(canvas, area, spacing);
             }
@@ -182,6 +187,7 @@ impl<'a> Picture<'a> {
 
         if let Some(list) = list {
             let viewport = canvas.geometry.viewport(ListId::Keys, list);
+            // The picture never scrolls, so tell the viewport that all rows fit.
             viewport.scroll_to(None, list.keys.len(), list.keys.len());
             viewport.set_lines(whole_area, row_of_line);
         }
@@ -221,10 +227,11 @@ impl<'a> Picture<'a> {
         inner = below(inner, blank_line_if(spacing.spare_lines >= min_spare_for_gap_above));
         let is_master_key = inner_box_count == 1 && Capabilities::of(&self.model.cluster).has_master_key;
         if is_master_key {
-            let is_open =
+            // The master key also encrypts the keys of the secret's other versions, so list them inside its box.
+            let are_stolen =
                 self.theft.is_some_and(|theft| theft.opens == Opens::Everything && layer.is_exposed_by(theft));
             let versions =
-                values::selected_secret(self.model).map(|secret| other_version_keys(secret, is_open, inner.width));
+                values::selected_secret(self.model).map(|secret| other_version_keys(secret, are_stolen, inner.width));
             inner = draw_on_last_line(canvas, inner, versions.unwrap_or_default());
         } else if spacing.spare_lines >= min_spare_for_gap_below {
             inner.height = inner.height.saturating_sub(BLANK_LINE);
@@ -312,7 +319,8 @@ impl<'a> Picture<'a> {
         };
         let spare_lines = area.height.saturating_sub(VALUE_HEIGHT + to_u16(caption.len()));
         let gap = blank_line_if(spare_lines >= MIN_SPARE_LINES_FOR_GAP);
-        let area = below(area, (spare_lines - gap) / 2);
+        let lines_above = (spare_lines - gap) / 2;
+        let area = below(area, lines_above);
 
         match values::selected_secret(self.model) {
             Some(secret) if secret.current != 0 => {
@@ -370,7 +378,8 @@ fn short_caption(layer: &Layer) -> Text {
 fn side_box_lines(disk: &Layer, width: u16) -> Vec<Text> {
     let mut lines = match &disk.alert {
         Some(Alert::Replacing(running_step)) => {
-            let progress = bar(running_step - 1, keys::DEK_ROTATION_STEPS.len() as u64, width.into(), Tone::Accent);
+            let finished_steps = running_step - 1;
+            let progress = bar(finished_steps, keys::DEK_ROTATION_STEPS.len() as u64, width.into(), Tone::Accent);
             vec![styled("changing key", Tone::Accent), progress]
         }
         Some(alert) => wrap_styled(&alert.text(), width.into(), alert.tone()),
@@ -432,7 +441,8 @@ fn value_label(secret: &Secret, is_exposed: bool, width: u16) -> Text {
         let suffix = bad(" readable");
         return if label.width() + suffix.width() <= text_width { label + suffix } else { label };
     }
-    match text_width.saturating_sub(name.width() + 1).min(MAX_VALUE_DOTS) {
+    let space_for_dots = text_width.saturating_sub(name.width() + " ".len());
+    match space_for_dots.min(MAX_VALUE_DOTS) {
         0 => name,
         dot_count => name + dim(format!(" {}", symbol::HIDDEN.repeat(dot_count))),
     }

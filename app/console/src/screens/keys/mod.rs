@@ -8,7 +8,7 @@ mod trusted;
 use ratatui::layout::Rect;
 
 use super::Canvas;
-use super::parts::layout::{BLANK_LINE, Height, TABLE_HEADER_HEIGHT, blank_line_if, split_columns, stack};
+use super::parts::layout::{BLANK_LINE, Height, TABLE_HEADER_HEIGHT, blank_line_if, from_line, split_columns, stack};
 use super::parts::list;
 use crate::model::{ListId, Model, ScreenId};
 use crate::widgets::{Text, below};
@@ -50,7 +50,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         // There is no room to explain the selected theft below its list. So while that list has the focus, the
         // explanation takes the place of the certificates and the key changes.
         if model.focused_list() == ListId::Stolen {
-            stolen::draw_explanation(canvas, below(area, trusted_area.y - area.y), model);
+            stolen::draw_explanation(canvas, from_line(area, trusted_area.y), model);
             return;
         }
     }
@@ -64,8 +64,8 @@ fn split_vertically(area: Rect, model: &Model) -> [Rect; 3] {
     let changes_height = changes_height(model, area);
     let is_spacious = area.height >= MIN_SPACIOUS_HEIGHT;
     if !is_spacious && changes_height == 0 {
-        // Give the upper part a blank line below its titles and another below itself, even if two fewer certificates
-        // fit.
+        // The key changes are hidden, so spend two lines on padding: one below the titles of the upper part, and one
+        // between that part and the certificates.
         let upper_area = Rect { height: MIN_UPPER_HEIGHT + BLANK_LINE, ..area };
         return [upper_area, below(area, upper_area.height + BLANK_LINE), Rect::default()];
     }

@@ -13,7 +13,7 @@ use crate::screens::parts::text::wrap_styled;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, below, dim, key, plain, to_u16};
 
-const TITLE: &str = "If this is stolen";
+const TITLE: list::Title<'_> = list::Title::Text("If this is stolen");
 /// The width that the list of thefts needs in its narrow form, which has no bars and omits the word "secrets".
 pub const MIN_WIDTH: u16 = 35;
 /// The height that is reserved for the explanation of the selected theft, if there is room. Most explanations fit into
@@ -51,7 +51,7 @@ pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 pub fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(theft) = stolen::selected(model) else { return };
-    let inner = canvas.section(area, format!("Stolen: {}", theft.name), Text::default(), false);
+    let inner = canvas.section(area, format!("Stolen: {}", theft.name), Text::default());
     let explanation = Explanation::new(model, theft, wrap_width(area));
     canvas.lines(inner, explanation.into_lines(inner.height.into()));
 }

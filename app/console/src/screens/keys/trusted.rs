@@ -28,6 +28,8 @@ const TICKS: &[(&str, i64)] = &[
 const FEW_TICKS: &[(&str, i64)] = &[TICKS[1], TICKS[3]];
 const MIN_WIDTH_FOR_ALL_TICKS: u16 = 52;
 
+/// The space after a name, a remark or a bar.
+const GAP: u16 = 1;
 const MIN_NAME_WIDTH: u16 = 18;
 const REMARK_WIDTH: u16 = 20;
 /// The width of the remaining time, which is written after the bar.
@@ -60,7 +62,7 @@ impl Scale {
     /// Places the scale in the space to the right of the names and remarks. Returns `None` if that space is too narrow,
     /// or if the cluster does not report expiry dates.
     fn fit(area: Rect, model: &Model) -> Option<Self> {
-        let x = area.x + MARGIN + name_column_width(area) + REMARK_WIDTH + 1;
+        let x = area.x + MARGIN + name_column_width(area) + REMARK_WIDTH + GAP;
         let width = width_from(area, x).saturating_sub(TIME_WIDTH);
         if width < MIN_SCALE_WIDTH || !Capabilities::of(&model.cluster).reports_certificate_expiry {
             return None;
@@ -124,12 +126,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else {
         Text::default()
     };
-    canvas.titled_section(area, title, note, has_focus);
+    canvas.focusable_section(area, title, note, has_focus);
 
     if let Some(scale) = scale
         && body.height > 0
     {
-        draw_axis(canvas, body.y - 1, scale);
+        // If the axis has no line of its own, this is the line of the title.
+        draw_axis(canvas, body.y - axis::HEIGHT, scale);
     }
     draw_tree(canvas, body, model, scale);
 }
@@ -139,10 +142,10 @@ fn name_column_width(area: Rect) -> u16 {
     MIN_NAME_WIDTH.max(area.width / 5)
 }
 
-/// Draws the labels of the scale, each centred on the column of its time.
+/// Draws the labels of the scale. `now` starts where the bars do, and each other label is centred on its time.
 fn draw_axis(canvas: &mut Canvas<'_>, y: u16, scale: Scale) {
     let now_label = dim(" now ");
-    canvas.text((scale.x - 1, y), to_u16(now_label.width()), now_label);
+    canvas.text((scale.x - GAP, y), to_u16(now_label.width()), now_label);
     for (label, x) in scale.ticks() {
         let label = dim(format!(" {label} "));
         let width = to_u16(label.width());
@@ -167,7 +170,8 @@ fn draw_tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<S
     let viewport = canvas.geometry.viewport(ListId::Certificates, certificates);
     let first_row = viewport.scroll_to(Some(selected_row.unwrap_or(0)), total, area.height.into());
     let visible_rows = first_row..total.min(first_row + usize::from(area.height));
-    viewport.set_lines(area, visible_rows.clone().map(|row| if row < first_token_row { row } else { NO_ROW }));
+    let certificate_of_line = visible_rows.clone().map(|row| if row < first_token_row { row } else { NO_ROW });
+    viewport.set_lines(area, certificate_of_line);
     let token_of_line = visible_rows.clone().map(|row| row.checked_sub(first_token_row).unwrap_or(NO_ROW));
     canvas.geometry.viewport(ListId::Tokens, tokens).set_lines(area, token_of_line);
 
@@ -215,7 +219,7 @@ fn token_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
 /// Draws one row: its name, its remark, and its remaining time, with a bar if there is a scale.
 fn draw_branch(canvas: &mut Canvas<'_>, area: Rect, model: &Model, branch: Branch, scale: Option<Scale>) {
     let name_width = name_column_width(area);
-    canvas.text((area.x + MARGIN, area.y), name_width - 1, branch.name);
+    canvas.text((area.x + MARGIN, area.y), name_width - GAP, branch.name);
     let x = area.x + MARGIN + name_width;
     if !Capabilities::of(&model.cluster).reports_certificate_expiry {
         canvas.text((x, area.y), width_from(area, x), branch.remark);
@@ -239,7 +243,7 @@ fn draw_branch(canvas: &mut Canvas<'_>, area: Rect, model: &Model, branch: Branc
         0 => remaining_time,
         width => styled(symbol::FULL.to_string().repeat(width.into()), bar_tone) + " ".into() + remaining_time,
     };
-    let text_end = canvas.text((scale.x, area.y), scale.width + 1 + TIME_WIDTH, text);
+    let text_end = canvas.text((scale.x, area.y), scale.width + GAP + TIME_WIDTH, text);
     // In the empty part of the row, draw a grid dot below each label of the axis.
     for (_, tick_x) in scale.ticks() {
         if tick_x > text_end {

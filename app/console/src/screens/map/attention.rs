@@ -14,7 +14,7 @@ use crate::screens::Canvas;
 use crate::screens::parts::layout::{MARGIN, MARKER_WIDTH, TITLE_HEIGHT, content_width, width_from};
 use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, bad, below, dim, good, key, plain, styled, to_u16, warning, wrap};
+use crate::widgets::{Text, bad, below, dim, good, key, plain, strong, styled, to_u16, warning, wrap};
 
 /// How far from the left edge the figure after a passed check, such as `14 of 14`, is drawn, so that the figures line
 /// up.
@@ -63,7 +63,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let has_only_advice = model.problems.iter().all(|finding| finding.severity == Severity::Advice);
     let title = if has_only_advice { "Nothing needs attention" } else { "Needs attention" };
     let hidden_count = findings.len() - visible_findings.len();
-    let inner = canvas.section(area, title, title_note(model, hidden_count, area.width), has_focus);
+    let inner = canvas.focusable_section(area, strong(title), title_note(model, hidden_count, area.width), has_focus);
 
     let mut row_of_line = Vec::new();
     for VisibleFinding { row, lines } in visible_findings {
@@ -81,7 +81,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
     let checks_area = below(inner, to_u16(row_of_line.len()));
     canvas.geometry.viewport(ListId::Attention, list).set_lines(inner, row_of_line);
-    list::highlight_selected(canvas, inner, ListId::Attention, list, has_focus);
+    if has_focus {
+        list::highlight_selected(canvas, inner, ListId::Attention, list);
+    }
     draw_checks(canvas, checks_area, model);
 }
 
@@ -104,7 +106,8 @@ fn lay_out(
         visible.push(VisibleFinding { row, lines });
     }
 
-    // Make space for the expanded finding: first drop the findings below it, then those at the top.
+    // Make space for the expanded finding: first drop the findings below it, then those at the top. Each of them has
+    // one line.
     let mut used_height: usize = visible.iter().map(|finding| finding.lines.len()).sum();
     while used_height > height {
         if visible.last().map(|finding| finding.row) == expanded_row {
@@ -162,7 +165,9 @@ struct CheckLine {
 fn draw_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     for (y, CheckLine { text, figure }) in (area.y..area.bottom()).zip(check_lines(model)) {
         let text_end = canvas.text((area.x + MARGIN, y), content_width(area), text);
-        let figure_x = (area.x + FIGURES_X).min(area.right().saturating_sub(to_u16(figure.len()) + MARGIN));
+        // In a narrow area, the figure moves to the left. It is omitted if it would touch the text.
+        let max_figure_x = area.right().saturating_sub(to_u16(figure.len()) + MARGIN);
+        let figure_x = (area.x + FIGURES_X).min(max_figure_x);
         if figure_x > text_end {
             canvas.text((figure_x, y), area.right() - figure_x, dim(figure));
         }

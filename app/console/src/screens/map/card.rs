@@ -118,6 +118,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node
         && !tasks.is_empty()
     {
         tasks.retain(|task| task.is_highlighted || unusual_task_state(context, task).is_some());
+        // The last line now counts the files that are left out. The summary is shown only if no task is listed.
         empty_message = last_line;
         last_line = other_files_note(context, distribution, node);
         file_lines = FileLines::None;
@@ -152,9 +153,8 @@ fn draw_frame(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, no
 /// Returns a note such as `4 other files`, which counts the worker's files of secrets other than the selected one.
 pub fn other_files_note(context: &DrawContext<'_>, distribution: &Distribution<'_>, node: &Node) -> Text {
     let states = &context.model.states;
-    match states.files_of_node(&node.id).total()
-        - states.files_of_secret_on_node(&distribution.secret.id, &node.id).total()
-    {
+    let selected_count = states.files_of_secret_on_node(&distribution.secret.id, &node.id).total();
+    match states.files_of_node(&node.id).total() - selected_count {
         0 => dim("no other files"),
         count => dim(format::count(count, "other file")),
     }
@@ -188,7 +188,7 @@ fn draw_tasks(
     let mut current_task = None;
     for (y, line) in (area.y..area.bottom()).zip(lines) {
         let right_x = canvas.text_right_aligned((x, y), content_width(area), line.right);
-        let left_width = right_x.saturating_sub(x + 1);
+        let left_width = right_x.saturating_sub(x + MARGIN);
         let left = if line.task_index.is_some() { shorten_task_name(line.left, left_width) } else { line.left };
         canvas.text((x, y), left_width, left);
 
@@ -394,10 +394,13 @@ fn has_just_arrived(context: &DrawContext<'_>, file: &File<'_>) -> bool {
 ///
 /// The line flashes when the file has just arrived, and during the first half of the animation for its erasure. At
 /// other times, only files of the selected secret and files with a problem have a background colour.
-fn file_tint(context: &DrawContext<'_>, file: &File<'_>, is_selected_secret: bool) -> Option<Tint> {
+fn file_tint(context: &DrawContext<'_>, file: &File<'_>) -> Option<Tint> {
+    let is_selected_secret = context.is_selected_secret(&file.file_record.secret_id);
+    let is_in_first_half_of_erasure =
+        erasure_animation(context, file).is_some_and(|progress| progress.current_step(2) == 0);
     if has_just_arrived(context, file) {
         Some(Tint::Accent)
-    } else if erasure_animation(context, file).is_some_and(|progress| progress.current_step(2) == 0) {
+    } else if is_in_first_half_of_erasure {
         Some(Tint::Bad)
     } else if is_selected_secret || matches!(file.state, FileState::MustBeErased | FileState::Failed) {
         file.state.tint()
@@ -473,7 +476,7 @@ fn file_line(context: &DrawContext<'_>, file: &File<'_>, width: u16) -> Line {
 
     let suffix = if file.state == FileState::Erased { " erased" } else { "" };
     let right = styled(format!("v{}{suffix}", record.version), tone);
-    Line { left, right, tint: file_tint(context, file, is_selected_secret), task_index: None }
+    Line { left, right, tint: file_tint(context, file), task_index: None }
 }
 
 /// Builds a task's line for a card that has no room to list files. If the task has the selected secret, the line shows
@@ -483,7 +486,7 @@ fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>,
     let free_width = usize::from(width).saturating_sub(name.width() + LINE_SPACING);
     let files = selected_files(context, node, task);
     let (right, tint) = match files.iter().min_by_key(|file| file.state) {
-        Some(file) => (holder_status(context, task, file, free_width), file_tint(context, file, true)),
+        Some(file) => (holder_status(context, task, file, free_width), file_tint(context, file)),
         None => (other_task_status(context, node, task, width, free_width), None),
     };
     Line { left: name, right, tint, task_index: Some(index) }

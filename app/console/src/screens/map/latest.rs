@@ -19,7 +19,7 @@ use crate::widgets::{Column, Text, accent, bad, dim, plain, strong, table};
 const MAX_RUN_GAP_MS: i64 = 5 * 60_000;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let inner = canvas.section(area, "Latest", Text::default(), false);
+    let inner = canvas.section(area, "Latest", Text::default());
     let mut rows = Vec::new();
     for Event { at_ms, actor, description } in latest_events(model, inner.height.into()) {
         rows.push(vec![dim(time::clock_or_day(model.now_ms, at_ms)), plain(actor), description]);

@@ -11,7 +11,9 @@ use crate::model::map::Machine;
 use crate::model::motion::{Motion, Progress};
 use crate::rows::lists::cluster::raft::{self, LogPosition, log_position};
 use crate::screens::Canvas;
-use crate::screens::parts::layout::{BORDER, BOX_INSET, COLUMN_GAP, MARGIN, content_width, line_at};
+use crate::screens::parts::layout::{
+    BORDER, BOX_INSET, COLUMN_GAP, MARGIN, centred_row, content_width, line_at, width_per_box,
+};
 use crate::screens::parts::text::{first_that_fits, horizontal_rule};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Border, Text, accent, bad, dim, line, plain, strong, styled, to_u16, warning};
@@ -73,16 +75,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> M
 /// Centres a row of equal boxes in the area. `None` if the boxes would be too narrow.
 fn box_areas(area: Rect, manager_count: usize) -> Option<Vec<Rect>> {
     let count = to_u16(manager_count).max(1);
-    let max_width = ((area.width + MIN_GAP) / count).saturating_sub(MIN_GAP);
+    let max_width = width_per_box(area.width, count, MIN_GAP);
     if max_width < MIN_BOX_WIDTH {
         return None;
     }
     let gap = if max_width > NARROW_BOX_WIDTH { (area.width / 16).min(MAX_GAP) } else { MIN_GAP };
-    let width = ((area.width + gap) / count).saturating_sub(gap).clamp(MIN_BOX_WIDTH, MAX_BOX_WIDTH);
-    let pitch = width + gap;
-    let row_width = count * pitch - gap;
-    let left = area.x + area.width.saturating_sub(row_width) / 2;
-    Some((0..count).map(|index| Rect::new(left + index * pitch, area.y, width, area.height)).collect())
+    let width = width_per_box(area.width, count, gap).clamp(MIN_BOX_WIDTH, MAX_BOX_WIDTH);
+    Some(centred_row(area, count, width, gap))
 }
 
 /// The managers in their given order, except that the one with `middle_id` is moved to the middle.
@@ -116,11 +115,12 @@ fn replication_animation(context: &DrawContext<'_>) -> Option<Progress> {
 /// Connects neighbouring boxes. A connection is broken if it leads to an unreachable manager.
 fn draw_connections(canvas: &mut Canvas<'_>, context: &DrawContext<'_>, managers: &[Manager<'_>], boxes: &[Rect]) {
     let leader_index = managers.iter().position(Manager::is_leader);
-    for (index, pair) in boxes.windows(2).enumerate() {
-        let gap = Rect::new(pair[0].right(), pair[0].y + BORDER, pair[1].x - pair[0].right(), 1);
+    for (index, (left_box, right_box)) in boxes.iter().zip(&boxes[1..]).enumerate() {
+        let gap = Rect::new(left_box.right(), left_box.y + BORDER, right_box.x - left_box.right(), 1);
         let is_left_lost = managers[index].unreachable_reason.is_some();
         let is_right_lost = managers[index + 1].unreachable_reason.is_some();
         let points_right = leader_index.is_some_and(|leader_index| leader_index <= index);
+        // With a leader, only the manager that the arrow points to counts. Without one, both ends do.
         let is_broken = match leader_index {
             None => is_left_lost || is_right_lost,
             Some(_) if points_right => is_right_lost,
@@ -190,6 +190,7 @@ fn border(manager: &Manager<'_>) -> Border {
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, manager: &Manager<'_>) {
     let name = raft::manager_name(manager);
     let state = if manager.is_leader() { accent("leader") } else { raft::state_text(context.model, manager) };
+    // `draw_box` draws the state only if it fits beside the name.
     let mut is_state_drawn = to_u16(name.width() + state.width()) + TITLE_SPACING <= area.width;
     let inner = canvas.draw_box(area, border(manager), name, state.clone());
 
@@ -202,14 +203,15 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, 
     }
 
     let machine = Machine::Manager(&manager.node.id);
-    record_position(canvas, machine, area, false);
+    record_position(canvas, machine, area);
     if context.is_selected(machine) {
         canvas.select(line_at(area, area.y));
     }
 
     let x = inner.x + MARGIN;
     let width = content_width(inner);
-    if inner.height > 1 {
+    let has_log_line = inner.height > 1;
+    if has_log_line {
         let position = log_position(context.model, manager);
         let log_line = if let Some(bar) = log_bar(&position, manager, width) {
             bar
@@ -222,6 +224,7 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, 
         canvas.text((x, inner.y), width, log_line);
     }
 
+    // The versions of the selected secret matter more than the state of a manager that has no problem.
     let y = inner.bottom() - 1;
     if let Some(distribution) = &context.distribution
         && (is_state_drawn || is_healthy_voter(manager))
@@ -319,17 +322,18 @@ fn draw_in_one_box(
     let widest_name = managers.iter().map(|manager| raft::manager_name(manager).width()).max().unwrap_or(0);
     let pitch = (to_u16(widest_name) + COLUMN_GAP).min(available_width);
     let names_per_line = available_width / pitch;
-    let height = (to_u16(managers.len()).div_ceil(names_per_line) + 2 * BORDER).min(area.height / 2);
+    let line_count = to_u16(managers.len()).div_ceil(names_per_line);
+    let height = (line_count + 2 * BORDER).min(area.height / 2);
 
     let title = plain(format::count(managers.len(), "manager"));
     let note = fault_tolerance_note(Quorum::of(&context.model.cluster));
     let inner = canvas.draw_box(Rect { height, ..area }, Border::Solid(Tone::Accent), title, note);
     for (index, manager) in (0..names_per_line * inner.height).zip(managers) {
-        let x = inner.x + MARGIN + (index % names_per_line) * pitch;
-        let name_area = Rect::new(x, inner.y + index / names_per_line, pitch - 1, 1);
+        let (row, column) = (index / names_per_line, index % names_per_line);
+        let name_area = Rect::new(inner.x + MARGIN + column * pitch, inner.y + row, pitch - MARGIN, 1);
         canvas.text((name_area.x, name_area.y), name_area.width, raft::manager_name(manager));
         let machine = Machine::Manager(&manager.node.id);
-        record_position(canvas, machine, name_area, false);
+        record_position(canvas, machine, name_area);
         if context.is_selected(machine) {
             canvas.select(name_area);
         }

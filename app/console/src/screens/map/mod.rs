@@ -161,7 +161,7 @@ pub fn draw_in_free_space(canvas: &mut Canvas<'_>, screen_area: Rect, model: &Mo
         swarms: swarms::synced_swarms(&model.cluster),
         is_spacious: area.height >= MIN_SPACIOUS_EMBEDDED_HEIGHT,
     };
-    let inner = canvas.section(area, format!("Where {} is now", display_name(&secret.name)), note, false);
+    let inner = canvas.section(area, format!("Where {} is now", display_name(&secret.name)), note);
     draw_machines(canvas, inner.inner(Margin::new(MARGIN, 0)), &context);
     // The machines of an embedded map cannot be selected with keys or clicks.
     canvas.geometry.machines.clear();
@@ -242,8 +242,9 @@ fn draw_bottom_sections(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     latest::draw(canvas, right, model);
 }
 
-/// Records where a machine is drawn, so that the arrow keys and the mouse can select it.
-fn record_position(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect, shows_tasks: bool) {
+/// Records where a manager or the card of a worker is drawn, so that the arrow keys and the mouse can select it.
+fn record_position(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect) {
+    let shows_tasks = matches!(machine, Machine::Worker(_));
     canvas.geometry.machines.push(MachineArea { key: machine.key(), area, drawn_area: area, shows_tasks });
 }
 

@@ -52,7 +52,8 @@ pub fn column_width(model: &Model, screen_width: u16) -> u16 {
 
     let quarter = screen_width / 4 + 2 * MARGIN;
     let third = screen_width / 3 + 2 * MARGIN;
-    to_u16(longest_name + ROW_PADDING).clamp(quarter, third).clamp(MIN_COLUMN_WIDTH, MAX_COLUMN_WIDTH)
+    let preferred_width = to_u16(longest_name + ROW_PADDING).clamp(quarter, third);
+    preferred_width.clamp(MIN_COLUMN_WIDTH, MAX_COLUMN_WIDTH)
 }
 
 pub fn preferred_height(context: &DrawContext<'_>) -> u16 {
@@ -82,7 +83,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) {
 
     let free_area = below(area, list_area.height + BLANK_LINE);
     if free_area.height >= MIN_DETAILS_HEIGHT {
-        let inner = canvas.section(free_area, display_name(&distribution.secret.name), Text::default(), false);
+        let inner = canvas.section(free_area, display_name(&distribution.secret.name), Text::default());
         canvas.lines(inner, detail_lines(model, distribution, wrap_width(inner)));
     }
     if free_area.height > DETAILS_HEIGHT + LEGEND_HEIGHT {

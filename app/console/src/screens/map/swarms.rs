@@ -96,9 +96,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, work
 
     let mut used_height = 0;
     for (index, swarm) in (0..visible_count).zip(&context.swarms) {
-        let max_height = (area.height - used_height) / (visible_count - index);
+        // The boxes that are still to be drawn share the remaining lines equally.
+        let remaining_boxes = visible_count - index;
+        let max_height = (area.height - used_height) / remaining_boxes;
         let max_area = Rect::new(area.x + ARROW_WIDTH, area.y + used_height, area.width - ARROW_WIDTH, max_height);
-        let is_last = index + 1 == visible_count;
+        let is_last = remaining_boxes == 1;
         let hidden_swarm_count = if is_last { context.swarms.len() - usize::from(visible_count) } else { 0 };
         let height = draw_box(canvas, max_area, context, swarm, min_height, hidden_swarm_count);
 
@@ -107,9 +109,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, work
             Some(node_id) => swarm.is_synced_from(node_id),
             None => swarm.sync_tasks.values().any(Option::is_some),
         };
-        if is_synced_from_neighbour && used_height + BORDER < workers.height {
+        let arrow_y = max_area.y + BORDER;
+        let is_beside_workers = arrow_y < area.y + workers.height;
+        if is_synced_from_neighbour && is_beside_workers {
             let arrow = if swarm.has_selected_secret(context) { accent(symbol::TO) } else { line(symbol::TO) };
-            canvas.text((area.x, max_area.y + BORDER), ARROW_WIDTH, arrow);
+            canvas.text((area.x, arrow_y), ARROW_WIDTH, arrow);
         }
         used_height += height;
     }
@@ -147,7 +151,7 @@ fn draw_box(
     let status_y = inner.bottom() - 1;
     for (y, line) in (inner.y..status_y).zip(lines) {
         let right_x = canvas.text_right_aligned((x, y), width, line.right);
-        canvas.text((x, y), right_x.saturating_sub(x + 1), line.left);
+        canvas.text((x, y), right_x.saturating_sub(x + MARGIN), line.left);
         // If no task is syncing the Swarm, what is known about it may be out of date. So give a background colour only
         // to the lines with a problem.
         if let Some(tint) = line.tint
@@ -178,7 +182,11 @@ fn draw_box(
 /// If several services sync the same Swarm, the line is about the one that is worst off: one without a running task, or
 /// else one whose task has an error.
 fn sync_status(swarm: &SyncedSwarm<'_>) -> Text {
-    let most_urgent = swarm.sync_tasks.iter().min_by_key(|(_, task)| task.map(|task| task.error.is_empty()));
+    let most_urgent = swarm.sync_tasks.iter().min_by_key(|(_, task)| match task {
+        None => 0,
+        Some(task) if !task.error.is_empty() => 1,
+        Some(_) => 2,
+    });
     match most_urgent {
         Some((_, Some(task))) => dim(format!("{}: ", task.name)) + sync_task_state(task),
         Some((service_name, None)) => warning(format!("not synced: {service_name} has no running task")),
@@ -279,7 +287,7 @@ fn service_name(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> Text {
 /// Returns the number of tasks of a Swarm service, such as `3 tasks`.
 ///
 /// `users` only says how many tasks have each version of each secret. A task has one version of a secret, so adding up
-/// a secret's versions counts each task once. The secret with the largest sum gives the result.
+/// a secret's versions counts each task once. The largest of these sums is taken as the number of tasks.
 fn task_count(users: &[SwarmUser<'_>]) -> String {
     let secrets = users.chunk_by(|a, b| a.file_record.secret_id == b.file_record.secret_id);
     let sums = secrets.map(|versions| versions.iter().map(|user| u64::from(user.service.tasks)).sum::<u64>());

@@ -71,6 +71,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, endpoint
     };
 
     let trunk_tone = if endpoints.iter().any(Endpoint::is_highlighted) { Tone::Accent } else { Tone::Line };
+    // The trunk starts with a junction in the bottom border of the leader's box, just above the area.
     canvas.text((trunk_x, area.y - BORDER), 1, accent(symbol::BRANCH_DOWN.to_string()));
     for y in area.y..bus_y {
         canvas.text((trunk_x, y), 1, styled(symbol::VERTICAL, trunk_tone));
@@ -130,6 +131,7 @@ fn draw_bus(canvas: &mut Canvas<'_>, y: u16, trunk_x: u16, endpoints: &[Endpoint
     let left = endpoints.iter().map(|endpoint| endpoint.x).fold(trunk_x, u16::min);
     let right = endpoints.iter().map(|endpoint| endpoint.x).fold(trunk_x, u16::max);
     for x in left..=right {
+        // The line in this column serves the workers whose way from the trunk passes through it.
         let mut served_endpoints =
             endpoints.iter().filter(|endpoint| (endpoint.x.min(trunk_x)..=endpoint.x.max(trunk_x)).contains(&x));
         let is_broken = served_endpoints.clone().all(|endpoint| endpoint.is_unreachable);
@@ -140,7 +142,8 @@ fn draw_bus(canvas: &mut Canvas<'_>, y: u16, trunk_x: u16, endpoints: &[Endpoint
         let symbol = if is_broken && !has_endpoint && !has_trunk {
             symbol::BROKEN_RULE
         } else {
-            symbol::joint(has_trunk, has_endpoint, x > left, x < right)
+            let (continues_left, continues_right) = (x > left, x < right);
+            symbol::joint(has_trunk, has_endpoint, continues_left, continues_right)
         };
         canvas.text((x, y), 1, styled(symbol.to_string(), tone));
     }

@@ -14,7 +14,9 @@ use crate::model::map::{Machine, MachineArea};
 use crate::model::motion::Motion;
 use crate::rows::lists::cluster::files::{self, FileState};
 use crate::screens::Canvas;
-use crate::screens::parts::layout::{BLANK_LINE, BORDER, BOX_INSET, COLUMN_GAP, first_lines};
+use crate::screens::parts::layout::{
+    BLANK_LINE, BORDER, BOX_INSET, COLUMN_GAP, centred_row, first_lines, width_per_box,
+};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Border, SafeText, Text, bad, dim, good, line, plain, strong, to_u16};
 
@@ -110,7 +112,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> W
         canvas.paragraph(area, text, Tone::Dim);
         return WorkersLayout { height: 2, has_cards: true, endpoints: Vec::new(), rightmost_id: None };
     }
-    let cards_fit = to_u16(workers.len()).saturating_mul(MIN_CARD_WIDTH + CELL_GAP) <= area.width + CELL_GAP;
+    let cards_fit = width_per_box(area.width, to_u16(workers.len()), CELL_GAP) >= MIN_CARD_WIDTH;
     if cards_fit {
         // Workers that sync a Docker Swarm go to the right, next to that Swarm.
         workers.sort_by_key(|node| context.swarms.iter().any(|swarm| swarm.is_synced_from(&node.id)));
@@ -139,10 +141,7 @@ fn draw_side_by_side(
 ) -> WorkersLayout {
     let count = to_u16(workers.len());
     let gap = if area.width / count >= MIN_WIDTH_FOR_WIDE_GAP { COLUMN_GAP } else { CELL_GAP };
-    let width = ((area.width + gap) / count - gap).min(MAX_CARD_WIDTH);
-    let pitch = width + gap;
-    let row_width = count * pitch - gap;
-    let left = area.x + (area.width - row_width) / 2;
+    let width = width_per_box(area.width, count, gap).min(MAX_CARD_WIDTH);
 
     // All cards have the same height and the same level of detail.
     let preferred_height = workers.iter().map(|node| card::preferred_height(context, node)).max().unwrap_or(0);
@@ -151,10 +150,9 @@ fn draw_side_by_side(
     let file_lines = file_lines.unwrap_or(FileLines::All);
 
     let mut endpoints = Vec::new();
-    for (index, node) in (0..count).zip(workers) {
-        let card_area = Rect::new(left + index * pitch, area.y, width, height);
+    for (card_area, node) in centred_row(first_lines(area, height), count, width, gap).into_iter().zip(workers) {
         card::draw(canvas, card_area, context, node, file_lines);
-        record_position(canvas, Machine::Worker(&node.id), card_area, true);
+        record_position(canvas, Machine::Worker(&node.id), card_area);
         endpoints.push(Endpoint {
             x: card_area.x + width / 2,
             has_selected_secret: context.has_selected_secret(node),
@@ -185,8 +183,8 @@ fn draw_in_one_box(
     let grid = choose_grid(grid_area, &workers);
     let rows_per_page = (grid_area.height / grid.cell.height).max(1);
     let page_size = usize::from(grid.cells_per_row) * usize::from(rows_per_page);
-    let page_number = workers.iter().position(|node| context.is_entered(node)).unwrap_or(0) / page_size;
-    let page_start = page_number * page_size;
+    let selected_index = workers.iter().position(|node| context.is_entered(node)).unwrap_or(0);
+    let page_start = selected_index - selected_index % page_size;
     let page = page_start..(page_start + page_size).min(workers.len());
     let visible_rows = grid.row_count(workers.len()).min(rows_per_page);
     let height = (visible_rows * grid.cell.height + 2 * BORDER).min(area.height);
@@ -273,6 +271,7 @@ fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, nod
         canvas.text((area.x, area.y), 1, worker_symbol(context, node, state));
     }
 
+    // Only workers that have the selected secret get a background colour.
     if let Some(state) = state {
         if context.is_unreachable(node) {
             canvas.tint(area, Tint::Bad);
@@ -308,7 +307,10 @@ fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     let file_counts = context.model.states.files_of_node(&node.id);
     let dots = match &context.distribution {
         Some(distribution) => files::state_symbols(distribution.files_on(&node.id), MAX_TILE_DOTS),
-        None if file_counts.total() > 0 => files::counts_text(file_counts, false),
+        None if file_counts.total() > 0 => {
+            let is_rotating = false;
+            files::counts_text(file_counts, is_rotating)
+        }
         None => Text::default(),
     };
     let name = SafeText::new(&node.hostname).cut_middle(MAX_TILE_NAME_WIDTH);

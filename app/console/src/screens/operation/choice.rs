@@ -34,9 +34,11 @@ impl Options<'_> {
 
         let first = self.first_real_option();
         let side_by_side = join_texts((first..self.names.len()).map(|index| self.radio_button(index)), GAP);
+        // The caller finds the chosen row by its index, so options get rows of their own only if none is skipped.
+        let can_list_all = first == 0 && self.names.len() <= max_rows.min(MAX_LISTED_OPTIONS);
         if side_by_side.width() <= width || self.names.len() == 1 {
             vec![side_by_side]
-        } else if first == 0 && self.names.len() <= max_rows.min(MAX_LISTED_OPTIONS) {
+        } else if can_list_all {
             (0..self.names.len()).map(|index| self.option_row(index, width)).collect()
         } else {
             vec![self.compact_row(width)]

@@ -14,7 +14,7 @@ use wardroom_commands::advice::Advice;
 
 use self::choice::Options;
 use super::parts::layout::{
-    BLANK_LINE, COLUMN_GAP, MARGIN, blank_line_if, first_lines, line_at, width_from, wrap_width,
+    BLANK_LINE, COLUMN_GAP, MARGIN, blank_line_if, first_lines, from_line, line_at, width_from, wrap_width,
 };
 use super::{Canvas, map};
 use crate::effect::PathInfo;
@@ -59,7 +59,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
         Some(overview) if page.operation.is_ok() => overview.title.clone(),
         _ => page.page.title(),
     };
-    let inner = canvas.section(area, title, title_note(model, page), true);
+    let inner = canvas.focused_section(area, title, title_note(model, page));
     let width = wrap_width(inner);
 
     // Measure the confirmation field and the command lines first, because the form and the plan get the rest.
@@ -74,11 +74,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
 
     // The plan gets the lines that remain, and scrolls if it needs more.
     let gap = blank_line_if(plan_bottom.saturating_sub(form_bottom) >= MIN_PLAN_HEIGHT_FOR_GAPS);
-    let below_form = below(inner, form_bottom + gap - inner.y);
+    let below_form = from_line(inner, form_bottom + gap);
     let plan_height = below_form.height.saturating_sub(footer_height + gap).max(MIN_PLAN_HEIGHT);
     let plan_end = draw_plan(canvas, first_lines(below_form, plan_height), page);
 
-    let footer = below(inner, plan_end + gap - inner.y);
+    let footer = from_line(inner, plan_end + gap);
     if !prompt.is_empty() {
         draw_confirmation(canvas, footer, page, &prompt);
     }
@@ -145,20 +145,25 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     } else {
         scroll_height
     };
+    // `top` is the index of the first visible line.
     let max_top = lines.len() - visible_count;
     let top = page.top.min(max_top);
     canvas.geometry.plan_max_top = Some(max_top);
-    let scroll_hint = match max_top - top {
-        0 => Text::default(),
-        _ if top == 0 && summary_len <= visible_count => dim("   pgdn: the details"),
-        hidden_count => dim(format!("   {hidden_count} more: pgdn")),
+    let lines_below = max_top - top;
+    let shows_whole_summary = top == 0 && summary_len <= visible_count;
+    let scroll_hint = if lines_below == 0 {
+        Text::default()
+    } else if shows_whole_summary {
+        dim("   pgdn: the details")
+    } else {
+        dim(format!("   {lines_below} more: pgdn"))
     };
 
     let note = verdict + scroll_hint;
     let note_height = if has_title || note.width() > 0 { verdict_height } else { 0 };
     let area = first_lines(area, to_u16(visible_count) + note_height);
     let text_area = if has_title {
-        canvas.section(area, plan::TITLE, note, false)
+        canvas.section(area, plan::TITLE, note)
     } else {
         canvas.lines(below(area, area.height.saturating_sub(VERDICT_HEIGHT)), [note]);
         area
@@ -238,10 +243,12 @@ fn draw_form(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Mode
         let rows = if let Input::Choice { options, chosen } = &field.input {
             let later_field_count = to_u16(fields.len() - position - 1);
             let plan_height = if is_focused { PLAN_HEIGHT_WHILE_CHOOSING } else { PLAN_HEIGHT };
-            let max_rows = plan_bottom.saturating_sub(y + later_field_count + plan_height);
+            let options_bottom = plan_bottom.saturating_sub(later_field_count + plan_height);
+            let max_rows = options_bottom.saturating_sub(y);
             let options = Options { field, names: options, chosen: *chosen, is_focused };
             let rows = options.rows(width.into(), max_rows.into());
-            if rows.len() > 1 {
+            let has_row_per_option = rows.len() > 1;
+            if has_row_per_option {
                 focused_row = to_u16(*chosen);
             }
             rows
@@ -258,7 +265,7 @@ fn draw_form(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Mode
     }
 
     if let Some((level, text)) = &page.note {
-        y = canvas.paragraph(below(area, y - area.y), text, level.tone()).y;
+        y = canvas.paragraph(from_line(area, y), text, level.tone()).y;
     } else if let Some(button) = run_button(model, page)
         && y < area.bottom()
     {
@@ -315,8 +322,8 @@ fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, 
 
     let expected_name = page.plan.as_ref().map(CombinedPlan::confirmation_name).unwrap_or_default();
     if !expected_name.starts_with(page.confirmation.text().trim()) {
-        let offset = name_field_width(page, expected_name) + 1;
-        canvas.text((x + offset.min(width), y), width.saturating_sub(offset), bad(format!("{} no match", symbol::BAD)));
+        let warning_x = x + (name_field_width(page, expected_name) + MARGIN).min(width);
+        canvas.text((warning_x, y), width_from(area, warning_x), bad(format!("{} no match", symbol::BAD)));
     }
 }
 
@@ -384,7 +391,7 @@ fn path_hint(page: &OperationPage, field: &Field, path: &str) -> Option<Text> {
 }
 
 /// Draws one row of a field. For a text field, `text` follows the input. For a hidden field or a choice, `text` is all
-/// that is drawn.
+/// that is drawn. A switch ignores `text`, and shows the field's hint.
 fn draw_input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field, text: Text, is_focused: bool) {
     match &field.input {
         Input::Line(input) | Input::Number(input) => {

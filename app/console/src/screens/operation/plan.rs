@@ -76,7 +76,8 @@ pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
     let main_steps = steps.lines.iter().collect();
     let (verdict, mut parts) = if plan.plan.revoked.is_empty() {
         let mut parts = change_parts(page, overview, main_steps, width, height);
-        (place_verdict(page, overview, &mut parts, width, height), parts)
+        let verdict = place_verdict(page, overview, &mut parts, width, height);
+        (verdict, parts)
     } else {
         (Text::default(), revocation_parts(&plan.plan, overview, main_steps, width))
     };
@@ -259,7 +260,8 @@ fn names_by_prefix(names: &[&str], width: usize) -> Vec<Text> {
     }
 
     let indent = column_width(suffixes_by_prefix.keys().map(|prefix| prefix.len()), MAX_SUBJECT_WIDTH);
-    if suffixes_by_prefix.len() * 2 > names.len() || indent * 2 > width {
+    let has_two_names_per_prefix = names.len() >= 2 * suffixes_by_prefix.len();
+    if !has_two_names_per_prefix || indent > width / 2 {
         return wrap_styled(&names.join(", "), width, Tone::Dim);
     }
     let mut lines = Vec::new();
@@ -344,6 +346,7 @@ fn step_lines(mut steps: Vec<&PlanLine>, loss_heading: &'static str, width: usiz
         for step in group {
             let subject = step_subject(step);
             let needs_own_line = subject.width() > max_width;
+            // `take` leaves the heading empty for the other steps of the group.
             let mut head = std::mem::take(&mut heading).padded(subject_x) + subject;
             if needs_own_line {
                 lines.push(std::mem::take(&mut head));

@@ -12,6 +12,10 @@ use crate::widgets::{Text, accent, bad, dim, heading, names, plain, strong, styl
 const MAX_UNCHANGED_LINES: usize = 3;
 /// The minimum width of the horizontal line between two columns of the diagram, including the spaces around it.
 const WIRE_WIDTH: usize = 5;
+/// The extra width of the wire after a secret, for the junction at which it splits into several grants.
+const JUNCTION_WIDTH: usize = 1;
+/// The width of the end of that wire, from the junction on: `┬── `.
+const BRANCH_WIDTH: usize = 4;
 /// The minimum width of the diagram's last column, which shows the workers and a note such as `taken away`.
 const MIN_WORKERS_WIDTH: usize = "12 workers  taken away".len();
 /// If space is short, the names of services with unchanged grants are shortened, but not below this width.
@@ -31,7 +35,8 @@ impl Columns {
     /// Chooses column widths that fit into `width`. If space is short, it first shortens the names of services whose
     /// grants do not change, and then omits the `FILE` column. Returns `None` if that is not enough.
     fn fit(routes: &[Route], width: usize) -> Option<Self> {
-        let secret = max_width(routes, |route| secret_label(route).width()).max("SECRET".len()) + WIRE_WIDTH + 1;
+        let secret_label_width = max_width(routes, |route| secret_label(route).width()).max("SECRET".len());
+        let secret = secret_label_width + JUNCTION_WIDTH + WIRE_WIDTH;
         let mut service = max_width(routes, |route| route.service.len()).max("SERVICE".len()) + WIRE_WIDTH;
         let mut file = max_width(routes, |route| plain(file_label(route)).width()).max("FILE".len()) + WIRE_WIDTH;
         let available_width = width.checked_sub(secret + MIN_WORKERS_WIDTH)?;
@@ -52,7 +57,7 @@ impl Columns {
 
     /// Returns the x offset of the vertical line that connects the rows of a secret with several grants.
     fn stem_x(&self) -> usize {
-        self.secret - WIRE_WIDTH + 1
+        self.secret - BRANCH_WIDTH
     }
 }
 
@@ -132,7 +137,8 @@ fn secret_column(route: &Route, index: usize, grant_count: usize, columns: &Colu
     if grant_count == 1 {
         return with_wire(label, columns.secret, route);
     }
-    let wire = rule.to_string().repeat(columns.secret - WIRE_WIDTH - label.width());
+    let wire_x = label.width() + " ".len();
+    let wire = rule.to_string().repeat(columns.stem_x() - wire_x);
     label + styled(format!(" {wire}{}{rule}{rule} ", symbol::BRANCH_DOWN), Tone::Line)
 }
 

@@ -190,8 +190,9 @@ fn draw_tab_bar(canvas: &mut Canvas<'_>, model: &Model) {
     }
 
     let key_hints = dim(": command  / filter  ? help");
-    if tabs_end + COLUMN_GAP + to_u16(key_hints.width()) + MARGIN <= width {
-        canvas.text_right_aligned((tabs_end, TAB_BAR_Y), width - tabs_end - MARGIN, key_hints);
+    let free_width = width.saturating_sub(tabs_end + MARGIN);
+    if COLUMN_GAP + to_u16(key_hints.width()) <= free_width {
+        canvas.text_right_aligned((tabs_end, TAB_BAR_Y), free_width, key_hints);
     }
 }
 
@@ -268,6 +269,7 @@ fn shows_last_change(model: &Model) -> bool {
     match change.level {
         // The change is still in progress.
         None => true,
+        // A failure stays when the user opens another screen. Any other result does not.
         Some(Level::Bad) => !predates_open_operation(model, change.since_ms),
         Some(_) => change.since_ms >= model.opened_ms,
     }
@@ -388,7 +390,8 @@ fn drop_least_important_keys(labels: &mut Vec<KeyLabel>, gap: u16, available_wid
 /// The key whose label in the key bar is at this position of the terminal.
 pub fn key_at(model: &Model, position: Position) -> Option<Key> {
     let Size { width, height } = model.terminal;
-    if position.y + 1 != height {
+    let is_on_last_line = position.y + 1 == height;
+    if !is_on_last_line {
         return None;
     }
     let labels = key_labels(model, width);
@@ -434,23 +437,25 @@ pub fn draw_input_line(canvas: &mut Canvas<'_>, footer_y: u16, model: &Model) {
     let key_bar_y = area.height - 1;
     let input_y = key_bar_y - 1;
     let input_width = width_from(area, INPUT_X);
+    let has_focus = true;
     match &model.overlay {
         Some(Overlay::Filter(_, input) | Overlay::Page(TextPage { search_input: Some(input), .. })) => {
             canvas.clear(line_at(area, input_y));
             canvas.text((MARGIN, input_y), 1, key("/"));
-            canvas.input((INPUT_X, input_y), input_width, input, true);
+            canvas.input((INPUT_X, input_y), input_width, input, has_focus);
         }
         Some(Overlay::Command(command)) => {
             let max_suggestions = input_y.saturating_sub(LINES_ABOVE_SUGGESTIONS) * 3 / 4;
             let count = to_u16(command.suggestions.len()).min(max_suggestions);
             let suggestions = Rect { y: input_y - count, height: count, ..area };
+            // Erase the footer's message and whatever is behind the suggestions, and one more line above both.
             let covered_y = suggestions.y.min(footer_y);
             let covered_height = key_bar_y - covered_y;
             canvas.clear(Rect { y: covered_y.saturating_sub(BLANK_LINE), height: BLANK_LINE + covered_height, ..area });
 
             draw_suggestions(canvas, suggestions, command);
             canvas.text((MARGIN, input_y), 1, key(":"));
-            canvas.input((INPUT_X, input_y), input_width, &command.input, true);
+            canvas.input((INPUT_X, input_y), input_width, &command.input, has_focus);
         }
         _ => {}
     }

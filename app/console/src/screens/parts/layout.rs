@@ -4,12 +4,10 @@ use ratatui::layout::Rect;
 
 use crate::screens::Canvas;
 use crate::theme::{Tint, Tone};
+pub use crate::widgets::boxes::BORDER;
+pub use crate::widgets::canvas::MARGIN;
 use crate::widgets::{Text, below, styled, to_u16};
 
-/// The free column between an edge of an area and its text.
-pub const MARGIN: u16 = 1;
-/// The thickness of the border on one side of a box.
-pub const BORDER: u16 = 1;
 /// The distance from the outer edge of a box to the text inside it.
 pub const BOX_INSET: u16 = BORDER + MARGIN;
 /// The width of a status symbol in front of a text, including the space after the symbol.
@@ -71,6 +69,11 @@ pub fn below_part(area: Rect, part_height: u16) -> Rect {
     below(area, part_height + blank_line_if(part_height > 0))
 }
 
+/// The part of the area from the screen line `y` down.
+pub fn from_line(area: Rect, y: u16) -> Rect {
+    below(area, y.saturating_sub(area.y))
+}
+
 /// The part of the area below everything that has been drawn in it so far, after one blank line.
 pub fn free_space(canvas: &Canvas<'_>, area: Rect) -> Rect {
     below(canvas.unused_area(area), BLANK_LINE)
@@ -112,8 +115,8 @@ impl Height {
 
 /// Divides an area into parts, from top to bottom, according to the heights that they ask for.
 ///
-/// Blank lines separate the parts if every part can still have its preferred height. In a tall area, they do so in any
-/// case.
+/// Blank lines separate the parts if the area is tall, or if every part can still have its preferred height. A part
+/// that gets no lines has no blank line after it.
 pub fn stack<const N: usize>(area: Rect, parts: [Height; N]) -> [Rect; N] {
     let preferred_total: u16 = parts.iter().fold(0, |sum, part| sum.saturating_add(part.preferred));
     let visible_count = parts.iter().filter(|part| part.preferred > 0).count();
@@ -164,6 +167,20 @@ pub fn split_columns(area: Rect, left_width: u16) -> [Rect; 2] {
     [left, right]
 }
 
+/// The width of each of `count` equal boxes that fill `total_width`, with `gap` columns between neighbours.
+pub fn width_per_box(total_width: u16, count: u16, gap: u16) -> u16 {
+    let gaps_width = (count - 1).saturating_mul(gap);
+    total_width.saturating_sub(gaps_width) / count
+}
+
+/// Centres a row of `count` boxes in the area, each `width` columns wide, with `gap` columns between neighbours.
+pub fn centred_row(area: Rect, count: u16, width: u16, gap: u16) -> Vec<Rect> {
+    let pitch = width + gap;
+    let row_width = count * pitch - gap;
+    let left = area.x + area.width.saturating_sub(row_width) / 2;
+    (0..count).map(|index| Rect::new(left + index * pitch, area.y, width, area.height)).collect()
+}
+
 /// Draws short texts one after the other, and starts a new line when the next one does not fit. Returns the number of
 /// lines used.
 pub fn draw_flowing(canvas: &mut Canvas<'_>, area: Rect, items: impl IntoIterator<Item = Text>) -> u16 {
@@ -190,7 +207,10 @@ pub fn draw_flowing(canvas: &mut Canvas<'_>, area: Rect, items: impl IntoIterato
 /// Draws the symbol of the selected cell of a grid, on a tinted background. Brackets around the symbol show the
 /// selection on terminals without background colours.
 pub fn draw_selected_cell(canvas: &mut Canvas<'_>, (x, y): (u16, u16), symbol: Text, bracket_tone: Tone) {
-    let cell = Rect::new(x - 1, y, 3, 1);
+    const BRACKET_WIDTH: u16 = 1;
+    const SYMBOL_WIDTH: u16 = 1;
+
+    let cell = Rect::new(x - BRACKET_WIDTH, y, SYMBOL_WIDTH + 2 * BRACKET_WIDTH, 1);
     canvas.text((cell.x, y), cell.width, styled("[", bracket_tone) + symbol + styled("]", bracket_tone));
     canvas.tint(cell, Tint::Accent);
 }

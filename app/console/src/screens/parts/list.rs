@@ -21,6 +21,7 @@ use crate::widgets::{Column, Text, accent, below, dim, line, strong, table, to_u
 
 /// [`draw_static`] normally limits a table to half of its area, but always allows it this many lines.
 const MIN_STATIC_TABLE_HEIGHT: u16 = 8;
+const NO_GAP: u16 = 0;
 
 /// The height that the whole list needs if each row takes one line, including the title and the column headings.
 pub fn full_height(model: &Model, id: ListId) -> u16 {
@@ -37,7 +38,8 @@ pub fn full_height(model: &Model, id: ListId) -> u16 {
 pub fn height_within(model: &Model, id: ListId, area: Rect) -> u16 {
     let Some(list) = model.list(id) else { return 0 };
     let table = lists::table(model, id);
-    let line_count = lines_from(list, &table, 0, area.as_size()).len().max(1);
+    let first_row = 0;
+    let line_count = lines_from(list, &table, first_row, area.as_size()).len().max(1);
     to_u16(line_count).saturating_add(TITLE_HEIGHT + headings_height(&table))
 }
 
@@ -97,14 +99,34 @@ fn is_loading(model: &Model, id: ListId) -> bool {
     model.cluster.left_out.all > 0 && search::all_secret_ids(model, id).is_some()
 }
 
-/// Draws a list as a section with a title and its visible rows. If `title` is empty, the names of the screen's tabs are
-/// the title. Draws nothing if the area has no space for a row.
+/// What the title line above a list shows.
+#[derive(Clone, Copy)]
+pub enum Title<'a> {
+    Text(&'a str),
+    /// The names of the screen's tabs.
+    Tabs,
+}
+
+/// Draws a list as a section with a title and its visible rows. Draws nothing if the area has no space for a row.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text) {
-    draw_spaced(canvas, area, model, id, title, note, 0);
+    draw_spaced(canvas, area, model, id, Title::Text(title), note, NO_GAP);
+}
+
+/// Like [`draw`], but the names of the screen's tabs are the title.
+pub fn draw_under_tabs(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, note: Text) {
+    draw_spaced(canvas, area, model, id, Title::Tabs, note, NO_GAP);
 }
 
 /// Like [`draw`], but leaves `gap` blank lines below the title.
-pub fn draw_spaced(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text, gap: u16) {
+pub fn draw_spaced(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    model: &Model,
+    id: ListId,
+    title: Title<'_>,
+    note: Text,
+    gap: u16,
+) {
     let Some(list) = model.list(id) else { return };
     if area.height <= TITLE_HEIGHT {
         return;
@@ -126,22 +148,22 @@ pub fn draw_spaced(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListI
         problems_only_note() + settings
     } else if settings.width() > 0 {
         settings
-    } else if note.width() == 0 && overflows && !title.is_empty() {
+    } else if note.width() == 0 && overflows && matches!(title, Title::Text(_)) {
         dim(format!("{} total", format::number(list.total)))
     } else {
         note
     };
 
     let has_focus = is_focused(model, id);
-    let inner = if title.is_empty() {
-        tabs::draw_section(canvas, area, model, note, has_focus)
-    } else {
-        canvas.section(area, title, note, has_focus)
+    let inner = match title {
+        Title::Text(text) => canvas.focusable_section(area, strong(text), note, has_focus),
+        Title::Tabs => tabs::draw_section(canvas, area, model, note, has_focus),
     };
     draw_body(canvas, below(inner, gap), model, id, &table);
 }
 
-/// Draws a list without a title: the column headings and the visible rows.
+/// Draws a list without a title: the column headings and the visible rows, scrolled to the selection. Records where the
+/// rows and columns are, for the mouse and the next frame.
 pub fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, table: &Table<'_>) {
     let Some(list) = model.list(id) else { return };
     if list.keys.is_empty() {
@@ -174,7 +196,9 @@ pub fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId,
     viewport.set_lines(rows_area, lines.iter().map(Line::row));
 
     draw_decorations(canvas, rows_area, model, id, table, &lines);
-    highlight_selected(canvas, rows_area, id, list, is_focused(model, id));
+    if is_focused(model, id) {
+        highlight_selected(canvas, rows_area, id, list);
+    }
 }
 
 fn empty_list_message(model: &Model, id: ListId, list: &List, table: &Table<'_>) -> Hint {
@@ -356,33 +380,51 @@ fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> S
 /// Draws a table that has no selection and does not scroll. It takes the upper half of the area, or up to
 /// [`MIN_STATIC_TABLE_HEIGHT`] lines if that is more. Returns the area below it, which is empty if no row fits.
 pub fn draw_static(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> Rect {
+    let (free_area, _) = draw_static_with_layout(canvas, area, title, note, table);
+    free_area
+}
+
+/// Like [`draw_static`], but also returns where the columns are.
+pub fn draw_static_with_layout(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    title: &str,
+    note: Text,
+    table: &Table<'_>,
+) -> (Rect, table::Layout) {
     let upper_half = first_lines(area, (area.height / 2).max(MIN_STATIC_TABLE_HEIGHT));
     match draw_static_filling(canvas, upper_half, title, note, table) {
-        0 => below(area, area.height),
-        used_height => below(area, used_height + BLANK_LINE),
+        Some((used_height, column_layout)) => (below(area, used_height + BLANK_LINE), column_layout),
+        None => (below(area, area.height), table::Layout::default()),
     }
 }
 
 /// Like [`draw_static`], but may fill the whole area. Foldable rows, such as stopped tasks, are left out. Returns the
-/// number of lines used, which is 0 if not even one row fits.
-pub fn draw_static_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> u16 {
+/// number of lines used and where the columns are, or `None` if not even one row fits.
+pub fn draw_static_filling(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    title: &str,
+    note: Text,
+    table: &Table<'_>,
+) -> Option<(u16, table::Layout)> {
     let keys = current_row_keys(table);
     let headings_height = if keys.is_empty() { 0 } else { headings_height(table) };
     let header_height = TITLE_HEIGHT + headings_height;
     if area.height <= header_height {
-        return 0;
+        return None;
     }
 
     let section = first_lines(area, to_u16(keys.len().max(1)).saturating_add(header_height));
-    let inner = canvas.section(section, title, note, false);
+    let inner = canvas.section(section, title, note);
     if keys.is_empty() {
         canvas.lines(inner, [table.empty_message.styled()]);
-    } else {
-        let visible_count = usize::from(inner.height.saturating_sub(headings_height));
-        let rows: Vec<Vec<Text>> = keys.iter().take(visible_count).map(|key| table.cells(key)).collect();
-        table::draw(canvas, inner, &table.columns, &rows);
+        return Some((section.height, table::Layout::default()));
     }
-    section.height
+    let visible_count = usize::from(inner.height.saturating_sub(headings_height));
+    let rows: Vec<Vec<Text>> = keys.iter().take(visible_count).map(|key| table.cells(key)).collect();
+    let column_layout = table::draw_with(canvas, inner, &table.columns, &rows, table::Options::default());
+    Some((section.height, column_layout))
 }
 
 /// Returns the keys of the table's rows, except for the foldable ones, such as stopped tasks.
@@ -390,11 +432,10 @@ pub fn current_row_keys(table: &Table<'_>) -> Vec<String> {
     table.rows().into_iter().filter(|row| !row.is_foldable).map(|row| row.key.into_owned()).collect()
 }
 
-/// Highlights the selected row, if the list has the focus and the row is visible.
-pub fn highlight_selected(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List, has_focus: bool) {
+/// Highlights the selected row, if it is visible, and moves the terminal's cursor to it.
+pub fn highlight_selected(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List) {
     let viewport = canvas.geometry.viewport(id, list);
-    if has_focus
-        && let Some(row) = list.position()
+    if let Some(row) = list.position()
         && let Some(line) = viewport.line_of(row)
     {
         canvas.select(line_at(area, area.y.saturating_add(to_u16(line))));
@@ -408,14 +449,14 @@ pub fn draw_alone(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
     let id = model.focused_list();
     let Some(build_remarks) = lists::description(id).remarks else {
-        draw(canvas, area, model, id, "", Text::default());
+        draw_under_tabs(canvas, area, model, id, Text::default());
         return;
     };
     let remarks = build_remarks(model, wrap_width(area));
     let remarks_height = to_u16(remarks.len());
 
     let height = full_height(model, id).saturating_add(EXTRA_LINES).min(area.height.saturating_sub(remarks_height));
-    draw(canvas, Rect { height, ..area }, model, id, "", Text::default());
+    draw_under_tabs(canvas, Rect { height, ..area }, model, id, Text::default());
     let free_area = canvas.unused_area(area);
     canvas.lines(below(free_area, blank_line_if(free_area.height > remarks_height)), remarks);
 }

@@ -73,6 +73,7 @@ impl Strips {
         let widest_name = groups.iter().map(|group| SafeText::new(&group.name).width()).max().unwrap_or(0);
         let name_width = to_u16(widest_name.clamp(MIN_NAME_WIDTH, MAX_NAME_WIDTH));
         let free_width = width.saturating_sub(name_width + SPACING_WIDTH).max(1);
+        // Reserve space for the notes only if the symbols keep more than half of the width.
         let symbols_per_line = if free_width > 2 * NOTE_WIDTH { free_width - NOTE_WIDTH } else { free_width };
         Self { id, lines: split_into_strips(groups, symbols_per_line.into()), name_width }
     }

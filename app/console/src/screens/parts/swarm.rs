@@ -16,7 +16,7 @@ pub fn height(rows: &[Vec<Text>]) -> Height {
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, rows: &[Vec<Text>]) {
     let visible_count = rows.len().min(area.height.saturating_sub(TABLE_HEADER_HEIGHT).into());
     let note = if visible_count < rows.len() { format!("{visible_count} of {}", rows.len()) } else { String::new() };
-    let inner = canvas.section(area, "In the Docker Swarm, according to Docker", dim(note), false);
+    let inner = canvas.section(area, "In the Docker Swarm, according to Docker", dim(note));
     if visible_count > 0 {
         table::draw(canvas, inner, &columns(), &rows[..visible_count]);
     }

@@ -31,5 +31,5 @@ pub fn draw_section(canvas: &mut Canvas<'_>, area: Rect, model: &Model, note: Te
         canvas.geometry.tabs.push((name_area, tab.screen.clone()));
         title = title + if tab.screen == *screen { strong(tab.name) } else { dim(tab.name) };
     }
-    canvas.titled_section(area, title, note, has_focus)
+    canvas.focusable_section(area, title, note, has_focus)
 }

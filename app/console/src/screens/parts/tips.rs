@@ -42,7 +42,7 @@ pub const WELCOME_HEIGHT: u16 = 12;
 
 /// Draws the first steps for a cluster that is still empty.
 pub fn draw_welcome(canvas: &mut Canvas<'_>, area: Rect) {
-    let inner = canvas.section(area, "Start here", Text::default(), false);
+    let inner = canvas.section(area, "Start here", Text::default());
     let offers = [("T", "try the demo"), ("L", "take a lesson"), ("n", "create a secret")];
     canvas.lines(inner, offers.map(|(letter, offer)| key(letter) + plain(format!("  {offer}"))));
     let text = "This cluster runs inside the console. Quitting stops it; its secrets stay on disk, encrypted.";

@@ -14,7 +14,7 @@ use crate::widgets::{Text, styled, to_u16};
 /// If at least this much width is available for the log, each entry is drawn two characters wide instead of one.
 const MIN_WIDTH_FOR_WIDE_CELLS: u16 = 48;
 /// The gap between two log entries on the screen.
-const CELL_GAP: u16 = 1;
+pub const CELL_GAP: u16 = 1;
 /// The minimum and maximum width of the bar that stands for all log entries that are too old to be drawn one by one.
 const MIN_EARLIER_WIDTH: u16 = 2;
 const MAX_EARLIER_WIDTH: u16 = 16;
@@ -43,25 +43,30 @@ impl Window {
 
         let earlier_width = (width / 8).clamp(MIN_EARLIER_WIDTH, MAX_EARLIER_WIDTH);
         let cell_count = u64::from(width.saturating_sub(earlier_width + COLUMN_GAP) / pitch).max(1);
-        let entries_from_selected = newest_index.saturating_sub(selected_index) + 1;
-        let min_shift = entries_from_selected.saturating_sub(cell_count);
-        let shift = min_shift.next_multiple_of(cell_count.div_ceil(2));
-        let last_index = newest_index.saturating_sub(shift).max(cell_count);
-        Self { indexes: last_index + 1 - cell_count..=last_index, earlier_x: x, earlier_width, pitch }
+        let entries_from_selected_to_newest = newest_index.saturating_sub(selected_index) + 1;
+        let min_entries_back = entries_from_selected_to_newest.saturating_sub(cell_count);
+        let half_window = cell_count.div_ceil(2);
+        let entries_back = min_entries_back.next_multiple_of(half_window);
+        // The log starts at index 1, so a full window cannot end before the index `cell_count`.
+        let last_index = newest_index.saturating_sub(entries_back).max(cell_count);
+        let first_index = last_index + 1 - cell_count;
+        Self { indexes: first_index..=last_index, earlier_x: x, earlier_width, pitch }
     }
 
     /// Returns the x coordinate at which the log entry with this index is drawn. For an entry outside the window,
     /// returns the nearer end of the window.
     pub fn x(&self, index: u64) -> u16 {
         let first_index = *self.indexes.start();
-        let cells_before = u16::try_from(index.clamp(first_index, self.indexes.end() + 1) - first_index).unwrap_or(0);
+        let index_after_window = self.indexes.end() + 1;
+        let cells_before = u16::try_from(index.clamp(first_index, index_after_window) - first_index).unwrap_or(0);
         let gap = if self.earlier_width == 0 { 0 } else { COLUMN_GAP };
-        self.earlier_x + self.earlier_width + gap + cells_before * self.pitch
+        let first_cell_x = self.earlier_x + self.earlier_width + gap;
+        first_cell_x + cells_before * self.pitch
     }
 
     /// Returns the x coordinate just after the last drawn entry and the gap that follows it.
     pub fn right(&self) -> u16 {
-        self.x(u64::MAX)
+        self.x(self.indexes.end() + 1)
     }
 
     /// Returns the number of log entries that are older than the window.

@@ -14,7 +14,7 @@ const BAR_WIDTH: usize = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>) {
     let note = dim("a manager confirms an entry only after its disk has synced");
-    let inner = canvas.section(area, "Disks", note, false);
+    let inner = canvas.section(area, "Disks", note);
     let disks = logs.all.iter().filter_map(|log| disk_status(&log.manager));
     let slowest_us = disks.map(|disk| disk.fsync_p99_us).max().unwrap_or(0);
     let columns = [

@@ -10,7 +10,7 @@ use crate::rows::lists::cluster::raft::entries;
 use crate::rows::lists::cluster::raft::logs::Logs;
 use crate::screens::Canvas;
 use crate::screens::parts::layout::wrap_width;
-use crate::widgets::{Text, dim, key, styled};
+use crate::widgets::{Text, dim, key, strong, styled};
 
 /// The heading of a log entry names the managers that have stored it. If there are more than this, it gives their
 /// number.
@@ -23,7 +23,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
         None => Text::default(),
     };
     let title = format!("Entry {}", format::number(index));
-    let inner = canvas.section(area, title, term + dim(holders_note(logs, index)), has_focus);
+    let inner = canvas.focusable_section(area, strong(title), term + dim(holders_note(logs, index)), has_focus);
 
     let records = entries::records(model, index);
     if records.is_empty() {

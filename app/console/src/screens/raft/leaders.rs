@@ -60,7 +60,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>)
     let name_width = to_u16(widest_name).clamp(MIN_NAME_WIDTH, MAX_NAME_WIDTH);
     let timeline_x = area.x + MARGIN + name_width + COLUMN_GAP;
     let Some(timeline) = Timeline::new(&terms, timeline_x, width_from(area, timeline_x), model.now_ms) else {
-        let inner = canvas.section(area, "Leaders", Text::default(), false);
+        let inner = canvas.section(area, "Leaders", Text::default());
         canvas.lines(inner, [dim("no known elections yet")]);
         return;
     };
@@ -69,24 +69,26 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>)
     let is_axis_in_title = area.height == compact_height(manager_count);
     let start_time = time::clock_or_day(model.now_ms, timeline.terms[0].from_ms);
     let note = if is_axis_in_title { Text::default() } else { dim(format!("since {start_time}")) };
-    let mut free_area = canvas.section(area, "Leaders", note, false);
+    let mut free_area = canvas.section(area, "Leaders", note);
     if is_axis_in_title {
         timeline.draw_axis(canvas, area.y);
     }
 
-    // The time lines are only drawn if they leave a line for the latest election. Any spare lines go to the axis, then
-    // to a blank line below it, and then to a blank line above the time lines.
+    // The time lines are only drawn if they leave a line for the latest election.
     if free_area.height > manager_count {
         let spare_lines = area.height.saturating_sub(compact_height(manager_count));
-        free_area = below(free_area, blank_line_if(spare_lines >= 3));
+        let has_axis = spare_lines >= axis::HEIGHT;
+        let has_gap_below = spare_lines >= axis::HEIGHT + BLANK_LINE;
+        let has_gap_above = spare_lines >= axis::HEIGHT + 2 * BLANK_LINE;
+        free_area = below(free_area, blank_line_if(has_gap_above));
         for (y, log) in (free_area.y..).zip(&logs.all) {
             canvas.text((free_area.x + MARGIN, y), name_width, log.manager.node.hostname.as_str());
             timeline.draw_manager(canvas, y, &log.manager);
         }
         free_area = below(free_area, manager_count);
-        if spare_lines >= 1 {
+        if has_axis {
             timeline.draw_axis(canvas, free_area.y);
-            free_area = below(free_area, axis::HEIGHT + blank_line_if(spare_lines >= 2));
+            free_area = below(free_area, axis::HEIGHT + blank_line_if(has_gap_below));
         }
     }
     draw_elections(canvas, free_area, model, &terms);
@@ -127,8 +129,9 @@ impl<'a> Timeline<'a> {
 
         let mut edges = Vec::new();
         for (index, term) in terms.iter().enumerate() {
-            let offset = scale_to_columns(term.from_ms - start_ms, now_ms - start_ms, proportional_width);
-            edges.push(x + to_u16(index) * MIN_TERM_WIDTH + offset);
+            let fixed_offset = to_u16(index) * MIN_TERM_WIDTH;
+            let proportional_offset = scale_to_columns(term.from_ms - start_ms, now_ms - start_ms, proportional_width);
+            edges.push(x + fixed_offset + proportional_offset);
         }
         edges.push(x + width);
         // The times of the elections come from the clocks of different managers, so they may be out of order.
@@ -153,7 +156,8 @@ impl<'a> Timeline<'a> {
             None => self.now_ms,
         };
         let term_width = self.edges[index + 1] - self.edges[index];
-        self.edges[index] + scale_to_columns(at_ms - from_ms, until_ms - from_ms, term_width.saturating_sub(1))
+        let last_column = term_width.saturating_sub(1);
+        self.edges[index] + scale_to_columns(at_ms - from_ms, until_ms - from_ms, last_column)
     }
 
     /// Returns the x coordinate from which an unreachable manager's time line is drawn dashed.
@@ -197,11 +201,18 @@ impl<'a> Timeline<'a> {
             canvas.text((first_x, y), 1, warning(symbol::KEY));
         }
 
-        let end_marker = match self.terms.get(index + 1) {
-            Some(next_term) if next_term.cause == Some(TermCause::LeaderLost) => bad(symbol::BAD),
-            Some(_) => styled(symbol::END.to_string(), tone),
-            None if term.until_ms.is_some() => bad(symbol::BAD),
-            None => styled(symbol::NOW.to_string(), tone),
+        let next_term = self.terms.get(index + 1);
+        let was_leader_lost = match next_term {
+            Some(next_term) => next_term.cause == Some(TermCause::LeaderLost),
+            // If even the newest term has ended, its leader is gone and no successor is elected yet.
+            None => term.until_ms.is_some(),
+        };
+        let end_marker = if was_leader_lost {
+            bad(symbol::BAD)
+        } else if next_term.is_some() {
+            styled(symbol::END.to_string(), tone)
+        } else {
+            styled(symbol::NOW.to_string(), tone)
         };
         canvas.text((last_x, y), 1, end_marker);
     }
@@ -213,6 +224,7 @@ impl<'a> Timeline<'a> {
         for (term, x) in self.terms.iter().zip(&self.edges).rev() {
             let time = time::clock_or_day(self.now_ms, term.from_ms);
             if x + to_u16(time.len()) <= occupied_from_x {
+                // The label starts one column early, so that the time after its leading space is at `x`.
                 let label = format!(" {time} ");
                 occupied_from_x = x - 1;
                 canvas.text((occupied_from_x, y), to_u16(label.len()), dim(label));

@@ -4,14 +4,15 @@ use ratatui::layout::Rect;
 use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, Quorum};
 use wardroom_view::{format, time};
 
-use super::cells::{Window, slot_cell};
+use super::cells::{CELL_GAP, Window, slot_cell};
 use crate::model::geometry::NO_ROW;
 use crate::model::{ListId, Model};
 use crate::rows::lists::cluster::raft::logs::{Log, Logs, Slot};
 use crate::rows::lists::cluster::raft::{entries, fault_tolerance, manager_name};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{
-    COLUMN_GAP, MARGIN, MARKER_WIDTH, TITLE_HEIGHT, blank_line_if, content_width, width_from, wrap_width,
+    COLUMN_GAP, HEADINGS_HEIGHT, MARGIN, MARKER_WIDTH, TITLE_HEIGHT, blank_line_if, content_width, width_from,
+    wrap_width,
 };
 use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
@@ -26,7 +27,10 @@ const MIN_WIDTH_FOR_LONG_LEGEND: usize = 66;
 /// The minimum gap between the legend and the note on the same line that says how many managers may fail.
 const LEGEND_GAP: usize = 3;
 /// The lines above the logs: the headings of the terms, and the arrow that points to the selected entry.
-const HEADER_HEIGHT: u16 = 2;
+const HEADER_HEIGHT: u16 = HEADINGS_HEIGHT + ARROW_HEIGHT;
+const ARROW_HEIGHT: u16 = 1;
+/// The height of the line with a manager's name and its log. The manager's role and the remarks go below it.
+const LOG_LINE_HEIGHT: u16 = 1;
 
 /// How many lines each manager gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,12 +67,14 @@ impl Density {
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, density: Density) {
+    const WIDEST_CELL: usize = 2;
+
     // The note on how many managers may fail goes next to the legend if it fits there. That leaves the title line free
     // to explain when an entry counts as committed.
     let is_spacious = density == Density::Spacious;
     let tolerance = fault_tolerance(&model.cluster);
-    let is_tolerance_in_footer =
-        is_spacious && legend(logs, 2, usize::MAX).width() + LEGEND_GAP + tolerance.width() <= wrap_width(area);
+    let full_legend_width = legend(logs, WIDEST_CELL, usize::MAX).width();
+    let is_tolerance_in_footer = is_spacious && full_legend_width + LEGEND_GAP + tolerance.width() <= wrap_width(area);
     let note = if let Some(list) = model.list(ListId::Managers)
         && !list.filter.is_empty()
     {
@@ -78,7 +84,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
     } else {
         tolerance.clone()
     };
-    let inner = canvas.section(area, "Replicated log", note, list::is_focused(model, ListId::Managers));
+    let inner =
+        canvas.focusable_section(area, strong("Replicated log"), note, list::is_focused(model, ListId::Managers));
     let inner = below(inner, density.gap_below_title());
     let logs_height = inner.height.saturating_sub(HEADER_HEIGHT + density.footer_height());
     if logs_height == 0 {
@@ -93,8 +100,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
     draw_headings(canvas, inner.y, logs, &window);
     if let Some(index) = selected_index {
         let is_before_window = index <= window.earlier_count();
-        let x = if is_before_window { window.earlier_x + window.earlier_width - 1 } else { window.x(index) };
-        canvas.text((x, inner.y + 1), 1, strong(symbol::DOWN));
+        let last_bar_x = window.earlier_x + window.earlier_width - 1;
+        let arrow_x = if is_before_window { last_bar_x } else { window.x(index) };
+        canvas.text((arrow_x, inner.y + HEADINGS_HEIGHT), 1, strong(symbol::DOWN));
     }
 
     // Draw the vertical line that marks the commit index first, so that it cannot overwrite the remarks below each log.
@@ -141,7 +149,8 @@ fn draw_headings(canvas: &mut Canvas<'_>, y: u16, logs: &Logs<'_>, window: &Wind
         let heading = dim(format!("{} earlier", format::number(window.earlier_count())));
         let bar_end = window.earlier_x + window.earlier_width;
         let width = to_u16(heading.width()).max(window.earlier_width).min(MIN_NAME_WIDTH).min(bar_end);
-        canvas.text((window.earlier_x.min(bar_end - width), y), width, heading);
+        let heading_x = window.earlier_x.min(bar_end - width);
+        canvas.text((heading_x, y), width, heading);
     }
     for (x, heading) in window.term_headings(logs) {
         canvas.text((x, y), window.right() - x, heading);
@@ -167,10 +176,10 @@ fn draw_managers(
     for (index, log) in logs.all.iter().enumerate().skip(first).take(visible_count) {
         let manager_area = Rect { y: area.y + to_u16(row_of_line.len()), height: manager_height, ..area };
         draw_manager(canvas, manager_area, logs, log, window);
-        draw_remarks(canvas, below(manager_area, 1), window, remarks(model, logs, log));
+        draw_remarks(canvas, below(manager_area, LOG_LINE_HEIGHT), window, remarks(model, logs, log));
         if selected == Some(index) && list::is_focused(model, ListId::Managers) {
-            let name_area = Rect { width: window.earlier_x - area.x - MARGIN, height: 1, ..manager_area };
-            canvas.select(name_area);
+            let name_end = window.earlier_x - MARGIN;
+            canvas.select(Rect { width: name_end - area.x, height: LOG_LINE_HEIGHT, ..manager_area });
         }
         // All managers are drawn even if the user has set a filter, because their logs are meant to be compared. A
         // manager that does not match the filter just cannot be selected.
@@ -183,10 +192,11 @@ fn draw_managers(
 /// Draws a manager's name with its role below it, the cells of its log, and its last index.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>, log: &Log<'_>, window: &Window) {
     let name_x = area.x + MARGIN;
-    let name_width = window.earlier_x.saturating_sub(name_x + 1);
+    let name_width = window.earlier_x.saturating_sub(name_x + MARGIN);
     canvas.text((name_x, area.y), name_width, manager_name(&log.manager));
-    if area.height > 1 {
-        canvas.text((name_x + MARKER_WIDTH, area.y + 1), name_width.saturating_sub(MARKER_WIDTH), role(&log.manager));
+    if area.height > LOG_LINE_HEIGHT {
+        let role_position = (name_x + MARKER_WIDTH, area.y + LOG_LINE_HEIGHT);
+        canvas.text(role_position, name_width.saturating_sub(MARKER_WIDTH), role(&log.manager));
     }
 
     let Some(last_index) = log.last_index() else {
@@ -279,27 +289,33 @@ fn draw_remarks(canvas: &mut Canvas<'_>, area: Rect, window: &Window, remarks: V
 /// scrolled out of view, the label has an arrow that points towards it instead. Returns the x coordinate at which the
 /// label begins.
 fn draw_commit_line(canvas: &mut Canvas<'_>, logs_area: Rect, logs: &Logs<'_>, window: &Window) -> u16 {
-    let x = window.x(logs.committed + 1) - 1;
+    // The line runs through the gap before the first uncommitted entry.
+    let x = window.x(logs.committed + 1) - CELL_GAP;
     let pointer = if logs.committed > *window.indexes.end() {
         symbol::RIGHT
     } else if logs.committed < window.earlier_count() {
         symbol::LEFT
     } else {
-        for y in logs_area.y - 1..logs_area.bottom() {
+        for y in logs_area.y - ARROW_HEIGHT..logs_area.bottom() {
             canvas.text((x, y), 1, good(symbol::VERTICAL));
         }
         let [_, _, bottom_right_corner, _] = symbol::CORNERS;
         bottom_right_corner
     };
     let label = good(format!("committed {} {pointer}", format::number(logs.committed)));
-    canvas.text_right_aligned((logs_area.x + MARGIN, logs_area.bottom()), x - logs_area.x, label)
+    // The label ends with the pointer, which goes into the column of the line.
+    let left = logs_area.x + MARGIN;
+    let label_end = x + 1;
+    canvas.text_right_aligned((left, logs_area.bottom()), label_end - left, label)
 }
 
 /// Explains the kinds of cells. Items that do not fit into `width` are left out.
 fn legend(logs: &Logs<'_>, cell_width: usize, width: usize) -> Text {
     let uncommitted = if width < MIN_WIDTH_FOR_LONG_LEGEND { "not committed" } else { "stored, not committed" };
     let mut items = vec![(Slot::Committed, "committed"), (Slot::Uncommitted, uncommitted), (Slot::Missing, "missing")];
-    if logs.all.iter().any(|log| logs.slot(log, 1) == Slot::Snapshot) {
+    // A snapshot always includes the first entry of the log.
+    let first_index = 1;
+    if logs.all.iter().any(|log| logs.slot(log, first_index) == Slot::Snapshot) {
         items.push((Slot::Snapshot, "snapshot"));
     }
     let mut legend = Text::default();

@@ -10,13 +10,13 @@ use ratatui::layout::Rect;
 use wardroom_view::Capabilities;
 
 use super::Canvas;
-use super::parts::layout::{Height, TITLE_HEIGHT, blank_line_if, stack, table_height};
+use super::parts::layout::{Height, TITLE_HEIGHT, blank_line_if, from_line, stack, table_height};
 use super::parts::list;
 use crate::model::{Link, ListId, Model};
 use crate::rows::lists::cluster::raft::fault_tolerance;
 use crate::rows::lists::cluster::raft::logs::Logs;
 use crate::theme::Tone;
-use crate::widgets::{Text, below, dim, to_u16};
+use crate::widgets::{Text, dim, to_u16};
 use log::Density;
 
 /// The list of entries is left out if it would get fewer lines than this.
@@ -50,7 +50,8 @@ fn draw_with_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Log
     let log_height = density.section_height(manager_count);
     let entry_height = if is_spacious { MIN_SECTION_HEIGHT + 1 } else { MIN_SECTION_HEIGHT };
     let disks_height = table_height(logs.all.len());
-    let has_disks = area.height >= log_height + entry_height + manager_count + LEADERS_AND_GAPS_HEIGHT + disks_height;
+    let height_above_disks = log_height + entry_height + manager_count + LEADERS_AND_GAPS_HEIGHT;
+    let has_disks = height_above_disks + disks_height <= area.height;
     let [log_area, entry_area, leaders_area, disks_area] = stack(
         area,
         [
@@ -60,13 +61,14 @@ fn draw_with_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Log
             Height::exact(if has_disks { disks_height } else { 0 }),
         ],
     );
-    let entries_area = below(area, disks_area.bottom().saturating_sub(area.y) + blank_line_if(has_disks));
+    let entries_area = from_line(area, disks_area.bottom() + blank_line_if(has_disks));
     let has_entries_list = entries_area.height >= MIN_ENTRIES_HEIGHT;
 
     log::draw(canvas, log_area, model, logs, density);
     // If there is no room for the list of entries, the user can still move its selection. The section about the
     // selected entry then shows the focus marker instead.
-    entry::draw(canvas, entry_area, model, logs, !has_entries_list && list::is_focused(model, ListId::Changes));
+    let entry_has_focus = !has_entries_list && list::is_focused(model, ListId::Changes);
+    entry::draw(canvas, entry_area, model, logs, entry_has_focus);
     leaders::draw(canvas, leaders_area, model, logs);
     disks::draw(canvas, disks_area, logs);
     if has_entries_list {
@@ -104,11 +106,11 @@ fn draw_without_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else {
         "Docker does not report its log or its elections"
     };
-    let inner = canvas.section(log_area, "Replicated log", Text::default(), false);
+    let inner = canvas.section(log_area, "Replicated log", Text::default());
     canvas.lines(inner, [dim(reason)]);
 
     if model.record_count() > 0 {
-        let inner = canvas.section(changes_area, "Recent changes", Text::default(), false);
+        let inner = canvas.section(changes_area, "Recent changes", Text::default());
         canvas.lines(inner, model.records().rev().map(|record| entry::record_line(model, record)));
     }
 }
