@@ -153,11 +153,11 @@ fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
         good(symbol::GOOD)
     };
     let full_text = chain.text(link);
-    // The text of the file step has two paths: the one that the task sees, and the one on the host. The latter consists
-    // of ids and is hard to read, so leave it to the details.
-    let text = match full_text.split_once(", ") {
-        Some((path_in_task, _)) if link.step == Step::File => path_in_task,
-        _ => &full_text,
+    // For a process, the text of the file step has two paths: the one that the task sees, and the one on the host. The
+    // path on the host consists of ids and is hard to read, so leave it to the details.
+    let text = match full_text.split_once(" in the process, ") {
+        Some((path_in_task, _)) if link.step == Step::File => format!("{path_in_task} in the process"),
+        _ => full_text,
     };
     marker + dim(format!(" {text}"))
 }
