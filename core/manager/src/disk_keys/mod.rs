@@ -240,7 +240,7 @@ fn to_manager_keys(status: &v1::KeyStatus) -> Option<ManagerKeys> {
         dek_check,
         dek_created_at_ms: status.dek_created_at_ms,
         dek_order: status.dek_order,
-        at_ms: 0,
+        at_ms: 0, // set by the state machine
     })
 }
 

@@ -93,6 +93,7 @@ impl AssignmentStream {
                 biased;
                 () = self.session_end_token.cancelled() => return self.removal_error().map(Err),
                 () = self.context.stop.cancelled() => return None,
+                // Erasures can be recorded only once the worker has listed its files, so examine all tasks again.
                 Ok(()) = self.has_inventory.changed() => ChangedTasks::All,
                 changed = wakeups::next(&mut self.changes) => changed,
             };
@@ -124,7 +125,8 @@ impl AssignmentStream {
         if exists { None } else { Some(node_removed_error(&self.node)) }
     }
 
-    /// Builds the message for an update, with its values encrypted for this worker.
+    /// Builds the message for an update, with its values encrypted for this worker. Only the first message carries this
+    /// manager's public key, which the worker needs to decrypt them.
     fn encrypt_update(&mut self, update: AssignmentUpdate) -> Result<v1::AssignmentsMessage, Status> {
         let master_key = self.context.keyring.master_key();
         match delivery::build_message(&master_key, &self.context.config.cluster_id, update, &mut self.transit) {

@@ -122,7 +122,7 @@ fn task_assignment(state: &State, task: &Task) -> v1::TaskAssignment {
         desired: desired.to_proto().into(),
         files: task.files.iter().map(|file| wire::secret_file_to_proto(state, file)).collect(),
         run: service.and_then(|service| service.run_spec_of(task.generation)).map(wire::run_spec_to_proto),
-        registry_credentials: Vec::new(),
+        registry_credentials: Vec::new(), // filled in when the message is encrypted
         service_name: spec.map(|spec| spec.name.clone()).unwrap_or_default(),
         service_labels: spec.map(|spec| spec.labels.clone()).unwrap_or_default(),
         slot: task.slot,
@@ -185,7 +185,7 @@ fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<Uns
         version_id: file.version_id.to_string(),
         secret_id: file.secret.to_string(),
         number: file.version,
-        encrypted: Vec::new(),
+        encrypted: Vec::new(), // filled in when the stored value is encrypted again for the worker
         lease_ms: lease_ms(state, node, &file.secret),
         template_driver: wire::template_driver(secret.template).to_owned(),
     };
@@ -318,6 +318,7 @@ impl SentAssignments {
             }
         }
 
+        // The first message, which lists all assignments, also says which tasks the worker has reported as started.
         if update.complete && task.is_live() && task.status.state >= TaskState::Starting {
             update.started.insert(task.id.clone());
         }

@@ -53,7 +53,7 @@ pub(crate) fn build_message(
         applies_to: update.applies_to,
         results_in: update.results_in,
         changes: changes.into_iter().map(|change| v1::AssignmentChange { change: Some(change) }).collect(),
-        transit_key: Vec::new(),
+        transit_key: Vec::new(), // the caller sets it in the first message
         started: update.started.iter().map(ToString::to_string).collect(),
     })
 }

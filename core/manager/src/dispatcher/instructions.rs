@@ -125,6 +125,7 @@ fn build_message(state: &State, node: &NodeId, session_id: &str, own_address: &s
 fn manager_addresses(state: &State, own_address: &str) -> Vec<String> {
     let mut addresses = vec![own_address.to_owned()];
     for node in state.managers() {
+        // `managers` also lists nodes that are still being promoted, which the role rules out.
         if node.role == Role::Manager && !node.address.is_empty() && node.address != own_address {
             addresses.push(node.address.clone());
         }

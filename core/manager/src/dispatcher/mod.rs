@@ -202,6 +202,7 @@ impl Dispatcher for DispatcherHandler {
     async fn session(&self, request: Request<v1::SessionRequest>) -> Result<Response<Self::SessionStream>, Status> {
         let (node, actor) = self.calling_node(&request)?;
         let sessions = &self.context.tables.sessions;
+        // Apply the node's rate limit before asking a quorum.
         sessions.admit_registration(&node, Instant::now()).map_err(|error| self.session_failure(&node, error))?;
         self.confirm_leadership().await?;
 
@@ -284,21 +285,21 @@ impl Dispatcher for DispatcherHandler {
 
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportResponse>, Status> {
         let SessionCall { node, actor, .. } = self.check_session(&request, &request.get_ref().session_id)?;
-        let report = request.into_inner();
-        let session_id = report.session_id.clone();
-        let is_inventory = report.inventory;
-        let is_empty = report.tasks.is_empty() && report.receipts.is_empty() && report.reads.is_empty();
+        let message = request.into_inner();
+        let session_id = message.session_id.clone();
+        let is_inventory = message.inventory;
+        let is_empty = message.tasks.is_empty() && message.receipts.is_empty() && message.reads.is_empty();
         // An empty report can be skipped, unless it is an inventory (the full list of the worker's files). An empty
         // inventory says that the worker has no files, which has to be recorded.
         if is_empty && !is_inventory {
             return Ok(Response::new(v1::ReportResponse { index: self.context.replica.index() }));
         }
 
-        let mut reported = wire::report_from_proto(report, self.context.now_ms())?;
+        let mut report = wire::report_from_proto(message, self.context.now_ms())?;
         if is_inventory {
-            self.context.replica.read(|state| lost_versions::remove_from_inventory(state, &node, &mut reported));
+            self.context.replica.read(|state| lost_versions::remove_from_inventory(state, &node, &mut report));
         }
-        let command = self.report_command(node.clone(), reported, is_inventory);
+        let command = self.report_command(node.clone(), report, is_inventory);
         let committed = self.context.proposer.propose(actor, command).await.map_err(Failure::from)?;
         if is_inventory {
             self.context.tables.sessions.mark_inventory_applied(&node, &session_id);

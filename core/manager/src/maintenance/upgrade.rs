@@ -16,8 +16,8 @@ use crate::status_table::StatusTable;
 /// How long to wait before proposing the new format again after a failed attempt.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs on the leader. Waits until every manager supports the newest format of the cluster state, switches the cluster
-/// to that format, and returns. The format is never lowered.
+/// Runs on the leader. Waits until the cluster has been created and every manager supports the newest format of its
+/// state, switches the cluster to that format, and returns. The format is never lowered.
 pub(crate) async fn lead(context: Context) {
     let mut statuses = context.managers.subscribe();
     while context.replica.read(|state| state.cluster().is_none() || state.format() < FORMAT) {

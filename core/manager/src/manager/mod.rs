@@ -321,7 +321,8 @@ impl Manager {
         })
     }
 
-    /// Starts the TLS server and all background loops.
+    /// Starts the TLS server and all background loops. The leader's loops that act on external systems first wait until
+    /// the state lists this manager, so that they notice a restore from a backup.
     fn spawn_tasks(
         &self,
         listener: Box<dyn wardroom_api::net::Listener>,

@@ -164,6 +164,7 @@ impl WakeEvents {
             if !is_running {
                 return false;
             }
+            // A new status of a manager, or a change in Raft, ends the wait only if it affects the membership view.
             if membership_view(context) != *last_view {
                 return true;
             }
@@ -236,6 +237,7 @@ async fn propose(context: &Context, command: Command) -> Result<(), ChangeError>
 async fn probe_new_manager(context: &Context, raft_id: u64, peer: &Peer) -> Result<(), ChangeError> {
     let (connection, attempt) = context.channels.start_attempt(peer, Lane::Urgent);
     let mut client = channel::peer(connection);
+    // This call streams the manager's statuses. Only the first one is needed.
     let response = client.follow(v1::FollowRequest {}).await;
     attempt.mark_answered();
     let mut statuses = response.map_err(Box::new)?.into_inner();
@@ -268,6 +270,7 @@ fn check_may_join(
     if status.leader.is_empty() {
         return Ok(());
     }
+    // An earlier leader of this cluster cannot have had a later term than this manager has now.
     let follows_this_cluster = is_voter(&status.leader) && status.term <= own_term;
     if !follows_this_cluster {
         return Err(ChangeError::OtherLeader { address, leader: status.leader.clone() });
@@ -289,6 +292,7 @@ async fn change_raft_members(context: &Context, change: &Change, old_view: &Memb
             Change::RemoveVoter { raft_id } => MemberChange::RemoveVoters([raft_id].into()),
             Change::Promote { raft_id } => MemberChange::AddVoterIds([raft_id].into()),
             Change::AddLearner { raft_id, peer } => MemberChange::AddNodes([(raft_id, peer)].into()),
+            // These do not change Raft's members. `carry_out` makes them itself.
             Change::SetRole { .. } | Change::Welcome { .. } | Change::HandOver => return Ok(()),
         };
         consensus.change_members(member_change).await?;

@@ -161,6 +161,7 @@ async fn forget_deleted_backups(context: &Context) {
 async fn remove_old_backups(context: &Context, schedule: &BackupSchedule) -> bool {
     let old_files: Vec<BackupFile> = context.replica.read(|state| {
         let backups = wire::monitoring_to_proto(state).unwrap_or_default().backups;
+        // After a restore, the backups from before it belong to the original cluster, and are not deleted.
         let restored_at_ms = state.outside_held_since_ms().unwrap_or(0);
         surplus(&backups, &schedule.directory, schedule.keep, restored_at_ms)
             .map(|backup| BackupFile { hostname: backup.hostname.clone(), path: backup.file.clone() })

@@ -285,6 +285,7 @@ pub(crate) async fn send_test(context: &Context, destination: &Destination) -> i
 pub(crate) async fn send_farewell(context: &Context, destination: &Destination, text: String) -> io::Result<()> {
     let now_ms = context.now_ms();
     let message = Message {
+        // This message is never recorded, so it gets no number of its own.
         number: context.replica.read(|state| state.monitoring().last_message),
         kind: MessageKind::Event,
         at_ms: now_ms,

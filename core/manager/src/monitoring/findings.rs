@@ -47,8 +47,9 @@ pub(super) async fn run(
     let mut objects_examined = 0;
     loop {
         let delay = Duration::from_millis(context.replica.read(|state| state.monitoring().delay_ms()));
+        // The first pause limits the share of the leader's CPU time. The second spaces out the rounds, and ends early
+        // if the monitoring settings change, for example through a new delay or a mute.
         sleep(PAUSE_PER_OBJECT * objects_examined).await;
-        // A change to the monitoring settings, such as a new delay or a mute, starts the round immediately.
         let _ = timeout(delay / ROUNDS_PER_DELAY, changes.changed()).await;
 
         applied.mark_unchanged();
@@ -129,6 +130,7 @@ fn decide_changes(
 ) -> FindingChanges {
     let unmuted =
         findings.iter().filter(|finding| attention::find_active_mute(monitoring, &finding.name, now_ms).is_none());
+    // A manager that is down also has a `node-down` finding. Mute that, so that one machine causes only one alert.
     let duplicates = duplicates_of_manager_down(unmuted);
     let round = Round {
         recorded,

@@ -63,6 +63,7 @@ impl Outbox {
         let accepted = waiting.iter().take_while(|message| matches!(self.outcome(message), Some(Outcome::Accepted)));
         match accepted.last() {
             Some(last_accepted) => Some(Delivery::Messages(last_accepted.number)),
+            // A heartbeat is recorded only if it has reached a receiver that was marked as failing.
             None if self.has_recovered => Some(Delivery::Heartbeat),
             None => None,
         }

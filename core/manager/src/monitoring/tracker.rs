@@ -67,6 +67,7 @@ impl Tracker {
     pub(super) fn decide(&mut self, round: &Round<'_>, current: Vec<Finding>) -> FindingChanges {
         let current = limit_findings(round, current);
         let current_names: BTreeSet<String> = current.iter().map(|finding| finding.name.clone()).collect();
+        // Stop the timers of findings that have come back, and of those that have been opened.
         self.absent_since.retain(|name, _| !current_names.contains(name));
         self.first_seen.retain(|name, _| !round.recorded.contains_key(name));
 
@@ -85,6 +86,7 @@ impl Tracker {
             }
         }
 
+        // A finding that has stayed resolved for long enough no longer counts as flapping.
         self.resolutions.retain(|name, resolutions| {
             round.recorded.contains_key(name) || round.now - resolutions.last_at < FLAP_WINDOW
         });
@@ -213,6 +215,7 @@ fn limit_findings(round: &Round<'_>, findings: Vec<Finding>) -> Vec<Finding> {
         }
         let check = Check::from_finding_name(&finding.name);
         let count = unmuted_counts.entry((check, finding.severity)).or_default();
+        // Beyond the overall limit, each check still gets a few findings of each severity.
         if has_space || *count < PER_CHECK_AND_SEVERITY_MAX {
             *count += 1;
             selected.push(finding);

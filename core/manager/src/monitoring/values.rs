@@ -59,6 +59,7 @@ pub(super) async fn run(context: &Context, findings: watch::Sender<Option<Vec<Fi
 
         let inventory = context.replica.read(Inventory::new);
         findings.send_replace(Some(inventory.findings(context).await));
+        // Pause in proportion to the work done, to limit the share of the leader's CPU time that searches take.
         let pause = PAUSE_PER_UNIT * u32::try_from(inventory.units_of_work()).unwrap_or(u32::MAX);
         drop(inventory);
 
@@ -114,10 +115,11 @@ impl Inventory {
             state.monitoring().former_operators.iter().map(wire::former_operator_to_proto).collect();
         let former_names = former_operators.iter().map(|operator| operator.name.clone());
         let removed_names = former_names.filter(|name| state.operator_named(name, state.at_ms()).is_none()).collect();
+        let from_first_name = "";
         Self {
             secrets: state.secrets().clone(),
             services: state.services().clone(),
-            configs: state.secrets_by_name(CONFIG_PREFIX, "").cloned().collect(),
+            configs: state.secrets_by_name(CONFIG_PREFIX, from_first_name).cloned().collect(),
             teams: state.teams().clone(),
             removed_names,
             former_operators,
@@ -136,6 +138,7 @@ impl Inventory {
         let digests = self.digest_values(context).await;
         let mut findings = self.find_exposed_values(context, &digests).await;
         findings.extend(digests.variables.into_values().filter_map(same_value_finding));
+        // `readable_counts` says, for each removed operator, how many current values that operator could read.
         for (name, readable_values) in self.removed_names.iter().zip(digests.readable_counts) {
             if readable_values > 0 {
                 findings.push(former_operator_finding(name, readable_values));
@@ -173,6 +176,7 @@ impl Inventory {
     /// Goes through all secrets once, and collects what the checks need to know about their current values. A value is
     /// decrypted only if there is something to compare it with.
     async fn digest_values(&self, context: &Context) -> Digests<'_> {
+        // The values are searched for by short hashes, called marks. Each search uses a new key for them.
         let mut key_bytes = [0; 8];
         context.random.fill(&mut key_bytes);
         let mark_key = u64::from_le_bytes(key_bytes);
@@ -264,6 +268,7 @@ impl<'a> Digests<'a> {
         let Some(value) = current_value(context, secret) else { return };
         let pieces = sensitive_pieces(secret, &value);
         for piece in &pieces {
+            // Only a few distinctive bytes of the piece, its window, are hashed.
             let piece_mark = (team, mark(piece.window, self.mark_key, MARK_BITS));
             self.marks.push((piece_mark, &secret.id));
         }

@@ -55,7 +55,8 @@ impl LocalUser {
         // assign that user a role other than admin.
         let subject = if self.is_admitted_by_group { Some(format!("{GROUP_ADMIN_PREFIX}{}", self.name)) } else { None };
         let name = match self.login {
-            Some(login) => format!("{} ({login})", self.name),
+            // Root's name is followed by that of the user who ran `sudo` or `su`.
+            Some(original_user) => format!("{} ({original_user})", self.name),
             None => self.name,
         };
         Caller { subject, ..Caller::new(Identity::Local(name), "local") }

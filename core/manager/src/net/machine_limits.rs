@@ -48,6 +48,7 @@ impl<T> PerMachine<T> {
     /// Returns the value for `host`. If nobody holds one, `create` makes it.
     fn get_or_create(&self, host: &str, create: impl FnOnce() -> T) -> Arc<T> {
         let Machines { values, cleanup_threshold } = &mut *self.0.lock();
+        // Drop the entries that nobody holds. For speed, do that only each time the map has doubled.
         if values.len() >= *cleanup_threshold {
             values.retain(|_, value| value.strong_count() > 0);
             *cleanup_threshold = 2 * values.len() + 1;

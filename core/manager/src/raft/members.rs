@@ -91,14 +91,15 @@ impl Consensus {
         let stored_membership = Arc::clone(&server_metrics.borrow().membership_config);
         let membership = stored_membership.membership();
 
-        let configs = membership.get_joint_config();
-        let voter_ids = configs.last().cloned().unwrap_or_default();
+        // There are two sets, the old and the new one, while the voters are being changed (joint consensus).
+        let voter_sets = membership.get_joint_config();
+        let voter_ids = voter_sets.last().cloned().unwrap_or_default();
         let learner_ids = membership.learner_ids().collect();
         let matched = acknowledged_indexes(&data_metrics.borrow());
         Members {
             voters: peers_with_ids(membership, &voter_ids),
             learners: peers_with_ids(membership, &learner_ids),
-            is_joint: configs.len() > 1,
+            is_joint: voter_sets.len() > 1,
             matched,
             last_index: self.log.indexes().last,
         }

@@ -101,11 +101,12 @@ fn workers_not_down(state: &State) -> impl Iterator<Item = &Node> {
 }
 
 /// The workers that the cluster state lists as ready, although they have no session with this leader.
-fn unregistered_workers<'a>(state: &'a State, liveness: &Liveness) -> impl Iterator<Item = &'a Node> {
+fn ready_workers_without_session<'a>(state: &'a State, liveness: &Liveness) -> impl Iterator<Item = &'a Node> {
     workers(state).filter(|node| node.state == NodeState::Ready && !liveness.last_heartbeats.contains_key(&node.id))
 }
 
-/// Returns the commands that mark workers as down, as unknown, or as ready again.
+/// Returns the commands that change the states of workers. A worker is marked as down once its heartbeats are overdue,
+/// and before that as unknown if it is slow to connect to this leader. It is ready again once its heartbeats arrive.
 pub(crate) fn decide(state: &State, liveness: &Liveness, first_seen: &FirstSeen, now: Instant) -> Vec<Command> {
     let mut commands = Vec::new();
     for node in workers_not_down(state) {
@@ -114,13 +115,13 @@ pub(crate) fn decide(state: &State, liveness: &Liveness, first_seen: &FirstSeen,
         }
     }
 
-    for node in unregistered_workers(state, liveness) {
+    for node in ready_workers_without_session(state, liveness) {
         if liveness.unknown_at(&node.id, first_seen) <= now && now < liveness.down_at(&node.id, first_seen) {
             commands.push(set_node_state(node, NodeState::Unknown, NodeMessage::NotReported.to_string()));
         }
     }
 
-    for node in workers(state).filter(|node| node.state == NodeState::Down || is_marked_unregistered(node)) {
+    for node in workers(state).filter(|node| node.state == NodeState::Down || is_marked_as_not_reporting(node)) {
         if liveness.last_heartbeats.contains_key(&node.id) && now < liveness.down_at(&node.id, first_seen) {
             commands.push(set_node_state(node, NodeState::Ready, String::new()));
         }
@@ -133,14 +134,15 @@ fn set_node_state(node: &Node, state: NodeState, message: String) -> Command {
 }
 
 /// Whether a leader has marked the node as unknown because the node did not connect to it in time.
-fn is_marked_unregistered(node: &Node) -> bool {
+fn is_marked_as_not_reporting(node: &Node) -> bool {
     node.state == NodeState::Unknown && NodeMessage::parse(&node.message) == Some(NodeMessage::NotReported)
 }
 
 /// The earliest time at which a worker counts as down or unknown, if no more heartbeats arrive.
 pub(crate) fn next_deadline(state: &State, liveness: &Liveness, first_seen: &FirstSeen) -> Option<Instant> {
     let down_times = workers_not_down(state).map(|node| liveness.down_at(&node.id, first_seen));
-    let unknown_times = unregistered_workers(state, liveness).map(|node| liveness.unknown_at(&node.id, first_seen));
+    let unknown_times =
+        ready_workers_without_session(state, liveness).map(|node| liveness.unknown_at(&node.id, first_seen));
     down_times.chain(unknown_times).min()
 }
 

@@ -205,6 +205,7 @@ impl Leader {
         };
         let first_seen = self.first_seen.get_or_insert_with(|| FirstSeen::new(state, liveness.leading_since));
         if *context.consensus.timing.slow_motion().borrow() {
+            // In a demo's slow motion, workers need longer to find a new leader, so start their deadlines later.
             liveness.leading_since += SLOW_MOTION_GRACE;
         }
         first_seen.update(state, now);

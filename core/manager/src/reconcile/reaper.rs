@@ -42,6 +42,7 @@ pub(crate) fn decide(state: &State, scope: &Scope) -> Decision {
         if task.desired == TaskState::Remove || !state.services().contains_key(&task.service) {
             obsolete_tasks.push(task);
         } else {
+            // The replicas of a global service differ only in their nodes.
             let node = if task.slot == GLOBAL_SLOT { task.node.as_ref() } else { None };
             ended_by_slot.entry(SlotKey { service: &task.service, slot: task.slot, node }).or_default().push(task);
         }

@@ -38,7 +38,7 @@ impl RolloutQueue<'_> {
         };
 
         let ran_current_spec = last_task.generation == service.generation;
-        if service.spec.one_off || (ran_current_spec && is_last_run(policy, last_task)) {
+        if service.spec.one_off || (ran_current_spec && has_ended_for_good(policy, last_task)) {
             return Restart::Never;
         }
 
@@ -68,7 +68,7 @@ impl RolloutQueue<'_> {
 
 /// Whether the restart policy forbids another run after `task`. This covers only tasks that completed successfully, and
 /// tasks that were shut down because their worker stopped. For all others it returns `false`.
-fn is_last_run(policy: &RestartPolicy, task: &Task) -> bool {
+fn has_ended_for_good(policy: &RestartPolicy, task: &Task) -> bool {
     match task.status.state {
         // A job that has completed does not run again, even if it was told to stop at the same moment.
         TaskState::Complete => policy.condition != RestartCondition::Any,

@@ -94,6 +94,7 @@ impl<'a> TaskChanges<'a, '_> {
             SlotProgress::Settled { since_ms } | SlotProgress::Monitored { since_ms } => since_ms,
             SlotProgress::Pending(_) | SlotProgress::Failed | SlotProgress::Stopped => return false,
         };
+        // `since_ms` is 0 for a replica that this rollout has not changed.
         let was_changed = since_ms > 0;
         if !was_changed || rollout.reverts_failed_version {
             return false;
@@ -138,6 +139,7 @@ impl<'a> TaskChanges<'a, '_> {
         if node.is_none() && publishes_ports {
             return false;
         }
+        // If no node was found, the replacement waits for one while `task` keeps running.
         self.create_task(queue, task.slot, node);
         true
     }
@@ -155,6 +157,7 @@ fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
     } else {
         true
     };
+    // A task that is not outdated keeps running, and only gets other files.
     may_be_replaced || !queue.is_outdated(task)
 }
 
@@ -215,6 +218,7 @@ impl Rollout {
         let (settings, started_at_ms) = match update {
             Some(status) if status.state == UpdateState::RollbackStarted => (spec.rollback, status.started_at_ms),
             Some(status) => (spec.update, status.started_at_ms),
+            // Rotations use the settings for updates, but the rollout then has no start time.
             None => (spec.update, 0),
         };
         Self {
@@ -249,6 +253,8 @@ pub(crate) fn progress_of_slots<'a>(
     queue.slots().iter().map(|slot| progress_of_slot(queue, rollout, slot, decision)).collect()
 }
 
+/// Returns the rollout's progress for one replica. If an old and a changed task run side by side, the changed one
+/// counts.
 fn progress_of_slot<'a>(
     queue: &RolloutQueue<'a>,
     rollout: &Rollout,
@@ -296,11 +302,12 @@ fn progress_of_changed_task<'a>(
         return SlotProgress::InProgress;
     };
 
-    // If the rollout does not wait for the monitoring period to end, the delay before the next change counts from the
-    // start of that period.
+    // `settled_at_ms` is 0 if nothing about the task has changed since the rollout started.
+    let was_changed = settled_at_ms > 0;
     let is_replacement = task.created_at_ms >= rollout.started_at_ms;
     let moves_on_early = rollout.overlaps_monitoring && is_replacement;
-    let was_changed = settled_at_ms > 0;
+    // The delay before the next replica is changed counts from `since_ms`. That is the end of the monitoring period, or
+    // its start if the rollout does not wait for the end.
     let since_ms = match i64::try_from(rollout.monitor_ms) {
         Ok(monitor_ms) if moves_on_early && was_changed => settled_at_ms.saturating_sub(monitor_ms),
         _ => settled_at_ms,

@@ -35,7 +35,7 @@ pub(crate) struct RolloutQueue<'a> {
     held_versions: BTreeMap<&'a SecretId, u32>,
     /// The secrets whose rotation is waiting, but whose previous version makes the service's tasks fail. As an
     /// exception, new tasks get the new version of these secrets, because the update would otherwise just fail again.
-    previous_version_fails: BTreeSet<&'a SecretId>,
+    secrets_with_failing_old_version: BTreeSet<&'a SecretId>,
     wait_reasons: BTreeMap<&'a RotationId, String>,
 }
 
@@ -48,7 +48,7 @@ impl<'a> RolloutQueue<'a> {
             service,
             now_ms,
             held_versions: BTreeMap::new(),
-            previous_version_fails: BTreeSet::new(),
+            secrets_with_failing_old_version: BTreeSet::new(),
             wait_reasons: BTreeMap::new(),
         };
 
@@ -62,11 +62,12 @@ impl<'a> RolloutQueue<'a> {
                     active_rotation = Some(rotation);
                 }
             } else if rotation.paused {
-                queue.hold_back(rotation, None);
+                let no_explanation = None;
+                queue.hold_back(rotation, no_explanation);
             } else if let Some(reason) = queue.blocked_by_update(rotation) {
                 queue.hold_back(rotation, Some(reason));
                 if queue.new_version_fixes_failure(rotation) {
-                    queue.previous_version_fails.insert(&rotation.secret);
+                    queue.secrets_with_failing_old_version.insert(&rotation.secret);
                 }
             } else if must_run_alone(state, service, rotation) {
                 if let Some(active) = active_rotation {
@@ -183,10 +184,11 @@ impl<'a> RolloutQueue<'a> {
     }
 
     /// The version of the granted secret that a new task gets. That is normally the version that the grant refers to.
-    /// While the secret's rotation is waiting at this service, it is the previous version.
+    /// While the secret's rotation is waiting at this service, it is the previous version, unless that one makes the
+    /// service's tasks fail.
     fn version_for_new_task(&self, grant: &Grant) -> Option<&'a Version> {
         if let Some(number) = self.held_version(grant)
-            && !self.previous_version_fails.contains(&grant.secret)
+            && !self.secrets_with_failing_old_version.contains(&grant.secret)
             && let Some(previous) = self.state.version_with_value(&grant.secret, number)
         {
             return Some(previous);
@@ -329,7 +331,8 @@ impl<'a> RolloutQueue<'a> {
                 let updated_file = SecretFile { uid: file.uid, gid: file.gid, mode: file.mode, ..new.clone() };
                 files_by_target.insert(&file.target, updated_file);
             } else if runs_older_spec || is_granted || restarts_on_change(file) {
-                // The file stays as it is. It is dropped only if its grant was removed, and that needs no restart.
+                // Keep the file as it is. Even without a grant, it stays if the task's older spec may need it, or if
+                // removing it requires a restart.
                 files_by_target.insert(&file.target, file.clone());
             }
         }

@@ -54,7 +54,8 @@ pub(crate) fn only_updates_progress(state: &State, command: &Command) -> bool {
 /// Counts the rotation's progress at each service: how many tasks have confirmed the new version ("verified"), and how
 /// many have also stayed healthy with it for long enough ("settled").
 ///
-/// It also requests a wakeup for when the next task will have settled.
+/// `queues` and the result have one entry for each service of the rotation, in the same order. This also requests a
+/// wakeup for when the next task will have settled.
 fn count_progress(
     state: &State,
     rotation: &Rotation,
@@ -168,7 +169,8 @@ fn explain_wait_for_swarm(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Opti
     }
 }
 
-/// Returns a message if a task has to be replaced to get the new version, and a paused update prevents that.
+/// Returns a message if a task has to be replaced to get the new version, and a paused update prevents that. A rotation
+/// that is paused itself needs no such explanation.
 fn explain_wait_for_restart(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
     if !queue.service.is_paused() || rotation.paused {
         return None;

@@ -13,12 +13,12 @@ use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::stale_values::{may_use_old_value, verified_since_ms};
 
 /// Whether the task is running, is not busy applying a change, and its worker has confirmed that all its secret files
-/// have the right content.
+/// have the right content. Syncing rotated secrets into a Docker Swarm does not count as being busy.
 ///
 /// Two kinds of file need no such confirmation, because they may never get one and would block every other change of
 /// the task. These are a template that refers to a value that is gone, and a file that a Docker Swarm has refused.
 pub(crate) fn is_healthy(state: &State, task: &Task) -> bool {
-    if !is_running_idle(task) && !only_syncs_rotations(state, task) {
+    if !is_running_idle(task) && !is_only_syncing_rotations(state, task) {
         return false;
     }
     task.files.iter().all(|file| {
@@ -32,7 +32,7 @@ pub(crate) fn is_healthy(state: &State, task: &Task) -> bool {
 ///
 /// Such a task counts as healthy. The sync can take days, and the rotations wait for it anyway, so other changes should
 /// not be held up too.
-fn only_syncs_rotations(state: &State, task: &Task) -> bool {
+fn is_only_syncing_rotations(state: &State, task: &Task) -> bool {
     let Some(syncing) = state.syncing(&task.id) else { return false };
     is_running(task) && syncing.keys().all(|secret| state.running_rotation(secret).is_some())
 }

@@ -238,6 +238,7 @@ impl<'a> TaskChanges<'a, '_> {
             }
         }
 
+        // A global task gets its node at once, so create none while a granted secret has no version to deliver.
         let has_all_values = queue.has_all_values();
         for node in suitable_nodes(self.state, service) {
             let slot = SlotStatus::new(self.state, tasks_by_node.get(node).cloned().unwrap_or_default());

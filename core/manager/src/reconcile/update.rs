@@ -38,7 +38,7 @@ fn next_update_state(
     let is_rollback = status.state == UpdateState::RollbackStarted;
     let settings = if is_rollback { &queue.service.spec.rollback } else { &queue.service.spec.update };
     if let Some(task) = find_failure_over_limit(queue, status, settings)
-        && let Some(outcome) = apply_failure_action(queue, status, settings.on_failure, task)
+        && let Some(outcome) = state_after_failure(queue, status, settings.on_failure, task)
     {
         return Some(outcome);
     }
@@ -62,11 +62,9 @@ fn next_update_state(
     }
 }
 
-/// Applies the service's failure `action` after too many tasks have failed in an update or rollback. `task` is the one
-/// that failed most recently.
-///
-/// Returns the new state of the update with its message, or `None` if the update continues.
-fn apply_failure_action(
+/// Returns the new state and message of an update or rollback in which too many tasks have failed, or `None` if
+/// `action` says to continue. `task` is the one that failed most recently.
+fn state_after_failure(
     queue: &RolloutQueue<'_>,
     status: &UpdateStatus,
     action: FailureAction,
@@ -92,7 +90,8 @@ fn failure_message(outcome: &str, task: &Task) -> String {
 }
 
 /// Whether the update has reached every task. Each replica must be stably healthy, failed or stopped for good, and no
-/// live task may still need to be replaced or get other files.
+/// live task may still need to be replaced or get other files. Requests a wakeup in `decision` if a replica is only
+/// waiting for time to pass.
 fn all_tasks_updated(queue: &RolloutQueue<'_>, decision: &mut Decision) -> bool {
     let all_slots_finished = progress_of_slots(queue, &Rollout::current(queue), decision).iter().all(|progress| {
         matches!(progress, SlotProgress::Settled { .. } | SlotProgress::Failed | SlotProgress::Stopped)

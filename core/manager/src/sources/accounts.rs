@@ -47,6 +47,7 @@ pub(crate) async fn next_value(
         Some(id) => current_value(context, id)?,
         None => None,
     };
+    // The source creates the value from this seed. Deriving it makes a repeated request produce the same password.
     let seed = match (secret, &current) {
         (Some(id), Some(current_value)) => derived_seed(context, id, current_value),
         _ => random_seed(context),
@@ -83,6 +84,7 @@ pub(crate) async fn check_next_value(context: &Context, id: &SecretId) -> Result
         return Ok(Vec::new());
     }
     check_may_issue(context, &source, &from, Some(id), max_age_ms)?;
+    // Reading tests the access to the source, and creates no value. Each line of the remark is a warning.
     let reply = source.request_and_record_status(context, SourceOperation::Read).await?;
 
     let mut warnings: Vec<String> = reply.remark.lines().map(str::to_owned).collect();
@@ -150,6 +152,7 @@ fn check_may_issue(
     secret: Option<&SecretId>,
     max_age_ms: u64,
 ) -> Result<(), Failure> {
+    // Such a source is not polled, so the secret needs a maximum age to be rotated by. 0 means that it has none.
     if max_age_ms == 0 {
         return Err(Refusal::ScheduleWithoutAge.into());
     }

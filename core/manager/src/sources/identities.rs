@@ -129,7 +129,7 @@ pub(super) fn has_untracked_versions(state: &State, secret: &Secret) -> bool {
 }
 
 /// The versions that the secret's retire hook will have to revoke at their provider some day, but that are not recorded
-/// as keys yet.
+/// as keys yet. The hook exempts the versions that were replaced before the secret got a hook.
 pub(super) fn untracked_keys<'a>(state: &'a State, secret: &'a Secret) -> impl Iterator<Item = &'a Version> {
     let hook = state.retire_hooks().get(&secret.id);
     secret.versions.values().filter(move |version| {
@@ -164,6 +164,8 @@ struct UntrackedAccounts {
 }
 
 impl UntrackedAccounts {
+    /// Returns `None` unless the secret comes from a database role, and its current version is not tracked yet. The
+    /// previous version is included only if no version of the secret is tracked as an account.
     fn find(state: &State, secret: &Secret) -> Option<Self> {
         let current = untracked_account(state, secret)?.clone();
         let from = issuing_path(secret)?.to_owned();
@@ -211,7 +213,7 @@ impl UntrackedAccounts {
 /// A version lacks this record if an earlier release stored it, or if the secret got its retire hook or its source
 /// afterwards.
 pub(crate) fn track_stored_versions(context: &Context, id: &SecretId) -> Vec<Command> {
-    let (keys, accounts) = context.replica.read(|state| match state.secrets().get(id) {
+    let (key_versions, accounts) = context.replica.read(|state| match state.secrets().get(id) {
         Some(secret) if has_untracked_versions(state, secret) => {
             (untracked_keys(state, secret).cloned().collect(), UntrackedAccounts::find(state, secret))
         }
@@ -219,7 +221,7 @@ pub(crate) fn track_stored_versions(context: &Context, id: &SecretId) -> Vec<Com
     });
 
     let mut commands = Vec::new();
-    for version in &keys {
+    for version in &key_versions {
         if let Some(value) = decrypt_version(context, id, version) {
             commands.push(track_command(id, &version.id, Identity::Key(key_fingerprint(context, id, &value))));
         }
@@ -236,7 +238,7 @@ pub(crate) fn track_stored_versions(context: &Context, id: &SecretId) -> Vec<Com
 /// If an earlier release has already revoked a secret from a database, no value is left to show which account it used,
 /// and either may still work. Both accounts are then recorded under the last version.
 pub(crate) fn track_before_revoke(context: &Context, id: &SecretId) -> Vec<Command> {
-    let revoked_untracked = context.replica.read(|state| {
+    let untracked_role_and_version = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
         let is_revoked = secret.current.is_none();
         if !supports_credential_records(state) || !is_revoked || has_credentials(state, id, Kind::Account) {
@@ -248,7 +250,7 @@ pub(crate) fn track_before_revoke(context: &Context, id: &SecretId) -> Vec<Comma
     });
 
     let mut commands = track_stored_versions(context, id);
-    if let Some((from, last_version)) = revoked_untracked
+    if let Some((from, last_version)) = untracked_role_and_version
         && let Some(names) = account_names(context, &from)
     {
         let both_accounts = Identity::Account { from, names: names.into(), others: BTreeSet::new() };

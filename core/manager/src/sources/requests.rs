@@ -36,7 +36,8 @@ pub(crate) struct SourcePath<'a> {
 }
 
 impl<'a> SourcePath<'a> {
-    /// Parses `SOURCE:PATH#FIELD`, and decrypts the definition of that source.
+    /// Parses `SOURCE:PATH#FIELD`, and decrypts the definition of that source. The definition is stored as a secret,
+    /// under the source's name with [`SOURCE_PREFIX`] in front.
     pub(crate) fn resolve(context: &Context, from: &'a str) -> Result<Self, Failure> {
         let (source, path) = from.split_once(':').unwrap_or((from, ""));
         let secret_id = context.replica.read(|state| match state.find_secret(&format!("{SOURCE_PREFIX}{source}")) {
@@ -109,7 +110,7 @@ pub(super) fn source_name(from: &str) -> &str {
 ///
 /// Changes to external systems have to wait after such a recovery, but in this short window the state does not say so
 /// yet.
-pub(crate) fn is_taking_over(context: &Context) -> bool {
+pub(crate) fn has_unrecorded_recovery(context: &Context) -> bool {
     context.new_cluster_marker.is_set()
         && context.replica.read(|state| state.managers().any(|node| node.id.as_str() != context.config.node_id))
 }
@@ -120,8 +121,8 @@ pub(crate) fn check_may_change_credentials(context: &Context, from: &str) -> Res
     // `schedule_suspended_since_ms` takes a schedule and not a source, so make up a schedule for this source. The
     // interval of 0 marks a source that creates credentials.
     let schedule = Schedule::Follow { from: from.to_owned(), every_ms: 0 };
-    let must_wait =
-        is_taking_over(context) || context.replica.read(|state| state.schedule_suspended_since_ms(&schedule)).is_some();
+    let must_wait = has_unrecorded_recovery(context)
+        || context.replica.read(|state| state.schedule_suspended_since_ms(&schedule)).is_some();
     if !must_wait {
         return Ok(());
     }
@@ -150,12 +151,14 @@ pub(super) fn issues_certificates(state: &State, source: &str) -> bool {
 }
 
 /// Renews the credentials with which this manager logs in to each source, which could otherwise expire between two
-/// requests. Returns the time until the next renewal is due, or `None` if none is needed.
+/// requests. It also drops removed sources from this manager's status.
+///
+/// Returns the time until the next renewal is due, or `None` if none is needed.
 pub(crate) async fn renew_all_credentials(context: &Context) -> Option<Duration> {
     let sources: Vec<String> = context.replica.read(|state| {
-        let names =
-            state.secrets_by_name(SOURCE_PREFIX, "").filter_map(|secret| secret.name.strip_prefix(SOURCE_PREFIX));
-        names.map(str::to_owned).collect()
+        let from_first_name = "";
+        let definitions = state.secrets_by_name(SOURCE_PREFIX, from_first_name);
+        definitions.filter_map(|secret| secret.name.strip_prefix(SOURCE_PREFIX)).map(str::to_owned).collect()
     });
     context.tables.source_statuses.retain_sources(&sources);
 

@@ -153,8 +153,8 @@ impl Scheduler {
             for requested_at_ms in self.last_requests.values_mut() {
                 *requested_at_ms = now_ms.min(*requested_at_ms);
             }
-            // `Scope` includes only secrets with a schedule or an erasing rotation. Other secrets can have keys or
-            // accounts to withdraw too, and a new leader has to find those.
+            // `Scope` includes only secrets with a schedule, or with a rotation that erases the old value. Other
+            // secrets can have keys or accounts to withdraw too, and a new leader has to find those.
             scope.secrets.extend(state.retire_hooks().keys().cloned());
             let open_credentials = state.credentials().filter(|(_, credential)| credential.is_open());
             scope.secrets.extend(open_credentials.map(|(key, _)| key.secret.clone()));
@@ -186,6 +186,7 @@ impl Scheduler {
             }
         }
         for id in self.rotation_times.due(now_ms) {
+            // Let an old credential be withdrawn first, because the provider may have no room for another one.
             if !withdrawals::is_imminent(state, id) {
                 jobs.push(Job::Rotate(id.clone()));
             }
@@ -231,7 +232,7 @@ async fn run_jobs(context: &Context) {
     let mut busy_secrets: BTreeMap<SecretId, String> = BTreeMap::new();
 
     loop {
-        if requests::is_taking_over(context) {
+        if requests::has_unrecorded_recovery(context) {
             // This manager has just been restored or forced into a new cluster. Start no job until that is recorded in
             // the cluster state, which then says which jobs must wait. Afterwards examine every secret.
             if !Changes::default().wait_for_any(&mut applied).await {
@@ -291,7 +292,7 @@ async fn rotate(context: &Context, id: &SecretId) -> bool {
 
     let failure = match new_value(context, &secret).await {
         Ok(Some(reply)) => {
-            let cause = if copies_source(&secret) { RotationCause::Source } else { RotationCause::Age };
+            let cause = if is_polled_from_source(&secret) { RotationCause::Source } else { RotationCause::Age };
             let command = combine_commands(rotation_commands(context, &secret, &reply, cause));
             return propose(context, &secret, command).await;
         }
@@ -306,7 +307,7 @@ async fn rotate(context: &Context, id: &SecretId) -> bool {
         Some((_, reason)) => reason.as_str(),
         None => "",
     };
-    if copies_source(&secret) && failure == recorded_failure {
+    if is_polled_from_source(&secret) && failure == recorded_failure {
         return true;
     }
 
@@ -325,12 +326,12 @@ fn secret_if_still_due(context: &Context, state: &State, id: &SecretId) -> Optio
     let secret = state.secrets().get(id)?;
     let now_ms = context.time.now_ms(state);
     // `due_at` needs the times of the last requests only for a secret that copies its source, so pass none.
-    let is_due = copies_source(secret) || due_at(state, secret, &LastRequests::new(), now_ms)? <= now_ms;
+    let is_due = is_polled_from_source(secret) || due_at(state, secret, &LastRequests::new(), now_ms)? <= now_ms;
     if is_due { Some(secret.clone()) } else { None }
 }
 
 /// Whether the secret copies a value that is stored at a source, as opposed to getting a newly created value.
-fn copies_source(secret: &Secret) -> bool {
+fn is_polled_from_source(secret: &Secret) -> bool {
     matches!(secret.schedule.as_deref(), Some(Schedule::Follow { every_ms: 1.., .. }))
 }
 
@@ -371,6 +372,7 @@ async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceRe
 
     validate::secret_size(reply.value.len()).map_err(NewValueError::Size)?;
     secret_values::check_template(secret.template, &reply.value).map_err(NewValueError::Template)?;
+    // A mere placeholder for a secret must not replace a real value.
     if let Ok(Some(current_value)) = super::current_value(context, &secret.id)
         && let Some(refusal) = secret_values::placeholder_refusal(secret, &current_value, &reply.value)
     {
@@ -379,7 +381,7 @@ async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceRe
 
     let master_key = context.keyring.master_key();
     let fingerprint = master_key.fingerprint(&context.config.cluster_id, secret.id.as_str(), &reply.value);
-    if copies_source(secret) {
+    if is_polled_from_source(secret) {
         return accept_polled_value(secret, reply, fingerprint);
     }
     let current_version = secret.current.and_then(|number| secret.versions.get(&number));
@@ -437,11 +439,11 @@ fn accept_polled_value(
 /// Checks that this leader can parse the hours in which the secret may be rotated. That can fail, for example, if this
 /// machine does not know their time zone.
 ///
-/// The check is skipped for a value that is about to expire, which is rotated regardless of the hours.
+/// The check is skipped where the hours do not apply: for a value that is about to expire, and for a polled secret.
 fn check_rotation_hours(context: &Context, secret: &Secret) -> Result<(), NewValueError> {
     context.replica.read(|state| {
         let is_urgent = state.renewal_urgent_ms(secret).is_some_and(|at_ms| at_ms <= context.time.now_ms(state));
-        if is_urgent || copies_source(secret) {
+        if is_urgent || is_polled_from_source(secret) {
             return Ok(());
         }
         if let Some(hours) = state.rotate_hours(&secret.id) {

@@ -45,7 +45,8 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
     };
 
     let mut uses = BTreeSet::new();
-    // Collect the uses of every version that has the same key or account. That includes the version of `key` itself.
+    // Collect the uses of the versions that have the same key or account, including the version of `key` itself. Skip
+    // those that have stopped working, were revoked, or are already being withdrawn.
     for (other_key, other) in state.credentials_of(&key.secret) {
         if must_wait_for_users(other) && other.identity.overlaps(&credential.identity) {
             uses.extend(uses_of_version(state, secret, other_key.version, key.kind, now_ms));
@@ -273,7 +274,8 @@ fn use_by_running_program(
         // The worker could not tell whether the program read this version, and the program has not read a later one.
         // Assume that it uses this version.
         None if !last_read.is_some_and(|read| read.supersedes(key, record)) => return Some(Use::MaybeRead(program)),
-        // The worker watched the file, and the task's own program never read it.
+        // The worker watched the file, and the task's own program never read it. That proves nothing if the service
+        // only writes files for programs that the host starts.
         Some(Reading::Watched) if !spec.is_some_and(serves_host_programs) => return None,
         _ => {}
     }
@@ -342,7 +344,7 @@ fn find_last_read<'a>(state: &'a State, tasks: &[&Task], target: &str) -> Option
     let reads =
         file_records.filter(|(key, _)| key.target == target).filter_map(|(key, record)| match state.reading(key)? {
             Reading::Read(at_ms) => Some(LastRead { at_ms, is_present: record.is_live(), key }),
-            Reading::Watched => None,
+            Reading::Watched => None, // the worker has seen no read
         });
     reads.max()
 }

@@ -116,6 +116,7 @@ fn prepare_disk(survivor: &Survivor, source: &NewClusterSource) -> Result<NewClu
         NewClusterSource::State(state) => write_restored_state(survivor, state)?,
     };
     NewClusterMarker::set(&*survivor.dependencies.disk)?;
+    // The new cluster continues with whatever this disk has, so lost entries no longer keep the manager from starting.
     lost_entries::accept_loss(&*survivor.dependencies.disk)?;
     Ok(position)
 }
@@ -295,6 +296,7 @@ pub(crate) fn write_restored_state(
 
 /// Whether an earlier attempt has completely restored `state`, and nothing has been written since.
 fn is_already_restored(store: &Store, survivor: &Survivor, state: &State) -> Result<bool, ForceNewClusterError> {
+    // A restore leaves a snapshot, and a log that is purged up to the end of that snapshot.
     let purged = store.last_purged;
     let has_only_snapshot = purged.is_some() && store.last_in_log == purged && store.last_in_snapshot() == purged;
     if !has_only_snapshot {

@@ -292,6 +292,7 @@ impl Coverage {
     /// Waits until a durable snapshot covers `entry`. The error says why none ever will.
     pub(crate) async fn wait_until_covers(&self, entry: LogId) -> Result<(), AnyError> {
         let Some(mut receiver) = self.0.clone() else {
+            // Only tests have no snapshot store to watch.
             return Ok(());
         };
         let wait = receiver.wait_for(|newest| newest.last_covered >= Some(entry) || newest.abandon_reason.is_some());

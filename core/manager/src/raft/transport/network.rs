@@ -144,6 +144,7 @@ impl PeerClient {
     /// Records what a failed append says about the peer: that it is slow, has a full disk, or has lost entries.
     fn note_failed_append(&mut self, status: &Status) {
         self.missed_deadlines = if is_timeout(status) { self.missed_deadlines + 1 } else { 0 };
+        // It is now unknown whether a request on the peer is waiting for a commit, so stop skipping commit notices.
         self.commit_notices.may_wait_since = None;
         match FollowerError::from_status(status) {
             Some(FollowerError::DiskFull) => {

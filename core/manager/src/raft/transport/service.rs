@@ -126,7 +126,7 @@ impl RaftHandler {
     }
 
     /// Encodes Raft's response to an append. The response also tells the leader whether this manager's disk is full,
-    /// and whether a request on this manager is waiting for a commit.
+    /// whether a request on this manager is waiting for a commit, and that the gRPC call takes further messages.
     fn append_response(&self, response: &AppendEntriesResponse<u64>) -> v1::AppendResponse {
         let disk_left = match self.consensus.log.last_known_space() {
             DiskSpace::Enough => None,
@@ -254,6 +254,7 @@ impl RaftService for RaftHandler {
         request: Request<Streaming<v1::SnapshotChunk>>,
     ) -> Result<Response<v1::SnapshotResponse>, Status> {
         let (_, extensions, mut chunks) = request.into_parts();
+        // Refuse a caller that is not a manager before reading anything from it.
         calling_manager(&extensions)?;
         let Some(first_chunk) = next_chunk(&mut chunks).await? else {
             return Err(Status::invalid_argument("the snapshot stream is empty"));
@@ -267,6 +268,7 @@ impl RaftService for RaftHandler {
         // Raft stops permanently if it cannot install a snapshot. So refuse a snapshot here if it does not fit on the
         // disk, or cannot be decoded. The leader then tries again. `receive_pieces` refuses one above the size limit.
         if size <= SNAPSHOT_MAX && !self.consensus.snapshots.make_space(size) {
+            // Answer late, so that the leader does not send the snapshot again at once.
             tokio::time::sleep(SNAPSHOT_PAUSE).await;
             return Err(Status::unavailable("the disk of this manager has no room for the snapshot"));
         }

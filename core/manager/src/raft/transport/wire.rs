@@ -62,7 +62,7 @@ pub(crate) fn encode_append_request(request: &AppendEntriesRequest<TypeConfig>) 
         previous: request.prev_log_id.map(encode_position),
         committed: request.leader_commit.map(encode_position),
         entries: request.entries.iter().map(encode_entry).collect(),
-        previous_is_acknowledged: false,
+        previous_is_acknowledged: false, // set by the caller, which knows what the follower has acknowledged
     }
 }
 
