@@ -12,18 +12,15 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
-use wardroom_state::State;
 use wardroom_state::command::Proposal;
 use wardroom_state::event::{Event, ObjectKey};
 use wardroom_state::refusal::Refusal;
+use wardroom_state::{Feature, State};
 
 use crate::opaque::Opaque;
 
 /// How many applied entries a subscriber or a client may fall behind before it has to read the whole state again.
 const BACKLOG: usize = 1024;
-
-/// The first state format whose digest is cheap to compute, however large the state is.
-const FIRST_FORMAT_WITH_CHEAP_DIGEST: u8 = 5;
 
 /// The notification that subscribers get when a log entry has been applied to the cluster state. It lists what changed.
 #[derive(Debug)]
@@ -211,7 +208,7 @@ impl Replica {
         let mut cached = self.0.cached_digest.lock();
         let state = self.0.state.read();
         let index = state.index();
-        let digest = if state.format() >= FIRST_FORMAT_WITH_CHEAP_DIGEST {
+        let digest = if state.supports(Feature::INCREMENTAL_DIGEST) {
             state.digest()
         } else if let Some((cached_index, cached_digest)) = *cached
             && cached_index == index

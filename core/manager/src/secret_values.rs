@@ -3,11 +3,11 @@
 use wardroom_api::ValueCheck;
 use wardroom_ca::ForeignCertificate;
 use wardroom_keys::{Placeholder, SecretBytes, ValueContext};
-use wardroom_state::State;
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
 use wardroom_state::model::secret::{EncryptedValue, Secret, Template, ValueExpiry};
 use wardroom_state::validate::{CONFIG_PREFIX, SOURCE_PREFIX};
+use wardroom_state::{Feature, State};
 
 use crate::context::Context;
 use crate::wire::error::Failure;
@@ -32,8 +32,6 @@ pub(crate) fn encrypt(context: &Context, secret: &SecretId, value: &SecretBytes,
 const CERTIFICATE_NAMES_MAX: usize = 8;
 /// Each name from a certificate is truncated to this many characters before it is stored.
 const CERTIFICATE_NAME_CHARS_MAX: usize = 253;
-/// The first state format that can store the expiry date of a value.
-const FIRST_FORMAT_WITH_EXPIRY: u8 = 6;
 
 /// Returns the command that records when a new value expires, or `None` if there is no date to record.
 ///
@@ -56,7 +54,7 @@ pub(crate) fn set_expiry_command(
     let at_ms = if let Some(requested_ms) = requested_ms {
         requested_ms
     } else if let Some(certificate) = &certificate
-        && context.replica.read(State::format) >= FIRST_FORMAT_WITH_EXPIRY
+        && context.replica.read(|state| state.supports(Feature::VALUE_EXPIRIES))
     {
         certificate.not_after_ms
     } else {

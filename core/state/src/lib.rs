@@ -38,5 +38,5 @@ pub use invariants::verify_chain;
 pub use query::secret_summary::SecretSummary;
 pub use refusal::{Noun, Refusal, RefusalKind};
 pub use snapshot::StateSnapshot;
-pub use store::State;
 pub use store::objects::Objects;
+pub use store::{Feature, State};

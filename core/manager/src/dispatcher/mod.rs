@@ -22,10 +22,10 @@ use tonic::{Request, Response, Status, Streaming};
 use wardroom_api::channel::MESSAGE_BYTES_MAX;
 use wardroom_api::v1;
 use wardroom_api::v1::dispatcher_server::{Dispatcher, DispatcherServer};
-use wardroom_state::State;
 use wardroom_state::command::{Actor, Command};
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::{Node, NodeState};
+use wardroom_state::{Feature, State};
 
 use crate::auth::caller::Caller;
 use crate::context::Context;
@@ -46,9 +46,6 @@ const FIRST_BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 const NODE_INFO_ENTRIES_MAX: usize = 64;
 /// The maximum size of one key-value pair about a node's platform or container engine, key and value together.
 const NODE_INFO_ENTRY_BYTES_MAX: usize = 256;
-/// The first formats of the cluster state that can store the `swarms` and the `syncing` part of a worker's report.
-const FIRST_FORMAT_WITH_SWARMS: u8 = 7;
-const FIRST_FORMAT_WITH_SYNCING: u8 = 8;
 
 pub(crate) fn service(context: &Context) -> DispatcherServer<DispatcherHandler> {
     DispatcherServer::new(DispatcherHandler { context: context.clone() })
@@ -125,10 +122,10 @@ impl DispatcherHandler {
     /// omitted. The worker sends them again in its next session.
     fn report_command(&self, node: NodeId, report: WorkerReport, inventory: bool) -> Command {
         let WorkerReport { tasks, receipts, reads, swarms, syncing } = report;
-        if !syncing.is_empty() && self.context.replica.read(State::format) >= FIRST_FORMAT_WITH_SYNCING {
+        if !syncing.is_empty() && self.context.replica.read(|state| state.supports(Feature::SYNCING_REPORTS)) {
             return Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing };
         }
-        if !swarms.is_empty() && self.context.replica.read(State::format) >= FIRST_FORMAT_WITH_SWARMS {
+        if !swarms.is_empty() && self.context.replica.read(|state| state.supports(Feature::SWARM_REPORTS)) {
             return Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms };
         }
         if !reads.is_empty() && self.context.replica.read(State::has_format_4) {

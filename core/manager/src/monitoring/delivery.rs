@@ -11,11 +11,11 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use wardroom_api::Backoff;
 use wardroom_keys::SecretBytes;
-use wardroom_state::State;
 use wardroom_state::command::MonitoringChange;
 use wardroom_state::model::monitoring::{
     Delivery, Destination, Message, MessageKind, Receiver, ReceiverKind, Severity,
 };
+use wardroom_state::{Feature, State};
 use wardroom_view::attention::find_active_mute;
 
 use super::bodies::{BodyBuilder, Content, first_batch};
@@ -38,8 +38,6 @@ const IDLE_SLEEP: Duration = Duration::from_secs(86_400);
 /// How often a receiver's loop tries again while it is blocked: either because alerts are suspended after a restore, or
 /// because the result of a delivery could not be recorded.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The first format of the cluster state that can record that a receiver has refused a message permanently.
-const FIRST_FORMAT_WITH_REFUSALS: u8 = 7;
 
 /// Runs one [`ReceiverLoop`] for each receiver, and starts another whenever a receiver is added.
 pub(super) async fn run(context: &Context, mut changes: watch::Receiver<()>, unrecorded: &watch::Sender<Unrecorded>) {
@@ -175,7 +173,7 @@ impl ReceiverLoop<'_> {
             // While the cluster's format cannot record a refusal, the error is returned, and the message is retried.
             Err(error)
                 if is_permanent_refusal(&error)
-                    && self.context.replica.read(State::format) >= FIRST_FORMAT_WITH_REFUSALS =>
+                    && self.context.replica.read(|state| state.supports(Feature::REFUSED_ALERTS)) =>
             {
                 self.outbox.note_refused(&messages[0], error.to_string());
             }

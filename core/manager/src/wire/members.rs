@@ -3,7 +3,6 @@
 
 use wardroom_api::{RunnerHostname, v1};
 use wardroom_keys::hex;
-use wardroom_state::State;
 use wardroom_state::model::access::{Access, AccessHistory};
 use wardroom_state::model::audit::AUDIT_KEPT;
 use wardroom_state::model::cluster::{Cluster, JoinToken, RetiringRoot};
@@ -13,12 +12,10 @@ use wardroom_state::model::node::{Certificate, Node, Role};
 use wardroom_state::model::operator::Operator;
 use wardroom_state::model::runner::JobIdentity;
 use wardroom_state::model::unconfirmed_copy::SuspectMachine;
+use wardroom_state::{Feature, State};
 
 use super::enums::SameNames;
 use super::networks::network_to_proto;
-
-pub(crate) const FIRST_FORMAT_WITH_TEAMS: u8 = 6;
-const FIRST_FORMAT_WITH_ACCESS_HISTORY: u8 = 7;
 
 pub(super) fn cluster_to_proto(state: &State) -> Option<v1::Object> {
     let cluster: &Cluster = state.cluster()?;
@@ -151,7 +148,7 @@ pub(crate) fn job_identity_to_proto(identity: JobIdentity) -> v1::JobIdentity {
 /// Converts the teams and the access history to an API object. Returns `None` if the cluster's state format is too old
 /// to have teams.
 pub(super) fn teams_to_proto(state: &State) -> Option<v1::Object> {
-    if state.format() < FIRST_FORMAT_WITH_TEAMS {
+    if !state.supports(Feature::TEAMS) {
         return None;
     }
     let teams = state
@@ -165,7 +162,7 @@ pub(super) fn teams_to_proto(state: &State) -> Option<v1::Object> {
 /// Converts the past and current periods in which operators had access and secrets were shared. Returns `None` while
 /// the state's format has no such history.
 pub(crate) fn access_history_to_proto(state: &State) -> Option<v1::AccessHistory> {
-    if state.format() < FIRST_FORMAT_WITH_ACCESS_HISTORY {
+    if !state.supports(Feature::ACCESS_HISTORY) {
         return None;
     }
     let AccessHistory { open, ended, complete_since_ms } = state.access_history();

@@ -31,8 +31,7 @@ pub(crate) use enums::{
     SameNames, requested_availability, requested_operator_role, requested_role, requested_role_if_any,
 };
 pub(crate) use members::{
-    FIRST_FORMAT_WITH_TEAMS, access_history_to_proto, job_identity_to_proto, join_token_info, node_to_proto,
-    operator_to_proto,
+    access_history_to_proto, job_identity_to_proto, join_token_info, node_to_proto, operator_to_proto,
 };
 pub(crate) use monitoring::{former_operator_to_proto, monitoring_to_proto};
 pub(crate) use networks::{complete_networks, encode_network_settings};

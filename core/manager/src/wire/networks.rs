@@ -2,13 +2,11 @@
 
 use prost::Message as _;
 use wardroom_api::v1;
-use wardroom_state::State;
 use wardroom_state::model::network::Network;
 use wardroom_state::validate::PREDEFINED_NETWORKS;
+use wardroom_state::{Feature, State};
 
 use super::run_spec;
-
-const FIRST_FORMAT_WITH_NETWORKS: u8 = 5;
 
 pub(crate) fn network_to_proto(network: &Network) -> v1::ClusterNetwork {
     // This cannot fail, because `encode_network_settings` has encoded the settings.
@@ -27,7 +25,7 @@ pub(crate) fn encode_network_settings(network: v1::ClusterNetwork) -> Vec<u8> {
 /// A name that the cluster does not know is left as it is, because the network may exist in a worker's own Docker
 /// Engine.
 pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec) {
-    if state.format() < FIRST_FORMAT_WITH_NETWORKS || run.executor() != v1::Executor::Container {
+    if !state.supports(Feature::NETWORKS) || run.executor() != v1::Executor::Container {
         return;
     }
     for name in run.networks.clone() {

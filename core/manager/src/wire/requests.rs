@@ -12,7 +12,7 @@ use wardroom_state::model::service::{Grant, Mode, OnChange, ServiceSpec};
 use wardroom_state::model::task::TaskState;
 use wardroom_state::model::unconfirmed_copy::Syncing;
 use wardroom_state::refusal::Refusal;
-use wardroom_state::{State, validate};
+use wardroom_state::{Feature, State, validate};
 
 use crate::wire::enums::SameNames;
 use crate::wire::error::Failure;
@@ -22,8 +22,6 @@ use crate::wire::swarm_copies::{swarm_report_from_proto, syncing_secrets};
 use crate::wire::version_named;
 
 const DEFAULT_MODE: u32 = 0o444;
-/// The first state format that stores a placement constraint as the user wrote it. Older ones need it normalized.
-const FIRST_FORMAT_WITH_VERBATIM_CONSTRAINTS: u8 = 5;
 
 /// Converts a whole service spec, and resolves its grants against the state. Everything is checked here, so that no
 /// spec that the state would refuse gets into the Raft log. `before` contains the service's current grants.
@@ -41,7 +39,7 @@ pub(crate) fn requested_service_spec(
         spec.grants.iter().map(|grant| requested_grant(state, grant, before)).collect::<Result<Vec<_>, _>>()?;
     limits::check_constraint_count(spec.constraints.len())?;
     let mut constraints = spec.constraints.iter().map(|text| Constraint::parse(text)).collect::<Result<Vec<_>, _>>()?;
-    if state.format() < FIRST_FORMAT_WITH_VERBATIM_CONSTRAINTS {
+    if !state.supports(Feature::VERBATIM_CONSTRAINTS) {
         constraints = constraints.iter().map(Constraint::normalized).collect();
     }
 

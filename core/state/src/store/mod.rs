@@ -14,7 +14,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::feature::Feature;
+pub use self::feature::Feature;
 use crate::encoding::OLDEST_FORMAT;
 use crate::model::access::AccessHistory;
 use crate::model::audit::{AuditRecord, AuditRecords, EarlierChanges};

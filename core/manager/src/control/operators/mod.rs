@@ -18,7 +18,7 @@ use wardroom_state::model::monitoring::FormerOperator;
 use wardroom_state::model::node::Certificate;
 use wardroom_state::model::operator::{Operator, OperatorRole};
 use wardroom_state::refusal::{Noun, Refusal};
-use wardroom_state::{State, validate};
+use wardroom_state::{Feature, State, validate};
 
 use crate::auth::caller::Identity;
 use crate::auth::member::Member;
@@ -27,9 +27,6 @@ use crate::control::issuer::{Issuer, manager_addresses};
 use crate::control::teams;
 use crate::wire;
 use crate::wire::error::Failure;
-
-/// The first state format that can record what an operator could read before losing access.
-const FIRST_FORMAT_WITH_FORMER_OPERATORS: u8 = 6;
 
 /// Adds an operator, or renews one. Depending on the request, the operator gets a certificate, a runner's token, or is
 /// tied to a Unix user.
@@ -200,7 +197,7 @@ pub(super) async fn remove(call: Call, request: v1::RemoveOperatorRequest) -> Ca
 /// Returns the command that records which secrets an operator could read before losing access, so that findings can say
 /// which values the operator may still know. Returns `None` for a viewer, or if the state's format has no such records.
 fn former_access_command(state: &State, operator: &Operator) -> Option<Command> {
-    if state.format() < FIRST_FORMAT_WITH_FORMER_OPERATORS {
+    if !state.supports(Feature::FORMER_OPERATORS) {
         return None;
     }
     let all_secrets = vec!["*".to_owned()];

@@ -8,7 +8,6 @@ use std::time::Duration;
 use wardroom_api::{RESTARTS_LABEL, v1};
 use wardroom_ca::JoinToken;
 use wardroom_keys::SecretBytes;
-use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::{NodeId, ServiceId};
 use wardroom_state::model::operator::{Operator, OperatorRole};
@@ -17,6 +16,7 @@ use wardroom_state::model::service::ServiceSpec;
 use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::validate::{self, RUNNER_LIFETIME_MAX_MS};
+use wardroom_state::{Feature, State};
 
 use super::{add_operator_commands, new_operator};
 use crate::auth::caller::Identity;
@@ -37,8 +37,6 @@ const CA_BYTES_MAX: usize = 64 * 1024;
 const PROGRAM_CHARACTERS_MAX: usize = 64;
 /// A denial quotes at most this many characters of a name that the runner has sent.
 const QUOTED_CHARACTERS_MAX: usize = 128;
-const FIRST_FORMAT_WITH_RUNNERS: u8 = 5;
-const FIRST_FORMAT_WITH_ISSUER_CA: u8 = 6;
 
 /// Adds a runner (a machine identity, such as a CI job) and returns its token. `commands` are proposed first, in the
 /// same change. A renewal uses them to remove the old runner.
@@ -48,13 +46,13 @@ pub(super) async fn add(
     mut commands: Vec<Command>,
 ) -> CallResult<v1::AddOperatorResponse> {
     validate::secret_patterns(&request.secrets)?;
-    if call.replica.read(State::format) < FIRST_FORMAT_WITH_RUNNERS {
+    if !call.replica.read(|state| state.supports(Feature::RUNNERS)) {
         return Err(Failure::precondition("not all managers support runners yet; upgrade the older ones first"));
     }
     let has_public_issuer = request.identity.as_ref().is_some_and(v1::JobIdentity::has_public_issuer);
     let identity = request.identity.clone().map(requested_identity).transpose()?;
     let ca_pem = request.issuer_ca_pem.clone();
-    check_issuer_ca(&ca_pem, call.replica.read(State::format))?;
+    check_issuer_ca(&call, &ca_pem)?;
     let lifetime_ms = if request.lifetime_ms == 0 { DEFAULT_LIFETIME_MS } else { request.lifetime_ms };
     if lifetime_ms > RUNNER_LIFETIME_MAX_MS && identity.is_none() {
         return Err(Failure::invalid("a runner's token is valid for at most 90 days; choose a shorter duration"));
@@ -92,7 +90,7 @@ pub(super) async fn add(
     })
 }
 
-fn check_issuer_ca(pem: &str, format: u8) -> Result<(), Failure> {
+fn check_issuer_ca(call: &Call, pem: &str) -> Result<(), Failure> {
     if pem.is_empty() {
         return Ok(());
     }
@@ -101,7 +99,7 @@ fn check_issuer_ca(pem: &str, format: u8) -> Result<(), Failure> {
             "the CA file must contain PEM certificates, and must not contain a private key or exceed 64 KiB",
         ));
     }
-    if format < FIRST_FORMAT_WITH_ISSUER_CA {
+    if !call.replica.read(|state| state.supports(Feature::ISSUER_CAS)) {
         return Err(Failure::precondition("not all managers support a CA for an issuer; upgrade the older ones first"));
     }
     Ok(())

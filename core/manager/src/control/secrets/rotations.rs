@@ -2,12 +2,12 @@
 //! secret's retire hook and the hours during which it may be rotated.
 
 use wardroom_api::v1;
-use wardroom_state::State;
 use wardroom_state::command::{Command, RetireChange};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationSteer};
 use wardroom_state::model::secret::Schedule;
 use wardroom_state::validate::{self, SOURCE_PREFIX};
+use wardroom_state::{Feature, State};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
@@ -20,8 +20,6 @@ use crate::raft::ProposeError;
 use crate::sources::identities;
 use crate::wire::error::Failure;
 use crate::wire::hours::Hours;
-
-const FIRST_FORMAT_WITH_RETIRE_HOOKS: u8 = 7;
 
 /// Destroys old versions, with one change for each secret. If one of a secret's versions has come into use again since
 /// the plan was made, all versions of that secret stay, and the response does not list them.
@@ -97,7 +95,7 @@ pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> 
         return Ok(());
     }
     call.check_admin("set a hook")?;
-    if call.replica.read(State::format) < FIRST_FORMAT_WITH_RETIRE_HOOKS {
+    if !call.replica.read(|state| state.supports(Feature::RETIRE_HOOKS)) {
         return Err(Failure::precondition("a retire hook can be set only once every manager runs this release"));
     }
     Ok(validate::hook(name)?)

@@ -2,12 +2,12 @@
 //! credentials that cannot be disabled. Also records erasures that a client confirms itself.
 
 use wardroom_api::v1;
-use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::credential::CredentialKey;
 use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::ids::{NodeId, SecretId};
 use wardroom_state::model::unconfirmed_copy::{Closure, SecretValues, UnconfirmedCopy};
+use wardroom_state::{Feature, State};
 
 use crate::control::call::{Call, CallResult};
 use crate::control::plan::WriteOff;
@@ -17,7 +17,6 @@ use crate::wire::error::Failure;
 /// The maximum number of copies that one request can write off or confirm as erased. This keeps its Raft log entry
 /// small.
 const COPIES_MAX: usize = 1_000;
-const FIRST_FORMAT_WITH_UNCONFIRMED_COPIES: u8 = 6;
 
 /// Stops tracking the unconfirmed copies, lost machines or failed credentials that the request selects. Erases nothing.
 pub(crate) async fn write_off(
@@ -184,7 +183,7 @@ pub(crate) async fn confirm_erasure(
 }
 
 fn check_format(call: &Call) -> Result<(), Failure> {
-    if call.replica.read(State::format) < FIRST_FORMAT_WITH_UNCONFIRMED_COPIES {
+    if !call.replica.read(|state| state.supports(Feature::UNCONFIRMED_COPIES)) {
         return Err(Failure::precondition(
             "not all managers support tracking copies yet; upgrade the older ones first",
         ));

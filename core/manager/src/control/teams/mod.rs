@@ -7,17 +7,16 @@ pub(super) mod nodes;
 pub(super) mod service_limits;
 
 use wardroom_api::v1;
-use wardroom_state::State;
+use wardroom_state::Feature;
 use wardroom_state::command::{Command, TeamChange};
 use wardroom_state::validate;
 
 use crate::control::call::{Call, CallResult};
-use crate::wire::FIRST_FORMAT_WITH_TEAMS;
 use crate::wire::error::Failure;
 
 /// Fails unless all managers support teams and the roles of Unix users. An older manager would ignore both.
 pub(super) fn check_format(call: &Call) -> Result<(), Failure> {
-    if call.replica.read(State::format) < FIRST_FORMAT_WITH_TEAMS {
+    if !call.replica.read(|state| state.supports(Feature::TEAMS)) {
         let text = "not all managers support teams and Unix users yet; upgrade the older ones first";
         return Err(Failure::precondition(text));
     }
