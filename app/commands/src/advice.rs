@@ -45,9 +45,10 @@ impl Advice {
         }
 
         let host = quoted(selection.host.as_deref().unwrap_or_default());
+        let is_remote_manager = host.starts_with("wardroom:");
         Self {
             options: options.join(" "),
-            needs_bundle: selection.bundle.is_some() || host.starts_with("wardroom:"),
+            needs_bundle: selection.bundle.is_some() || is_remote_manager,
             is_socket: host.starts_with("unix:"),
             commands,
         }
@@ -66,7 +67,7 @@ impl Advice {
             let (before, after) = (&unread[..position], &unread[position + PROGRAM.len()..]);
             completed.push_str(before);
             completed.push_str(PROGRAM);
-            // An admin whom the user asks for help does not have the user's bundle.
+            // A hint such as "an admin allows it with ..." is for someone who does not have this user's bundle.
             let is_for_another_user = self.needs_bundle && last_clause(before).contains("an admin");
             if can_precede_command(before) && !is_for_another_user && self.needs_options(after) {
                 completed.push_str(options);
@@ -86,8 +87,10 @@ impl Advice {
             .commands
             .iter()
             .any(|command| command.noun == first_word || (command.noun.is_empty() && command.verb == first_word));
-        let is_local = LOCAL.iter().any(|local| line.starts_with(local)) && !line.starts_with("swarm unlock-key");
-        is_command && !WITHOUT_CLUSTER.contains(&first_word) && (!is_local || self.is_socket)
+        let connects_to_cluster = is_command && !WITHOUT_CLUSTER.contains(&first_word);
+        // `swarm unlock-key` starts like `swarm unlock`, but also works on a remote cluster.
+        let needs_socket = LOCAL.iter().any(|local| line.starts_with(local)) && !line.starts_with("swarm unlock-key");
+        connects_to_cluster && (!needs_socket || self.is_socket)
     }
 }
 

@@ -51,6 +51,7 @@ pub struct BackupFile<'a> {
 impl<'a> BackupFile<'a> {
     /// Checks that the path does not exist and that its directory is writable, without creating anything.
     pub fn check(path: &Path) -> Result<(), Report> {
+        // Unlike `exists`, this also detects a symbolic link whose target is missing.
         if path.symlink_metadata().is_ok() {
             return Err(cannot_write(path, &io::ErrorKind::AlreadyExists.into()));
         }

@@ -71,8 +71,8 @@ pub async fn for_each(
 
 /// Adds the error in `outcome`, if any, to `errors`, so that the command can go on to the next object.
 ///
-/// Two errors are returned instead, because they should end the command at once: the user pressed Ctrl-C, or the output
-/// was closed.
+/// Two errors are returned instead, because they should end the command at once: an interruption with Ctrl-C, and a
+/// `quiet` error, which means that the output was closed or already shows the error.
 pub fn collect_error(errors: &mut Vec<Report>, outcome: Result<(), Report>) -> Result<(), Report> {
     let Err(error) = outcome else { return Ok(()) };
     if error.exit == Exit::Interrupted || error.quiet {

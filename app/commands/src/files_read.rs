@@ -42,12 +42,14 @@ pub fn start_recording() {
     RECORD.set(Some(FilesRead::default()));
 }
 
-/// Returns the files that this thread has read since it called [`start_recording`], or none if it never did.
+/// Returns the files that this thread has read since it called [`start_recording`]. Without that call, the result is
+/// empty.
 pub fn recorded() -> FilesRead {
     RECORD.with_borrow(Clone::clone).unwrap_or_default()
 }
 
-/// Adds a file to this thread's record. Fails if the file had different content when it was read before.
+/// Adds a file to this thread's record, if the thread is recording. Fails if the file had different content when it was
+/// read before.
 pub(crate) fn record_read(path: &Path, content: &[u8]) -> io::Result<()> {
     RECORD.with_borrow_mut(|record| {
         let Some(FilesRead(digests)) = record else { return Ok(()) };

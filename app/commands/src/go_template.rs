@@ -8,8 +8,8 @@ use serde_json::Value as Json;
 use wardroom_report::Report;
 use wardroom_template::{Budget, LimitedTemplate, VALUE_BYTES, binary};
 
-/// Renders the template once for each document. To stop a runaway template, all documents share one budget of
-/// resources, and each document adds a little to that budget.
+/// Renders the template once for each document. To stop a runaway template, the steps and memory for all documents
+/// together are limited by one [`Budget`], which is topped up for each document.
 pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item = D>) -> Result<Vec<String>, Report> {
     let mut documents = documents.into_iter().peekable();
     let Some(first) = documents.peek() else { return Ok(Vec::new()) };
@@ -27,13 +27,16 @@ pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item =
     Ok(texts)
 }
 
-/// Renders the template for one document, after adding that document's share to the budget.
+/// Renders the template for one document. First tops up `budget`, the steps and memory that the template may still
+/// use, in proportion to the document's size.
 fn expand(template: &LimitedTemplate, document: &Json, budget: &Budget) -> Result<String, TemplateError> {
     let row = gotmpl::to_value(document)?;
     budget.add_for_row(&row);
     let mut text = String::new();
     template.execute(&row, &mut text)?;
-    Ok(String::from_utf8_lossy(&binary::decode(&text)).into_owned())
+    // The engine works on strings, so bytes that are not UTF-8 pass through it in an encoded form.
+    let bytes = binary::decode(&text);
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Returns the error for an invalid template, with a hint that lists the fields of the document.
@@ -82,7 +85,10 @@ pub fn engine_with_docker_functions(budget: &Budget) -> Template {
             let max_chars = text_arg(args, 1)?.parse().unwrap_or(usize::MAX);
             Ok(text_arg(args, 0)?.chars().take(max_chars).collect::<String>().to_value())
         })
-        .func("pad", |args| Ok([padding(args, 1)?, text_arg(args, 0)?, padding(args, 2)?].concat().to_value()))
+        .func("pad", |args| {
+            let (left, text, right) = (padding(args, 1)?, text_arg(args, 0)?, padding(args, 2)?);
+            Ok([left, text, right].concat().to_value())
+        })
 }
 
 fn capitalize(text: &str) -> String {

@@ -62,7 +62,7 @@ fn noun(kind: ObjectKind) -> &'static str {
 
 /// Says how to change or use the existing object, instead of creating one with the same name.
 fn change_existing_hint(kind: ObjectKind, name: &str, context: &HintContext) -> String {
-    let value = context.value.as_deref().unwrap_or("-");
+    let value = context.value.as_deref().unwrap_or("-"); // `-` reads standard input
     let list = format!("`wardroom {} ls`", noun(kind));
     match kind {
         ObjectKind::Secret => format!("give it a new value with `wardroom secret rotate {name} {value}`"),
@@ -99,8 +99,8 @@ fn missing_hint(Obstacle { kind, name, .. }: &Obstacle, context: &HintContext) -
     if context.namesake == Some(ObjectKind::Operator) {
         return format!("{name} is an operator, and `wardroom operator inspect {name}` shows its access; {list}");
     }
-    if let Some(other) = context.namesake {
-        return format!("{name} is a {}, which `wardroom {} ls` shows; {list}", other.label(), noun(other));
+    if let Some(actual_kind) = context.namesake {
+        return format!("{name} is a {}, which `wardroom {} ls` shows; {list}", actual_kind.label(), noun(actual_kind));
     }
     if let Some(suggestion) = similar_name(name, &context.names) {
         return format!("did you mean {suggestion}? {list}");
@@ -112,6 +112,7 @@ fn missing_hint(Obstacle { kind, name, .. }: &Obstacle, context: &HintContext) -
 }
 
 /// Returns a hint if `name` looks like an attempt to name a version, such as `db:1` or `db_v1`, and `None` otherwise.
+/// `names` are the existing objects of this kind.
 ///
 /// Simply suggesting the most similar name would be dangerous here: `secret revoke db:1` must not lead the user to
 /// revoke all versions of `db`.
@@ -121,6 +122,7 @@ fn version_suffix_hint(kind: ObjectKind, name: &str, names: &[String]) -> Option
         None => name.rsplit_once("_v")?,
     };
     let base_exists = names.iter().any(|existing| existing == base_name);
+    // `NAME@VERSION` is the right syntax. So if the object exists, this command must be one that takes no version.
     if base_exists && name.contains('@') {
         return Some(format!("this command does not take a version after @; {}", list_versions_hint(kind, base_name)));
     }

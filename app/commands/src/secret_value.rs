@@ -72,7 +72,8 @@ pub fn additions(value: &[u8]) -> Vec<Addition> {
     additions
 }
 
-/// Whether the bytes are neither UTF-8 nor text in a legacy encoding such as Latin-1.
+/// Whether the bytes are binary data. Invalid UTF-8 alone doesn't prove that, because it may be text in an encoding
+/// such as Latin-1, so there must also be a control character.
 fn is_binary(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_err()
         && bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
@@ -92,7 +93,8 @@ pub fn certificate_warnings(value: &[u8], now_ms: i64) -> Vec<String> {
 /// The managers take a secret's expiry date from the certificate in its value. This returns a note for the cases in
 /// which that date may surprise the user: an encrypted PKCS #12 file, a CA bundle, or an issuer that expires first.
 pub fn expiry_note(value: &[u8]) -> Option<String> {
-    // A PKCS #12 file starts with an ASN.1 sequence, its length, and the version number 3.
+    // A PKCS #12 file starts with an ASN.1 sequence (0x30), its length (0x82 and two bytes, or 0x80 for indefinite),
+    // and the version number 3 as an ASN.1 integer (2, 1, 3).
     let is_pkcs12 = matches!(value, [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..]);
     match ForeignCertificate::from_value(value) {
         None if is_pkcs12 => {

@@ -37,7 +37,8 @@ pub async fn print_for_each(
         Ok(())
     })
     .await;
-    print(tasks, listing, outcome.is_ok(), session).await?;
+    let is_complete = outcome.is_ok();
+    print(tasks, listing, is_complete, session).await?;
     outcome
 }
 
@@ -80,18 +81,18 @@ impl TaskContext {
     }
 }
 
-/// Prints the tasks that match the filters. `complete` is false if the tasks of some object could not be listed; an
-/// empty table is then omitted.
+/// Prints the tasks that match the filters. `is_complete` is false if the tasks of some service or node could not be
+/// listed. An empty table is then omitted, so that only the error is shown.
 pub async fn print(
     mut tasks: Vec<v1::Task>,
     listing: &TaskListing,
-    complete: bool,
+    is_complete: bool,
     session: &mut Session,
 ) -> Result<(), Report> {
     let filters = Filters::parse(&listing.filters, &FILTERS)?;
     let context = TaskContext::load(session).await?;
     tasks.retain(|task| is_selected(task, &filters, &context));
-    if tasks.is_empty() && !complete && !session.output.is_json() {
+    if tasks.is_empty() && !is_complete && !session.output.is_json() {
         return Ok(());
     }
     session.output.list(
@@ -142,7 +143,7 @@ fn table(tasks: &[v1::Task], context: &TaskContext, listing: &TaskListing, now_m
     table
 }
 
-/// Returns the image of a task. Managers of earlier releases do not report it, so it may be taken from the spec.
+/// Returns the image of a task. Managers of earlier releases leave `task.image` empty, so we fall back to `run`.
 fn image<'a>(task: &'a v1::Task, run: Option<&'a v1::RunSpec>) -> &'a str {
     match run {
         Some(run) if task.image.is_empty() => image_name(&run.image),

@@ -29,17 +29,18 @@ impl Expiry {
     /// Parses a date, a time, a duration or `never`. A date or time without a zone is in UTC. The form that
     /// `openssl x509` prints is accepted too.
     pub fn parse(text: &str) -> Result<Self, ExpiryError> {
-        let civil = parse_without_zone(text);
+        let without_zone = parse_without_zone(text);
         // Certificates and databases use the year 9999 to mean "never expires".
-        if text == "never" || civil.is_some_and(|civil| civil.year() == 9999) {
+        if text == "never" || without_zone.is_some_and(|date| date.year() == 9999) {
             return Ok(Self::Never);
         }
 
-        let timestamp = match (text.parse::<Timestamp>(), civil) {
+        let timestamp = match (text.parse::<Timestamp>(), without_zone) {
             (Ok(timestamp), _) => Some(timestamp),
-            (Err(_), Some(civil)) => TimeZone::UTC.to_timestamp(civil).ok(),
+            (Err(_), Some(date_time)) => TimeZone::UTC.to_timestamp(date_time).ok(),
             (Err(_), None) => None,
         };
+        // Expiry dates are stored as Unix times, in which 0 means "never", so only later times are accepted.
         if let Some(timestamp) = timestamp
             && timestamp > Timestamp::UNIX_EPOCH
         {

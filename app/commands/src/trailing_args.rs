@@ -30,8 +30,8 @@ pub fn misplaced_option_warning(args: &[String]) -> Option<String> {
 
 /// Fails with `hint` if the program's arguments end in `--plan` or `--dry-run`, unless they also contain `--`.
 ///
-/// A `--` shows that the user means the option for the program. If the `--` comes before all of the arguments, clap
-/// removes it and we can't see it here, so the caller must skip this check in that case.
+/// A `--` shows that the user wants to pass the option to the program. clap removes a `--` that comes before all of the
+/// program's arguments, so it isn't in `args`. The caller must skip this check in that case.
 pub fn check(args: &[String], hint: &str) -> Result<(), Report> {
     let Some(option) = plan_option(args) else { return Ok(()) };
     if args.iter().any(|arg| arg == "--") {

@@ -26,13 +26,13 @@ pub struct Run {
     /// Restart (restart) or signal (e.g. signal:HUP) the program when a secret changes
     #[arg(long, value_name = "ACTION")]
     pub on_change: Option<OnChange>,
-    /// Set if the program renders templates: see [`Render`].
+    /// The files to render, if these arguments were derived from a [`Render`] command.
     #[arg(skip)]
     pub renders: Vec<RenderedFile>,
-    /// Set if the program builds an image: see [`Build`].
+    /// `Some` if these arguments were derived from a [`Build`] command.
     #[arg(skip)]
     pub builds: Option<SshKeyTarget>,
-    /// See [`Build`].
+    /// Whether a [`Build`] succeeds even if parts of the image cannot be scanned for secrets.
     #[arg(skip)]
     pub allow_unsearched: bool,
     /// Run the program as this user or user:group, which will own the secret files

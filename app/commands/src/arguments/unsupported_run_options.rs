@@ -106,7 +106,7 @@ impl Args for ForeignOption {
             let hidden = hidden.num_args(0..=1).allow_negative_numbers(true);
             match option.strip_prefix("--") {
                 Some(long) => hidden.long(long),
-                None => hidden.short(option.chars().next_back()),
+                None => hidden.short(option.trim_start_matches('-').chars().next()),
             }
         }))
     }

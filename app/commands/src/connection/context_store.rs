@@ -54,20 +54,21 @@ pub struct Contexts {
     document: Document,
     /// The bundle files of contexts that have been removed. These files are deleted once `contexts.json` has been
     /// saved.
-    orphans: Vec<PathBuf>,
+    bundles_to_delete: Vec<PathBuf>,
 }
 
 /// Returns the configuration directory, `$XDG_CONFIG_HOME/wardroom` or `~/.config/wardroom`, or `None` if neither
-/// variable is set. `variable` reads the environment.
-pub fn config_dir(variable: &dyn Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
-    let config_home = match absolute_path(variable("XDG_CONFIG_HOME")) {
+/// variable is set. `env` reads an environment variable.
+pub fn config_dir(env: &dyn Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
+    let config_home = match absolute_path(env("XDG_CONFIG_HOME")) {
         Some(config_home) => config_home,
-        None => absolute_path(variable("HOME"))?.join(".config"),
+        None => absolute_path(env("HOME"))?.join(".config"),
     };
     Some(config_home.join("wardroom"))
 }
 
-/// Converts the value of an environment variable to a path. A relative path is ignored, as the XDG specification says.
+/// Converts the value of an environment variable to a path. Returns `None` for a relative path, which the XDG
+/// specification says to ignore.
 pub(super) fn absolute_path(value: Option<OsString>) -> Option<PathBuf> {
     let path = PathBuf::from(value?);
     if path.is_absolute() { Some(path) } else { None }
@@ -99,7 +100,7 @@ impl Contexts {
             }
             None => Document::default(),
         };
-        Ok(Self { dir: dir.to_owned(), document, orphans: Vec::new() })
+        Ok(Self { dir: dir.to_owned(), document, bundles_to_delete: Vec::new() })
     }
 
     /// Returns the name of the current context, or `None` if the cluster of this machine is selected.
@@ -115,6 +116,7 @@ impl Contexts {
         self.document.contexts.keys().map(String::as_str).collect()
     }
 
+    /// Returns the context with this name. Fails if there is none, or if its entry in the file is invalid.
     pub fn get(&self, name: &str) -> Result<Context, Report> {
         let entry = self.document.contexts.get(name).ok_or_else(|| self.not_found_error(name))?;
         let Some(host) = entry.get("host").and_then(Value::as_str) else {
@@ -161,8 +163,9 @@ impl Contexts {
         let mut entry = json!({ "host": host.to_string() });
         if let Some(bundle) = bundle {
             let file = bundle_name(name);
+            let replace_existing = true;
             bundle
-                .write(&self.dir.join(&file), true)
+                .write(&self.dir.join(&file), replace_existing)
                 .map_err(|error| Report::failure(error.to_string()).hint("check the directory, then try again"))?;
             entry["bundle"] = file.into();
         }
@@ -176,7 +179,7 @@ impl Contexts {
             self.document.current = None;
             return Ok(());
         }
-        self.get(name)?;
+        self.get(name)?; // fails if the context is missing or invalid
         self.document.current = Some(name.to_owned());
         Ok(())
     }
@@ -185,13 +188,13 @@ impl Contexts {
     pub fn remove(&mut self, name: &str) -> Result<(), Report> {
         self.document.contexts.shift_remove(name).ok_or_else(|| self.not_found_error(name))?;
         self.document.current.take_if(|current| current == name);
-        self.orphans.push(self.dir.join(bundle_name(name)));
+        self.bundles_to_delete.push(self.dir.join(bundle_name(name)));
         Ok(())
     }
 }
 
-/// Loads the contexts, applies `change` and saves the result, all under a lock on the directory. Nothing is saved if
-/// `change` fails.
+/// Loads the contexts, applies `change`, saves the result and deletes the bundles of removed contexts, all under a lock
+/// on the directory. The directory is created if it is missing. Nothing is saved if `change` fails.
 pub fn change<T>(dir: &Path, change: impl FnOnce(&mut Contexts) -> Result<T, Report>) -> Result<T, Report> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| cannot_write(dir, &error))?;
     private_file::make_private_if_empty(dir).map_err(|error| cannot_write(dir, &error))?;
@@ -208,7 +211,7 @@ pub fn change<T>(dir: &Path, change: impl FnOnce(&mut Contexts) -> Result<T, Rep
     text.push(b'\n');
     let path = dir.join(FILE);
     durable_file::replace(&path, &text, 0o600).map_err(|error| cannot_write(&path, &error))?;
-    for bundle in contexts.orphans {
+    for bundle in contexts.bundles_to_delete {
         durable_file::remove(&bundle).map_err(|error| cannot_write(&bundle, &error))?;
     }
     Ok(result)

@@ -78,26 +78,27 @@ impl fmt::Display for ClusterEndpoint {
 
 impl ClusterEndpoint {
     /// Chooses the cluster for a command, in the order that the module's documentation describes.
-    pub fn choose(selection: &Selection, variable: EnvLookup<'_>) -> Result<Self, Report> {
-        Self::choose_with_daemon(selection, variable, Path::new(DAEMON_SOCKET), Path::new(DAEMON_STATE))
+    pub fn choose(selection: &Selection, env: EnvLookup<'_>) -> Result<Self, Report> {
+        Self::choose_with_daemon(selection, env, Path::new(DAEMON_SOCKET), Path::new(DAEMON_STATE))
     }
 
-    /// Like [`Self::choose`], but takes the paths of the daemon's socket and state directory instead of using the
-    /// defaults.
+    /// Returns the cluster that the user has selected. Without a selection, chooses between this machine's daemon,
+    /// whose socket and state directory are given, and the user's embedded cluster.
     fn choose_with_daemon(
         selection: &Selection,
-        variable: EnvLookup<'_>,
+        env: EnvLookup<'_>,
         daemon_socket: &Path,
         state_dir: &Path,
     ) -> Result<Self, Report> {
-        if let Some(target) = Self::selected(selection, variable)? {
-            return Ok(target);
+        if let Some(endpoint) = Self::selected(selection, env)? {
+            return Ok(endpoint);
         }
-        let embedded_dir = embedded_cluster_dir(variable);
+        let embedded_dir = embedded_cluster_dir(env);
         let daemon = Self::at(EndpointKind::Socket(daemon_socket.to_owned()));
         if is_listening(daemon_socket) {
             return Ok(daemon);
         }
+        // Unless the embedded cluster is running, choose even a daemon that is down. The error then says to start it.
         if is_daemon_down(daemon_socket, state_dir) {
             let is_embedded_running = embedded_dir.as_ref().is_ok_and(|dir| is_listening(&dir.join(SOCKET)));
             if !is_embedded_running {
@@ -109,14 +110,14 @@ impl ClusterEndpoint {
 
     /// Chooses the endpoint for a command that must run on a machine's daemon. Uses the daemon's default socket if
     /// nothing is selected, and fails if the selected endpoint isn't a local socket.
-    pub fn daemon(selection: &Selection, variable: EnvLookup<'_>) -> Result<Self, Report> {
-        let Some(target) = Self::selected(selection, variable)? else {
+    pub fn daemon(selection: &Selection, env: EnvLookup<'_>) -> Result<Self, Report> {
+        let Some(endpoint) = Self::selected(selection, env)? else {
             return Ok(Self::at(EndpointKind::Socket(PathBuf::from(DAEMON_SOCKET))));
         };
-        match target.kind {
-            EndpointKind::Socket(_) => Ok(target),
+        match endpoint.kind {
+            EndpointKind::Socket(_) => Ok(endpoint),
             _ => Err(Report::usage(format!(
-                "this command works only on this machine's daemon, but {target} is selected"
+                "this command works only on this machine's daemon, but {endpoint} is selected"
             ))
             .hint("run the command on that machine, or select this machine with --context default")),
         }
@@ -124,21 +125,24 @@ impl ClusterEndpoint {
 
     /// Chooses the cluster for `swarm lock` and `swarm unlock`. Remote clusters are refused, because an unlock key is
     /// sent only over a manager's local socket.
-    pub fn local(selection: &Selection, variable: EnvLookup<'_>) -> Result<Self, Report> {
-        let target = Self::choose(selection, variable)?;
-        match target.kind {
-            EndpointKind::Socket(_) | EndpointKind::Embedded(_) => Ok(target),
-            EndpointKind::Swarm(_) => Err(Report::usage(format!("{target} is a Docker Swarm, which has its own lock"))
-                .hint("use `docker swarm unlock`")),
+    pub fn local(selection: &Selection, env: EnvLookup<'_>) -> Result<Self, Report> {
+        let endpoint = Self::choose(selection, env)?;
+        match endpoint.kind {
+            EndpointKind::Socket(_) | EndpointKind::Embedded(_) => Ok(endpoint),
+            EndpointKind::Swarm(_) => {
+                Err(Report::usage(format!("{endpoint} is a Docker Swarm, which has its own lock"))
+                    .hint("use `docker swarm unlock`"))
+            }
             EndpointKind::Managers { .. } => Err(Report::usage(format!(
-                "a manager can be locked or unlocked only through its local socket, but {target} is a network address; \
-                 no unlock key was sent"
+                "a manager can be locked or unlocked only through its local socket, but {endpoint} is a network \
+                 address; no unlock key was sent"
             ))
             .hint("run the command on that machine, or select this machine with --context default")),
         }
     }
 
-    /// Returns a client that connects on first use. Must be called within a Tokio runtime.
+    /// Returns a client that connects on first use. Must be called within a Tokio runtime. Fails early, with a hint, if
+    /// this machine's daemon is down or the embedded cluster has not been started.
     pub fn client(&self) -> Result<Client, Report> {
         match &self.kind {
             EndpointKind::Socket(path)
@@ -194,10 +198,10 @@ impl ClusterEndpoint {
     }
 
     /// Returns the cluster of the context with this name. For `default`, it chooses as if no option were given.
-    pub fn from_context_name(name: &str, variable: EnvLookup<'_>) -> Result<Self, Report> {
-        match context_endpoint(name, variable)? {
+    pub fn from_context_name(name: &str, env: EnvLookup<'_>) -> Result<Self, Report> {
+        match context_endpoint(name, env)? {
             Some(endpoint) => Ok(endpoint),
-            None => Self::choose(&Selection::default(), variable),
+            None => Self::choose(&Selection::default(), env),
         }
     }
 
@@ -218,35 +222,36 @@ impl ClusterEndpoint {
         Self { kind, context: None }
     }
 
-    /// The cluster that options, environment or the current context select, if any does.
-    fn selected(selection: &Selection, variable: EnvLookup<'_>) -> Result<Option<Self>, Report> {
+    /// Returns the cluster that the first of these selects: `--host`, `--context`, `WARDROOM_HOST`, `WARDROOM_CONTEXT`,
+    /// the current context. Returns `None` if none is set, or if the context is `default`.
+    fn selected(selection: &Selection, env: EnvLookup<'_>) -> Result<Option<Self>, Report> {
         let bundle = match &selection.bundle {
             Some(bundle) => Some(bundle.clone()),
-            None => non_empty(variable(BUNDLE)).map(PathBuf::from),
+            None => non_empty(env(BUNDLE)).map(PathBuf::from),
         };
         if let Some(host) = &selection.host {
             return host_endpoint(host, bundle).map(Some);
         }
 
-        let host_variable = non_empty(variable(HOST));
+        let host_variable = non_empty(env(HOST));
         if selection.bundle.is_some() && host_variable.is_none() {
             return Err(Report::usage("--bundle requires --host").hint("add --host wardroom://HOST:PORT"));
         }
         if let Some(name) = &selection.context {
-            return context_endpoint(name, variable);
+            return context_endpoint(name, env);
         }
         if let Some(host) = host_variable {
             return host_endpoint(&host.to_string_lossy(), bundle).map(Some);
         }
-        if let Some(name) = non_empty(variable(CONTEXT)) {
-            return context_endpoint(&name.to_string_lossy(), variable);
+        if let Some(name) = non_empty(env(CONTEXT)) {
+            return context_endpoint(&name.to_string_lossy(), env);
         }
 
-        let Some(dir) = context_store::config_dir(variable) else {
+        let Some(dir) = context_store::config_dir(env) else {
             return Ok(None);
         };
         match Contexts::load(&dir)?.current() {
-            Some(name) => context_endpoint(name, variable),
+            Some(name) => context_endpoint(name, env),
             None => Ok(None),
         }
     }
@@ -305,11 +310,11 @@ fn host_endpoint(host: &str, bundle: Option<PathBuf>) -> Result<ClusterEndpoint,
 }
 
 /// Returns the endpoint of a saved context, or `None` for the name `default`, which means this machine's cluster.
-fn context_endpoint(name: &str, variable: EnvLookup<'_>) -> Result<Option<ClusterEndpoint>, Report> {
+fn context_endpoint(name: &str, env: EnvLookup<'_>) -> Result<Option<ClusterEndpoint>, Report> {
     if name == context_store::DEFAULT {
         return Ok(None);
     }
-    let dir = context_store::config_dir(variable).ok_or_else(no_config_dir_error)?;
+    let dir = context_store::config_dir(env).ok_or_else(no_config_dir_error)?;
     let context = Contexts::load(&dir)?.get(name)?;
     let cluster = host_endpoint(&context.host.to_string(), context.bundle)?;
     Ok(Some(ClusterEndpoint { context: Some(context.name), ..cluster }))
@@ -368,11 +373,11 @@ fn is_daemon_down(socket: &Path, state_dir: &Path) -> bool {
 }
 
 /// The directory of the user's embedded cluster: `$XDG_STATE_HOME/wardroom`, or `~/.local/state/wardroom`.
-pub fn embedded_cluster_dir(variable: EnvLookup<'_>) -> Result<PathBuf, Report> {
-    if let Some(state_home) = absolute_path(variable("XDG_STATE_HOME")) {
+pub fn embedded_cluster_dir(env: EnvLookup<'_>) -> Result<PathBuf, Report> {
+    if let Some(state_home) = absolute_path(env("XDG_STATE_HOME")) {
         return Ok(state_home.join("wardroom"));
     }
-    if let Some(home) = absolute_path(variable("HOME")) {
+    if let Some(home) = absolute_path(env("HOME")) {
         return Ok(home.join(Path::new(".local/state/wardroom")));
     }
     Err(Report::failure("neither XDG_STATE_HOME nor HOME is set, so there is no directory for the cluster")

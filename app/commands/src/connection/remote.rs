@@ -31,14 +31,14 @@ pub fn client(managers: &[String], bundle: &Path) -> Result<Client, Report> {
     let tls = tls_identity(&read_bundle(bundle)?, bundle)?;
     let managers: Arc<[String]> = managers.into();
     let address = format!("wardroom://{}", managers.join(","));
-    let name: Arc<str> = address.as_str().into();
+    let address_for_errors: Arc<str> = address.as_str().into();
     Ok(Client::with_connector(address, move || {
         let tls = tls.clone();
         let managers = Arc::clone(&managers);
-        let name = Arc::clone(&name);
+        let address = Arc::clone(&address_for_errors);
         async move {
             let result = connect_to_any(&tls, &managers).await;
-            result.map_err(|failures| combine_failures(&name, &tls, &failures))
+            result.map_err(|failures| combine_failures(&address, &tls, &failures))
         }
     }))
 }
@@ -115,10 +115,9 @@ async fn connect(tls: &NodeTls, manager: &str) -> Result<BufReader<BoxStream>, H
 fn combine_failures(address: &str, tls: &NodeTls, failures: &[Failure]) -> ConnectFailure {
     let not_after_ms = tls.certificate_info().not_after_ms;
     let cause = match failures {
-        // An expired certificate fails with all managers alike, so it is reported only once.
-        [only] | [only @ Failure { error: HandshakeError::OwnExpired, .. }, ..] => {
-            diagnose(&only.error, not_after_ms).cause
-        }
+        [only] => diagnose(&only.error, not_after_ms).cause,
+        // If our own certificate has expired, every manager fails alike, so the cause is reported only once.
+        [first, ..] if matches!(first.error, HandshakeError::OwnExpired) => diagnose(&first.error, not_after_ms).cause,
         _ => {
             let causes: Vec<String> = failures
                 .iter()

@@ -47,8 +47,10 @@ pub async fn wait(
     let output = &session.output;
     let mut seen_texts: Vec<String> = Vec::new();
     let observe = |view: &ClusterView| {
+        // The audit records don't affect progress, so they are only read for the final verdict.
         let inputs = VerdictInputs { view, records: Ok(&[]), now_ms: time::now_ms(), has_stalled: false };
-        let Verdict { state: State::UnderWay { patience }, text, notes } = Verdict::of(change, index, &inputs) else {
+        let Verdict { state, text, notes } = Verdict::of(change, index, &inputs);
+        let State::UnderWay { patience: timeout } = state else {
             return Observation::Done(Box::new(view.clone()));
         };
         // A task that keeps failing makes the counts in the progress text go back and forth. That must not reset the
@@ -60,31 +62,32 @@ pub async fn wait(
             }
         }
         let newest_text = &seen_texts[seen_texts.len() - 1];
-        Observation::Pending { progress: newest_text.clone(), timeout: patience }
+        Observation::Pending { progress: newest_text.clone(), timeout }
     };
-    let watching = wait::until_stalled(&session.client, copies::KINDS, index, observe, |text| {
+    let on_progress = |text: &String| {
         if output.is_live() {
             output.progress(text);
         }
-    });
+    };
+    let watching = wait::until_stalled(&session.client, copies::KINDS, index, observe, on_progress);
     let result = wait::unless_interrupted(command, watching).await;
     output.end_progress();
 
     let (mut view, has_stalled) = match result? {
-        Ok(view) => (view, false),
-        Err(view) => (view, true),
+        Ok(view_when_finished) => (view_when_finished, false),
+        Err(view_when_stalled) => (view_when_stalled, true),
     };
     let records = if verdict::needs_records(change, &view) {
         read_history(&mut view, session).await.map_err(|error| error.message)
     } else {
         Ok(Vec::new())
     };
-    let ending = FinalState { view, records, has_stalled };
-    let verdict = ending.with_inputs(|inputs| Verdict::of(change, index, inputs));
-    Ok((verdict, ending))
+    let final_state = FinalState { view, records, has_stalled };
+    let verdict = final_state.with_inputs(|inputs| Verdict::of(change, index, inputs));
+    Ok((verdict, final_state))
 }
 
-/// Returns the audit records, and adds the list of backups to the view.
+/// Returns the audit records. Also fills in `view.monitoring`, which holds the list of backups.
 async fn read_history(view: &mut ClusterView, session: &Session) -> Result<Vec<AuditRecord>, Report> {
     if Capabilities::of(view).has_monitoring {
         view.monitoring = session.view(&[Kind::Cluster, Kind::Monitoring]).await?.monitoring;

@@ -26,20 +26,21 @@ pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyP
         if progress.is_complete() {
             Observation::Done(progress)
         } else {
-            Observation::Pending { timeout: progress.patience(), progress }
+            Observation::Pending { timeout: progress.stall_timeout(), progress }
         }
     };
     let client = session.client.clone();
     let mut previous = KeyProgress::default();
-    let result = wait::until_stalled(&client, WATCHED, target.index, observe, |current| {
+    let on_progress = |current: &KeyProgress| {
         if !quiet {
             report_progress(&previous, current, session);
         }
         previous.clone_from(current);
-    })
-    .await;
-
-    let final_progress = result.unwrap_or_else(|last_view| key_progress(&last_view, target));
+    };
+    let final_progress = match wait::until_stalled(&client, WATCHED, target.index, observe, on_progress).await {
+        Ok(completed) => completed,
+        Err(view_when_stalled) => key_progress(&view_when_stalled, target),
+    };
     if !quiet {
         report_progress(&previous, &final_progress, session);
     }
@@ -61,8 +62,8 @@ fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Sessio
     }
 }
 
-/// Fails unless every manager has applied the change. Managers that are down only cause a note, because they apply the
-/// change when they return. `change_text` describes the change at the start of the error.
+/// Fails unless every manager has applied the change. If only managers that are down are left, prints a note
+/// instead, because they apply the change when they return. `change_text` describes the change in the error.
 pub fn check(change_text: &str, progress: &KeyProgress, session: &mut Session) -> Result<(), Report> {
     if progress.is_complete() || !session.target.capabilities().reports_disk_keys {
         return Ok(());

@@ -48,7 +48,8 @@ pub async fn wait(
     // The clock normally takes its time from the service's latest event. If nothing was changed, that event may be long
     // past, so we start from this machine's time instead.
     let mut local_clock = ClusterClock::starting_at(time::now_ms());
-    let clock = if change.index == 0 { &mut local_clock } else { clock };
+    let is_unchanged = change.index == 0;
+    let clock = if is_unchanged { &mut local_clock } else { clock };
     let output = &session.output;
     let on_progress = |wait: &Wait| {
         if !quiet && output.is_live() {
@@ -56,9 +57,10 @@ pub async fn wait(
         }
     };
     let command = format!("wardroom service ps {}", change.service_id);
-    let result = wait::unless_interrupted(&command, wait_for_final_status(view, change, clock, on_progress)).await;
+    let watching = wait_for_final_status(view, change, clock, on_progress);
+    let result = wait::unless_interrupted(&command, watching).await.flatten();
     session.output.end_progress();
-    let (spec, status) = result??;
+    let (spec, status) = result?;
 
     let name = &spec.name;
     let id = &change.service_id;
@@ -103,7 +105,8 @@ pub fn with_outcome(mut document: Value, outcome: Option<&Result<(), Report>>) -
     document
 }
 
-/// Watches the service until its status is final, and returns its spec and that status.
+/// Watches the service until its status is no longer `Waiting`, and returns its spec and that status. Fails if the
+/// service is removed, or if the cluster stops responding.
 async fn wait_for_final_status(
     view: &mut LiveView,
     change: &ServiceChange,
@@ -128,10 +131,11 @@ async fn wait_for_final_status(
             final_status => Observation::Done(Ok((service.spec.clone().unwrap_or_default(), final_status))),
         }
     };
-    view.until_stalled(change.index, observe, on_progress).await.unwrap_or_else(|| {
-        Err(Report::new(Exit::Timeout, "the change was accepted, but the cluster has stopped responding")
-            .hint(format!("the change continues; `wardroom service ps {}` shows its progress", change.service_id)))
-    })
+    match view.until_stalled(change.index, observe, on_progress).await {
+        Some(result) => result,
+        None => Err(Report::new(Exit::Timeout, "the change was accepted, but the cluster has stopped responding")
+            .hint(format!("the change continues; `wardroom service ps {}` shows its progress", change.service_id))),
+    }
 }
 
 /// The longest time between two checks of a service.

@@ -13,25 +13,26 @@ use wardroom_report::{Exit, Report};
 use crate::output::Output;
 
 /// How long a command waits, by default, for workers to report progress on a change.
-pub const DEADLINE: Duration = crate::verdict::PATIENCE;
+pub const DEADLINE: Duration = crate::verdict::DEFAULT_STALL_TIMEOUT;
 /// How long a lost connection may take to return, for example while a manager restarts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time that we allow, after a reconnect, for the events that we missed to arrive.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
-/// Calls `done` on each new view of the cluster until it returns a value. Views older than the Raft index `index` are
-/// skipped. If [`DEADLINE`] passes first, the last view is returned as the error.
+/// Calls `check` on each new view of the cluster until the call returns `Some`, and returns that value. Views older
+/// than the Raft index `index` are skipped. If [`DEADLINE`] passes first, the last view is returned as the error.
 pub async fn until<T>(
     client: &Client,
     kinds: &[Kind],
     index: u64,
-    mut done: impl FnMut(&ClusterView) -> Option<T>,
+    mut check: impl FnMut(&ClusterView) -> Option<T>,
 ) -> Result<T, Box<ClusterView>> {
-    let observe = |view: &ClusterView| match done(view) {
+    let observe = |view: &ClusterView| match check(view) {
         Some(result) => Observation::Done(result),
         None => Observation::Pending { progress: (), timeout: DEADLINE },
     };
-    until_stalled(client, kinds, index, observe, |()| {}).await
+    let ignore_progress = |(): &()| {};
+    until_stalled(client, kinds, index, observe, ignore_progress).await
 }
 
 /// Awaits `waiting`, unless the user presses Ctrl-C. The error then says that the change continues, and that `command`
@@ -40,6 +41,7 @@ pub async fn unless_interrupted<T>(command: &str, waiting: impl Future<Output = 
     tokio::select! {
         biased;
         result = waiting => Ok(result),
+        // On a Docker Swarm, this process carries out rotations itself, so a rotation does not continue without it.
         _ = tokio::signal::ctrl_c(), if wardroom_docker::active_rotations::is_busy() => {
             Err(swarm_rotation_interrupted())
         }
@@ -60,8 +62,8 @@ pub enum Observation<P, T> {
     },
 }
 
-/// Checks each new view with `observe` until the change is over. Returns the last view if there is no more progress, or
-/// if the connection is lost. See [`LiveView::until_stalled`].
+/// Watches the objects of these kinds, and calls `observe` on each new view until the call returns `Done`. If progress
+/// stalls or the connection is lost first, the last view is returned as the error. See [`LiveView::until_stalled`].
 pub async fn until_stalled<P: PartialEq, T>(
     client: &Client,
     kinds: &[Kind],
@@ -86,7 +88,8 @@ pub struct LiveView {
 
 impl LiveView {
     pub fn new(client: &Client, kinds: &[Kind]) -> Self {
-        let feed = WatchFeed::new(client.clone(), kinds, true);
+        let with_managers = true;
+        let feed = WatchFeed::new(client.clone(), kinds, with_managers);
         Self { feed, view: Box::default(), has_objects: false, is_current: false }
     }
 
@@ -104,18 +107,26 @@ impl LiveView {
         mut on_progress: impl FnMut(&P),
     ) -> Option<T> {
         let Self { feed, view, has_objects, is_current } = self;
-        *is_current &= view.index >= index;
+        // A view that was current for an earlier wait may not include this change yet.
+        if view.index < index {
+            *is_current = false;
+        }
         let mut last_progress = None;
-        let mut stalled_at = Instant::now() + DEADLINE;
-        let mut wake_at = if *is_current { Instant::now() } else { stalled_at };
+        let mut give_up_at = Instant::now() + DEADLINE;
+        // When to stop waiting for the next event.
+        let mut wake_at = if *is_current { Instant::now() } else { give_up_at };
         loop {
             match timeout_at(wake_at, feed.next_event()).await {
                 Ok(FeedEvent::Message(message)) => {
                     // Messages about the status of managers can arrive before the snapshot.
                     *has_objects |= matches!(message.body, Some(watch_message::Body::Snapshot(_)));
-                    *is_current |= view.apply_owned(message) && *has_objects && view.index >= index;
+                    let was_applied = view.apply_owned(message);
+                    if was_applied && *has_objects && view.index >= index {
+                        *is_current = true;
+                    }
                 }
-                // After a reconnect, let the missed events arrive before the view is checked again.
+                // The view already has data (its index is not 0), so this is a reconnect. Let the missed events arrive
+                // before the view is checked again.
                 Ok(FeedEvent::Connected) if !*is_current && view.index > 0 && view.index >= index => {
                     *is_current = true;
                     wake_at = Instant::now() + CATCH_UP_TIME;
@@ -125,6 +136,7 @@ impl LiveView {
                     *is_current = false;
                     wake_at = Instant::now() + RECONNECT_TIMEOUT;
                 }
+                // The change did not show up in time, or the connection did not come back.
                 Err(_elapsed) if !*is_current => return None,
                 Ok(FeedEvent::Connected | FeedEvent::Lost(_)) | Err(_) => {}
             }
@@ -134,23 +146,24 @@ impl LiveView {
 
             // Read the clock before calling `observe`. If we read it afterwards, the timeout could expire in between,
             // and we would give up although `observe` has never run after the deadline.
-            let is_overdue = Instant::now() >= stalled_at;
+            let is_overdue = Instant::now() >= give_up_at;
             match observe(view) {
                 Observation::Done(result) => return Some(result),
                 Observation::Pending { progress, timeout } if last_progress.as_ref() != Some(&progress) => {
                     on_progress(&progress);
-                    stalled_at = Instant::now() + timeout;
+                    give_up_at = Instant::now() + timeout;
                     last_progress = Some(progress);
                 }
                 Observation::Pending { .. } if is_overdue => return None,
                 Observation::Pending { .. } => {}
             }
-            wake_at = stalled_at;
+            wake_at = give_up_at;
         }
     }
 }
 
-/// Waits without a deadline for the next message of a feed. A lost connection is reported in a note and then restored.
+/// Waits without a deadline for the next message of a feed. If the connection is lost, prints a note and keeps waiting
+/// while the feed reconnects.
 pub async fn next_message(feed: &mut WatchFeed, output: &Output) -> Result<WatchMessage, Report> {
     loop {
         match feed.next_event().await {

@@ -24,8 +24,8 @@ pub struct Extracted {
     pub unfinished_at: Option<usize>,
 }
 
-/// Finds all codes of these kinds, in the order in which they appear. Line breaks, spaces and byte order marks within a
-/// code are skipped, because editors and mail programs insert them.
+/// Finds all codes (keys, shares or tokens) of these kinds, in the order in which they appear. Line breaks, spaces and
+/// byte order marks within a code are skipped, because editors and mail programs insert them.
 pub fn find(text: &[u8], kinds: &[Code]) -> Extracted {
     let mut extracted = Extracted::default();
     let mut position = 0;
@@ -67,7 +67,7 @@ impl Match {
     }
 }
 
-/// Tries to read a code of this kind at the start of the text.
+/// Tries to read a code (a key, share or token) of this kind at the start of the text.
 fn match_at_start(text: &[u8], kind: &Code) -> Match {
     if text.first() != kind.prefix.first() {
         return Match::Mismatch;
@@ -75,10 +75,12 @@ fn match_at_start(text: &[u8], kind: &Code) -> Match {
     let length = kind.prefix.len() + kind.body_length;
     let mut code = Zeroizing::new(Vec::new());
     for (index, &byte) in text.iter().enumerate() {
+        // Zero bytes come from UTF-16, and non-ASCII bytes from byte order marks and non-breaking spaces.
         let is_filler = byte.is_ascii_whitespace() || byte == 0 || !byte.is_ascii();
         if is_filler {
             continue;
         }
+        // The prefix must match exactly. After it, any character of Base64 or of its URL variant is accepted.
         let is_valid = match kind.prefix.get(code.len()) {
             Some(&expected) => byte == expected,
             None => byte.is_ascii_alphanumeric() || b"+/-_".contains(&byte),

@@ -36,8 +36,8 @@ pub fn from_file(path: &Path, limit: usize, input: &Input) -> Result<SecretBytes
     Ok(wardroom_sources::trim_value(&text))
 }
 
-/// Prompts for one line on the terminal, without echo. `hint` is added to any error. Pasted text with several lines,
-/// such as a key, is refused, because its first line alone is useless.
+/// Prompts for one line on the terminal, without echo. In the console, returns the form's hidden field instead. `hint`
+/// is added to any error. Pasted text with several lines, such as a PEM key, is refused rather than cut off.
 pub fn ask(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes, Report> {
     match input {
         Input::Standard => {}
@@ -117,6 +117,7 @@ impl NoEcho {
         let original_settings = tcgetattr(io::stdin())?;
         let mut settings = original_settings.clone();
         settings.local_modes -= LocalModes::ECHO | LocalModes::ECHONL | LocalModes::ICANON | LocalModes::ISIG;
+        // With these settings, a read waits for one byte, without a timeout.
         settings.special_codes[SpecialCodeIndex::VMIN] = 1;
         settings.special_codes[SpecialCodeIndex::VTIME] = 0;
         tcsetattr(io::stdin(), OptionalActions::Flush, &settings)?;
@@ -163,14 +164,14 @@ fn read_line() -> io::Result<Typed> {
     let mut line = Line::default();
     let mut byte = [0u8];
     loop {
-        let result = match rustix::io::read(io::stdin(), &mut byte) {
-            Ok(0) => Some(Typed::Cancelled),
-            Ok(_) => line.handle_byte(byte[0]),
+        let final_result = match rustix::io::read(io::stdin(), &mut byte) {
+            Ok(0) => Some(Typed::Cancelled), // end of input
+            Ok(_) => line.apply_byte(byte[0]),
             Err(rustix::io::Errno::INTR) => None,
             Err(error) => return Err(error.into()),
         };
         byte.zeroize();
-        if let Some(typed) = result {
+        if let Some(typed) = final_result {
             return Ok(typed);
         }
     }
@@ -182,7 +183,7 @@ struct Line(Zeroizing<Vec<u8>>);
 
 impl Line {
     /// Applies one typed byte to the line. Returns the result if the byte ends the input.
-    fn handle_byte(&mut self, byte: u8) -> Option<Typed> {
+    fn apply_byte(&mut self, byte: u8) -> Option<Typed> {
         match byte {
             b'\r' | b'\n' => return Some(Typed::Line(SecretBytes::new(std::mem::take(&mut *self.0)))),
             0x03 | 0x04 => return Some(Typed::Cancelled), // control-C, control-D
@@ -216,7 +217,7 @@ mod tests {
     fn typed(keys: &str) -> Option<String> {
         let mut line = Line::default();
         for byte in keys.bytes() {
-            match line.handle_byte(byte) {
+            match line.apply_byte(byte) {
                 Some(Typed::Line(line)) => return String::from_utf8(line.expose().to_vec()).ok(),
                 Some(_) => return None,
                 None => {}

@@ -24,7 +24,9 @@ use crate::time;
 const NO_ARGUMENT: &str =
     "check the path; a value cannot be passed as an argument, so use a file, or - for standard input";
 
-/// Reads the value that the arguments of a command specify, and prints notes about likely mistakes in it.
+/// Reads a secret value from the file or standard input that `source` names, and prints notes about likely mistakes in
+/// the value. Prompts for it if standard input is a terminal. For `--generate`, nothing is read, and the result asks
+/// the cluster to generate the value.
 pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value, Report> {
     if let Some(length) = source.generate {
         return Ok(v1::Value::generated(length));
@@ -35,8 +37,8 @@ pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value
         );
     };
     if path.as_os_str() == "-" && input.is_terminal() {
-        const INSTEAD: &str = "pipe the value in, specify a file, or use --generate N";
-        let typed = password_prompt::ask_twice("Value (hidden): ", INSTEAD, input)?;
+        let hint = "pipe the value in, specify a file, or use --generate N";
+        let typed = password_prompt::ask_twice("Value (hidden): ", hint, input)?;
         if let Some(note) = placeholder_note(typed.expose()) {
             output.note(&note);
         }
@@ -125,10 +127,10 @@ fn read_error(origin: &str, error: &io::Error) -> Report {
 pub(super) fn display_path(path: &Path) -> String {
     let text = path.to_string_lossy();
     let has_extension = path.extension().is_some_and(|extension| extension.len() <= 5);
-    let is_in_directory = path.parent().is_some_and(|parent| parent != Path::new("/") && parent.is_dir());
+    let is_in_existing_dir = path.parent().is_some_and(|parent| parent != Path::new("/") && parent.is_dir());
     // A value in base64 can contain slashes too, but almost always has capital letters.
     let looks_like_path = text.contains('/') && !text.contains(char::is_uppercase);
-    if path.exists() || has_extension || is_in_directory || looks_like_path {
+    if path.exists() || has_extension || is_in_existing_dir || looks_like_path {
         sanitize(&text).into_owned()
     } else {
         "the specified file (name hidden in case it is a secret value)".to_owned()
@@ -138,16 +140,18 @@ pub(super) fn display_path(path: &Path) -> String {
 /// Returns a note for each thing that an editor seems to have added to the value: a trailing newline, a byte order mark
 /// or UTF-16 encoding. `trim` says whether `--trim` was given.
 fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
-    let trim_advice = format!("(stored as is, {} bytes); use --trim to", value.len());
+    let stored_as_is = format!("(stored as is, {} bytes)", value.len());
     let mut notes = Vec::new();
     for addition in additions(value) {
         match addition {
             Addition::Newline if trim => {}
-            Addition::Newline => notes.push(format!("{addition} {trim_advice} strip it")),
-            _ if trim && normalize_to_utf8(value).is_some() => {
+            Addition::Newline => notes.push(format!("{addition} {stored_as_is}; use --trim to strip it")),
+            Addition::ByteOrderMark | Addition::Utf16 if trim && normalize_to_utf8(value).is_some() => {
                 notes.push(format!("{addition}; it was converted to plain UTF-8"));
             }
-            _ => notes.push(format!("{addition} {trim_advice} convert it to plain UTF-8")),
+            Addition::ByteOrderMark | Addition::Utf16 => {
+                notes.push(format!("{addition} {stored_as_is}; use --trim to convert it to plain UTF-8"));
+            }
         }
     }
     notes

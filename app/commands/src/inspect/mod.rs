@@ -15,7 +15,8 @@ use crate::time;
 /// Formats a document as YAML, or as JSON if it exceeds the size limit of the YAML parser.
 pub fn to_readable_text(document: &Value) -> String {
     // JSON is a subset of YAML, so the parser of compose files can read it.
-    match compose::parse_file("", document.to_string().as_bytes(), &mut Problems::default()) {
+    let no_file_name = "";
+    match compose::parse_file(no_file_name, document.to_string().as_bytes(), &mut Problems::default()) {
         Some(tree) => compose::to_yaml(&tree),
         None => format!("{document:#}\n"),
     }
@@ -109,8 +110,7 @@ fn version_json(version: &v1::Version) -> Value {
 
 /// The role that a node has, or is about to have.
 pub fn desired_role(node: &v1::Node) -> v1::Role {
-    // 0 means that the field isn't set.
-    if node.desired_role == 0 { node.role() } else { node.desired_role() }
+    if node.desired_role == v1::Role::Unspecified as i32 { node.role() } else { node.desired_role() }
 }
 
 /// Builds the JSON of `node inspect`. `leader` is the leader's node id, or empty if there is no leader.

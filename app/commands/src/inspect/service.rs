@@ -47,8 +47,8 @@ pub fn spec(spec: &v1::ServiceSpec) -> Value {
     value
 }
 
-/// Builds the `TaskTemplate` field from Docker's version of it, by adding fields that apply to any kind of task.
-/// Docker's own fields are kept only if the service runs containers.
+/// Builds the `TaskTemplate` field of `service inspect`. `template` is that field in Docker's format, to which we add
+/// fields that apply to any kind of task. Unless the service runs containers, only `ForceUpdate` remains of Docker's.
 fn task_template(mut template: Value, ports: &Value, spec: &v1::ServiceSpec) -> Value {
     let mut container = template["ContainerSpec"].take();
     complete_container_spec(&mut container, &spec.grants);
@@ -94,14 +94,18 @@ fn complete_container_spec(container: &mut Value, grants: &[v1::Grant]) {
 
 /// Returns the container options that are set, under the keys that they have in a stack file.
 fn container_options_json(run: &v1::RunSpec) -> Value {
+    // Format the settings of a spec that has nothing but these options, so that all other settings are at their
+    // defaults and come out empty.
     let mut only_options = v1::ServiceSpec {
         run: Some(v1::RunSpec { options: run.options.clone(), ..v1::RunSpec::default() }),
         ..v1::ServiceSpec::default()
     };
-    let settings = SETTINGS.iter().filter(|setting| !setting.key.contains('.'));
-    let options = settings
-        .map(|setting| (setting.key.to_owned(), format_unless_default(&setting.form, &mut only_options).into()));
-    without_empty(Value::Object(options.collect()))
+    let mut options = serde_json::Map::new();
+    // Nested keys, such as `deploy.replicas`, are left out.
+    for setting in SETTINGS.iter().filter(|setting| !setting.key.contains('.')) {
+        options.insert(setting.key.to_owned(), format_unless_default(&setting.form, &mut only_options).into());
+    }
+    without_empty(Value::Object(options))
 }
 
 /// Returns the elements of a JSON array, or none if `list` is missing or is not an array.

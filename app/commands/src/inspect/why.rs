@@ -12,6 +12,7 @@ use crate::{object, time};
 /// first problem, or with a line that confirms success.
 pub fn page(why: &Why, now_ms: i64, advice: &Advice) -> String {
     let mut text = String::new();
+    // The steps that concern the whole service come first, followed by the indented steps of each task.
     for link in &why.links {
         text += &step_line("", link, now_ms);
     }

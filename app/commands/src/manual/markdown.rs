@@ -1,14 +1,14 @@
 //! Renders the manual's Markdown as plain text: headings, paragraphs, lists, tables, code blocks, inline code, bold
 //! text and links. The manual uses no other elements.
 
-use std::fmt::Write;
-
 use super::Section;
 
 /// The width of a console page on a terminal of 80 columns.
 pub const WIDTH: usize = 76;
 /// The space between two columns of a table.
 const GAP: usize = 2;
+/// The indentation of paragraphs and list items.
+const INDENT: &str = "  ";
 /// A non-breaking space. It replaces the spaces in inline code, so that a command isn't wrapped across lines.
 const NO_BREAK: char = '\u{a0}';
 
@@ -32,7 +32,7 @@ pub enum Style {
 
 /// If `mark` is one of the private use characters that encode a style, returns that style. Returns `None` for an
 /// ordinary character.
-fn style(mark: char) -> Option<Style> {
+fn style_of_mark(mark: char) -> Option<Style> {
     match mark {
         CODE => Some(Style::Code),
         STRONG => Some(Style::Strong),
@@ -52,6 +52,7 @@ fn link_mark(section: Section) -> char {
 
 /// Returns the anchor of each heading on a page.
 pub fn anchors(markdown: &str) -> Vec<String> {
+    // Every second part is a code block, in which `#` starts a comment instead of a heading.
     let outside_code = markdown.split("\n```").step_by(2);
     outside_code.flat_map(str::lines).filter(|line| line.starts_with('#')).map(anchor).collect()
 }
@@ -65,7 +66,7 @@ fn anchor(heading: &str) -> String {
 /// Returns the width of a text in terminal columns. The characters that mark styles take no space. Every other
 /// character takes one column, since the manual is written in ASCII.
 fn width(text: &str) -> usize {
-    text.chars().filter(|character| style(*character).is_none()).count()
+    text.chars().filter(|character| style_of_mark(*character).is_none()).count()
 }
 
 /// Renders a page of the manual as lines of plain text. `page` is the page's name.
@@ -83,7 +84,7 @@ pub fn styled_lines(page: &'static str, markdown: &str, width: usize) -> Vec<Vec
 fn split_at_marks(line: &str) -> Vec<(String, Style)> {
     let mut spans = vec![(String::new(), Style::Plain)];
     for character in line.chars() {
-        if let Some(style) = style(character) {
+        if let Some(style) = style_of_mark(character) {
             spans.push((String::new(), style));
         } else if let Some((text, _)) = spans.last_mut() {
             text.push(character);
@@ -103,7 +104,7 @@ struct Renderer {
 impl Renderer {
     /// Surrounds `text` with the characters that start and end a style. For plain text output, returns `text`
     /// unchanged.
-    fn marked(&self, mark: char, text: &str) -> String {
+    fn with_style(&self, mark: char, text: &str) -> String {
         if self.styled && !text.is_empty() { format!("{mark}{text}{END}") } else { text.to_owned() }
     }
 
@@ -114,10 +115,10 @@ impl Renderer {
         while let Some(line) = source.next() {
             if line.starts_with("```") {
                 let code = source.by_ref().take_while(|line| !line.starts_with("```"));
-                output.extend(code.map(|line| format!("    {}", self.marked(CODE, line)).trim_end().to_owned()));
+                output.extend(code.map(|line| format!("    {}", self.with_style(CODE, line)).trim_end().to_owned()));
             } else if line.starts_with('#') {
                 let heading = self.render_inline(line.trim_start_matches('#').trim());
-                output.push(self.marked(STRONG, &heading));
+                output.push(self.with_style(STRONG, &heading));
             } else if line.starts_with('|') {
                 let mut rows = vec![split_cells(line)];
                 while let Some(row) = source.next_if(|next| next.starts_with('|')) {
@@ -126,7 +127,8 @@ impl Renderer {
                 self.render_table(&rows, &mut output);
             } else {
                 let mut text = line.to_owned();
-                while let Some(continuation) = source.next_if(|next| !text.is_empty() && continues_paragraph(next)) {
+                let is_blank = line.is_empty();
+                while !is_blank && let Some(continuation) = source.next_if(|next| continues_paragraph(next)) {
                     text = format!("{text} {}", continuation.trim());
                 }
                 self.render_paragraph(&text, &mut output);
@@ -138,11 +140,11 @@ impl Renderer {
     /// Wraps a paragraph or list item. The later lines of a list item are aligned with its first word.
     fn render_paragraph(&self, text: &str, output: &mut Vec<String>) {
         let (marker, body) = text.split_at(list_marker_len(text));
-        let indent = " ".repeat(marker.len());
-        let body_width = self.width.saturating_sub(2 + marker.len());
+        let blank_marker = " ".repeat(marker.len());
+        let body_width = self.width.saturating_sub(INDENT.len() + marker.len());
         for (index, line) in wrap(&self.render_inline(body), body_width).iter().enumerate() {
-            let prefix = if index == 0 { marker } else { &indent };
-            output.push(format!("  {prefix}{line}").trim_end().to_owned());
+            let prefix = if index == 0 { marker } else { &blank_marker };
+            output.push(format!("{INDENT}{prefix}{line}").trim_end().to_owned());
         }
     }
 
@@ -160,7 +162,7 @@ impl Renderer {
     fn render_code(&self, code: &str) -> String {
         let unbreakable: String = code.chars().map(|letter| if letter == ' ' { NO_BREAK } else { letter }).collect();
         if self.styled {
-            self.marked(CODE, &unbreakable)
+            self.with_style(CODE, &unbreakable)
         } else if code.contains(' ') || code.chars().all(char::is_alphabetic) {
             format!("`{unbreakable}`")
         } else {
@@ -174,7 +176,7 @@ impl Renderer {
         for (index, part) in text.split("**").enumerate() {
             let is_bold = index % 2 == 1;
             if is_bold {
-                rendered += &self.marked(STRONG, part);
+                rendered += &self.with_style(STRONG, part);
             } else {
                 rendered += part;
             }
@@ -207,7 +209,7 @@ impl Renderer {
         let Some(section) = section else { return text.to_owned() };
         let page = section.page().name;
         if self.styled {
-            self.marked(link_mark(section), text)
+            self.with_style(link_mark(section), text)
         } else if page == self.page || text.to_lowercase().contains(page) {
             text.to_owned()
         } else {
@@ -232,8 +234,9 @@ impl Renderer {
                 let mut line = String::new();
                 for (cell_lines, column_width) in cells.iter().zip(&widths) {
                     let text = cell_lines.get(line_index).map(String::as_str).unwrap_or_default();
-                    let padding = column_width.saturating_sub(width(text));
-                    let _ = write!(line, "{:GAP$}{text}{:padding$}", "", "");
+                    line += &" ".repeat(GAP);
+                    line += text;
+                    line += &" ".repeat(column_width.saturating_sub(width(text)));
                 }
                 output.push(line.trim_end().to_owned());
             }
@@ -289,6 +292,7 @@ fn list_marker_len(line: &str) -> usize {
 /// break is ended before the break and started again after it.
 fn wrap(text: &str, max_width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
+    // The character that started the style in effect, or `None` in plain text.
     let mut active_mark = None;
     for word in text.split(' ').filter(|word| !word.is_empty()) {
         let line = lines.last_mut().expect("there is at least one line");
@@ -304,7 +308,8 @@ fn wrap(text: &str, max_width: usize) -> Vec<String> {
             lines.push(word.to_owned());
         }
 
-        match word.chars().rfind(|character| style(*character).is_some()) {
+        let last_mark_in_word = word.chars().rfind(|character| style_of_mark(*character).is_some());
+        match last_mark_in_word {
             Some(END) => active_mark = None,
             Some(mark) => active_mark = Some(mark),
             None => {}
@@ -316,7 +321,7 @@ fn wrap(text: &str, max_width: usize) -> Vec<String> {
 /// Splits one row of a Markdown table into its trimmed cells.
 fn split_cells(row: &str) -> Vec<String> {
     let inner = row.trim().trim_matches('|');
-    // `\|` stands for a bar inside a cell.
+    // `\|` stands for a bar inside a cell. Replace it with NUL while we split at the other bars.
     let cells = inner.replace("\\|", "\0");
     cells.split('|').map(|cell| cell.trim().replace('\0', "|")).collect()
 }

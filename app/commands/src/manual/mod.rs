@@ -94,7 +94,7 @@ pub fn page(name: &str) -> Option<&'static Page> {
 }
 
 impl Page {
-    /// The line below the title: what the page is about, without a full stop.
+    /// Returns what the page is about, without a full stop. That is its third line, after the title and a blank line.
     pub fn summary(&self) -> &'static str {
         let summary = self.markdown.lines().nth(2).unwrap_or_default();
         summary.trim_end_matches('.')

@@ -66,7 +66,7 @@ impl Output {
         matches!(self.format, Format::Json | Format::Jsonl)
     }
 
-    /// Prints one line, after replacing any control characters in it.
+    /// Prints one line, after replacing any control characters in it and rewording `secret config/app` as `config app`.
     pub fn line(&self, text: &str) -> Result<(), Report> {
         self.print_line(&with_config_names(&sanitize(text)))
     }
@@ -115,6 +115,7 @@ impl Output {
         }
     }
 
+    /// Passes a note to the front end. Commands that the note suggests get the options that selected the cluster.
     fn add_note(&self, level: NoteLevel, text: &str) {
         let text = self.advice.add_options(&sanitize(text));
         self.frontend.note(Note { level, text: with_config_names(&text) });
@@ -125,7 +126,8 @@ impl Output {
         if !self.frontend.needs_plan(ask)? {
             return Ok(true);
         }
-        self.frontend.review(plan, &ReviewedCluster { name: String::new(), view: &ClusterView::default() }, self)
+        let no_cluster = ReviewedCluster { name: String::new(), view: &ClusterView::default() };
+        self.frontend.review(plan, &no_cluster, self)
     }
 
     /// Reports a change that is complete.
@@ -227,8 +229,8 @@ impl Output {
         self.page(&mut printed, objects, is_quiet, id, document, table)
     }
 
-    /// Like [`Self::list`], but prints one page of a list that is fetched in several pages. `printed` tracks the
-    /// earlier pages, so that the output looks like a single list.
+    /// Prints one page of a list: the `id` of each object for `--quiet`, its `document` in the JSON formats, or else
+    /// the `table`. `printed` tracks the earlier pages, so that the output looks like a single list.
     pub fn page<T>(
         &self,
         printed: &mut PrintedPages,
@@ -246,21 +248,21 @@ impl Output {
         if !self.is_json() {
             return self.table_page(printed, &table());
         }
-        let documents = objects.iter().map(document).collect();
+        let documents = Value::Array(objects.iter().map(document).collect());
         if self.format == Format::Jsonl {
             return self.json(&documents);
         }
 
         // All pages form one JSON array, so only the first page opens it and only the last one closes it.
         let array = indented_json(&documents)?;
-        let elements = array[1..array.len() - 1].trim_end();
+        let without_brackets = array[1..array.len() - 1].trim_end();
         let mut text = String::new();
         if is_first {
             text.push('[');
         } else if printed.has_rows && !objects.is_empty() {
             text.push(',');
         }
-        text.push_str(elements);
+        text.push_str(without_brackets);
         printed.has_rows |= !objects.is_empty();
         if printed.is_last {
             text.push_str(if printed.has_rows { "\n]\n" } else { "]\n" });

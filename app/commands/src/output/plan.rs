@@ -86,7 +86,8 @@ impl Basis {
         if let Some(path) = self.files.find_changed(&current.files) {
             return Err(outdated_error(&sanitize(&path.to_string_lossy())));
         }
-        let is_same = if self.leader.is_empty() { self.steps == current.steps } else { self.leader == current.leader };
+        let has_leader_digest = !self.leader.is_empty();
+        let is_same = if has_leader_digest { self.leader == current.leader } else { self.steps == current.steps };
         if is_same { Ok(()) } else { Err(outdated_error("the cluster")) }
     }
 
@@ -124,7 +125,8 @@ impl Plan {
         }
     }
 
-    /// Creates a plan that the user confirms by typing the name of the cluster.
+    /// Creates a plan that the user confirms by typing the name of the cluster. The name is left empty here, and is
+    /// looked up when the plan is reviewed.
     pub fn for_cluster(title: impl Into<String>, verb: &'static str) -> Self {
         Self::new(title, verb, "").with_kind(Kind::Cluster)
     }

@@ -27,6 +27,7 @@ impl<'a> PlanRefusal<'a> {
             return Some(Self::SourceInUse { secrets: without_advice(secrets) });
         }
         let (name, services) = line.split_once(" is in use by ")?;
+        // Names have no spaces, so this is some other error, such as "port 2377 is in use by another program".
         if name.contains(' ') {
             return None;
         }

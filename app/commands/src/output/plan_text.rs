@@ -52,10 +52,11 @@ impl Plan {
             effects.checks.push(warning(caution.clone()));
         }
 
-        let mut lines = revocation::condense(&mut effects, &self.revoked, view);
-        lines.extend(grants::condense(&mut effects, &self.grants, view));
+        // `condense` removes the steps that it summarizes from `effects`. The summaries go before the other steps.
+        let mut summary_lines = revocation::condense(&mut effects, &self.revoked, view);
+        summary_lines.extend(grants::condense(&mut effects, &self.grants, view));
         let mut text = self.format_effects(&effects, view, now_ms);
-        text.lines.splice(..0, lines);
+        text.lines.splice(..0, summary_lines);
         Overview { title: self.full_title(view), text, routes: grants::routes(&self.grants, view) }
     }
 
@@ -70,9 +71,10 @@ impl Plan {
         text
     }
 
-    /// Returns a note that the managers haven't checked this runnable plan, unless the verdict of `text`, the formatted
-    /// plan, already says so.
+    /// Returns a note if the plan can run but the managers haven't checked it. `text` is the formatted plan. If its
+    /// summary (`verdict`) already has this caveat, no note is needed.
     pub fn unchecked_note(&self, text: &PlanText) -> Option<String> {
+        // These are the conditions under which `format_effects` uses `UNCHECKED` as the verdict.
         let verdict_says_so = text.level == CheckLevel::Ok && !self.lacks_value;
         if self.is_checked || !self.effects.runnable || verdict_says_so {
             return None;
@@ -83,8 +85,8 @@ impl Plan {
     /// Returns the title. If the plan gives a single secret a new value, appends the new version number, such as
     /// `to v3`.
     ///
-    /// `view` must contain all secrets. Each version has a name of its own, and a version number is skipped if another
-    /// secret already has that name.
+    /// `view` must contain all secrets, because they affect the number: version 3 of `db` is named `db_v3`, and is
+    /// skipped if another secret already has that name.
     fn full_title(&self, view: &ClusterView) -> String {
         if let Some(rotated) = &self.rotated
             && let [id] = rotated.secret_ids.as_slice()
@@ -102,8 +104,8 @@ impl Plan {
         if plans.len() < 2 {
             return plans.pop();
         }
-        let objects = format!("{} {noun}s", plans.len());
-        let mut joined = Self::new(joined_title(&plans, noun), plans[0].verb, &objects);
+        let name_to_confirm = format!("{} {noun}s", plans.len());
+        let mut joined = Self::new(joined_title(&plans, noun), plans[0].verb, &name_to_confirm);
         joined.caution = plans[0].caution.take();
         joined.is_checked = plans.iter().all(|plan| plan.is_checked);
         joined.effects.checks = joined_checks(&plans);
@@ -143,7 +145,8 @@ fn warning(text: String) -> PlanCheck {
 }
 
 /// Returns one title for the plans of several objects. For a few objects, it is the first plan's title with a count,
-/// such as `Rotate a, and 1 more`. For many, it is built from the plan's verb, such as `Rotate 125 secrets`.
+/// such as `Rotate a, and 1 more`. For many, the count replaces the `it` of the plan's verb, if the verb ends with
+/// one: `rotate it` becomes `Rotate 125 secrets`.
 fn joined_title(plans: &[Plan], noun: &str) -> String {
     match plans[0].verb.strip_suffix(" it") {
         Some(verb) if plans.len() >= COUNT_THRESHOLD => {
@@ -162,7 +165,8 @@ fn joined_checks(plans: &[Plan]) -> Vec<PlanCheck> {
     for plan in plans {
         for check in &plan.effects.checks {
             let titles = titles_by_check.entry((check.level, check.text.as_str())).or_default();
-            if titles.is_empty() {
+            let is_first_occurrence = titles.is_empty();
+            if is_first_occurrence {
                 checks.push(check.clone());
             }
             titles.push(&plan.title);
@@ -172,9 +176,10 @@ fn joined_checks(plans: &[Plan]) -> Vec<PlanCheck> {
     for check in &mut checks {
         let titles = &titles_by_check[&(check.level, check.text.as_str())];
         if titles.len() < plans.len() && check.level() != CheckLevel::Ok {
-            let affected = match titles.len() {
-                ..COUNT_THRESHOLD => titles.join(", "),
-                many => format!("{} of {}", format::number(many), format::number(plans.len())),
+            let affected = if titles.len() < COUNT_THRESHOLD {
+                titles.join(", ")
+            } else {
+                format!("{} of {}", format::number(titles.len()), format::number(plans.len()))
             };
             check.text = format!("{affected}: {}", check.text);
         }

@@ -98,10 +98,13 @@ impl Frontend for Recorder {
         self.stage == Stage::Plan
     }
 
+    /// The first run needs the plan to show it, and the second run to compare it with the confirmed one.
     fn needs_plan(&self, _: Ask) -> Result<bool, Report> {
         Ok(matches!(self.stage, Stage::Plan | Stage::Run(Some(_))))
     }
 
+    /// In the first run, records the plan and declines the change. In the second run, allows the change if the plan can
+    /// run and still matches the one that the user confirmed.
     fn review(&self, mut plan: Plan, _: &ReviewedCluster<'_>, _: &Output) -> Result<bool, Report> {
         let mut transcript = self.transcript.borrow_mut();
         plan.files = files_read::recorded();

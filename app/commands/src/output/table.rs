@@ -131,8 +131,8 @@ impl Table {
 
     /// Returns a table with the columns that a template such as `table {{.ID}}\t{{.Name}}` selects.
     pub(super) fn with_template(&self, source: &str) -> Result<Table, Report> {
-        // To get the new headings, we render the template for an extra row whose cells are the old headings. For
-        // example, `{{.Name}}` then yields `NAME`.
+        // To get the new headings, we render the template for a table whose only data row repeats the old headings.
+        // For example, `{{.Name}}` then yields `NAME`.
         let heading_table = match self.rows.first() {
             Some(headings) => Table { rows: vec![headings.clone(), headings.clone()] },
             None => Table::without_headings(),
@@ -151,7 +151,8 @@ impl Table {
     pub(super) fn render_page(&self, printed: &mut PrintedPages) -> String {
         let widths = &mut printed.widths;
         let is_first_page = widths.is_empty();
-        let rows = if is_first_page { &self.rows[..] } else { self.rows.get(1..).unwrap_or_default() };
+        let (_headings, body) = self.headings_and_body();
+        let rows = if is_first_page { &self.rows[..] } else { body };
         for row in rows {
             widths.resize(widths.len().max(row.len()), 0);
             for (width, cell) in widths.iter_mut().zip(row) {

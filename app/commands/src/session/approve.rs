@@ -37,12 +37,14 @@ impl Session {
     /// Whether the plan will be shown to the user. It isn't when the console runs a command again after confirmation:
     /// that run only builds the plan to check that nothing has changed.
     pub fn shows_plan(&self, ask: Ask) -> Result<bool, Report> {
-        Ok(self.needs_plan(ask)? && (self.only_plans() || !self.output.frontend.follows_changes()))
+        let is_console = self.output.frontend.follows_changes();
+        Ok(self.needs_plan(ask)? && (self.only_plans() || !is_console))
     }
 
     /// Fails if the user cannot be prompted for a required confirmation. Commands call this before they do any work.
     pub fn check_confirmable(&self) -> Result<(), Report> {
-        self.needs_plan(Ask::Always).map(drop)
+        self.needs_plan(Ask::Always)?;
+        Ok(())
     }
 
     /// Whether the command is only making a plan, and `path` is `-` for input that the user would have to type. The
@@ -53,21 +55,21 @@ impl Session {
 
     /// Gets approval for a change that consists of the API calls in `calls`. Returns whether to go ahead.
     ///
-    /// If the front end wants a plan, the managers first check the calls in a dry run. Then we await `plan` and pass it
-    /// to the front end for review. If the front end wants no plan, this returns `true` at once.
+    /// If the front end wants a plan, the managers first check the calls in a dry run. Then we await `build_plan` and
+    /// pass the plan to the front end for review. If the front end wants no plan, this returns `true` at once.
     pub async fn approve(
         &self,
         ask: Ask,
         calls: Calls,
-        plan: impl Future<Output = Result<Plan, Report>>,
+        build_plan: impl Future<Output = Result<Plan, Report>>,
     ) -> Result<bool, Report> {
         if !self.needs_plan(ask)? {
             return Ok(true);
         }
-        let plan = Box::pin(plan);
+        let build_plan = Box::pin(build_plan);
         let plan = match self.rehearse(calls).await {
             Ok(is_fully_checked) => {
-                let mut plan = plan.await?;
+                let mut plan = build_plan.await?;
                 if is_fully_checked {
                     plan.mark_rehearsed();
                 }
@@ -75,7 +77,7 @@ impl Session {
             }
             // The managers have refused the dry run. If our own plan runs into the same kind of problem, we report the
             // plan's version, because it has more detail, such as which object is in the way or a similar name.
-            Err(refusal) if matches!(refusal.exit, Exit::Conflict | Exit::NotFound) => match plan.await {
+            Err(refusal) if matches!(refusal.exit, Exit::Conflict | Exit::NotFound) => match build_plan.await {
                 Ok(plan) if !plan.effects.runnable && refusal.exit == Exit::Conflict => plan,
                 Err(plan_error) if plan_error.exit == refusal.exit => return Err(plan_error),
                 _ => return Err(refusal),
@@ -85,13 +87,14 @@ impl Session {
         self.review(plan).await
     }
 
-    /// Like [`Self::approve`], but without the managers' dry run. This is for a command that has its calls checked in
-    /// some other way.
+    /// Has the front end review the plan, if it wants one, and returns whether to go ahead. Unlike [`Self::approve`],
+    /// this does no dry run. It is for a command that has its calls checked in some other way.
     pub async fn approve_plan(&self, ask: Ask, plan: Plan) -> Result<bool, Report> {
+        // `partial` keeps the empty list from counting as a successful check.
         self.approve(ask, Calls::default().partial(), async { Ok(plan) }).await
     }
 
-    /// Like [`Self::approve`], for a request whose plan is computed by the leader.
+    /// Gets approval for a request whose effects the leader computes. Returns whether to go ahead.
     ///
     /// This also stores the plan's basis, a digest of the affected objects, in `request`. The leader then refuses the
     /// request if those objects have changed since the plan was made.
@@ -103,9 +106,9 @@ impl Session {
             return Ok(true);
         }
         plan.effects = self.leader_plan(request, plan.kind, &plan.name).await?;
-        // Docker cannot check a change without making it.
+        // The check is incomplete if the user has yet to type the value, or on a Docker Swarm, which has no dry run.
         plan.is_checked = !plan.lacks_value && self.target.capabilities().checks_plans;
-        if let Some((_, basis)) = request.plan_fields() {
+        if let Some((_plan_only, basis)) = request.plan_fields() {
             basis.clone_from(&plan.effects.basis);
         }
         self.review(plan).await
@@ -118,7 +121,7 @@ impl Session {
         M: Method<Answer: ChangeAnswer>,
     {
         let mut request = request.clone();
-        if let Some((plan_only, _)) = request.plan_fields() {
+        if let Some((plan_only, _basis)) = request.plan_fields() {
             *plan_only = true;
         }
         let answer = self.call_about(request, kind, reference).await?;
@@ -128,11 +131,12 @@ impl Session {
     /// Passes the plan to the front end with what is needed to display it. Returns whether to make the change.
     async fn review(&self, mut plan: Plan) -> Result<bool, Report> {
         let frontend = &self.output.frontend;
+        // A change to the whole cluster is confirmed by typing the cluster's name.
         if plan.kind == Kind::Cluster && plan.name.is_empty() {
             plan.name = self.cluster().await?.name;
         }
-        // The console, which follows changes itself, already has a view of the cluster. Only the command line needs us
-        // to fetch one.
+        // Displaying the plan of a rotation requires a view of the cluster. The console, which follows changes itself,
+        // already has a view, so we only fetch one for the command line.
         let needs_view = plan.rotated.is_some() && !frontend.follows_changes();
         let view = if needs_view { self.view(ROTATION_KINDS).await? } else { ClusterView::default() };
         frontend.review(plan, &ReviewedCluster { name: self.target.to_string(), view: &view }, &self.output)
@@ -169,9 +173,10 @@ impl Session {
 
     /// Fails if the managers would refuse to create secrets with these names. Nothing is created.
     pub async fn check_new_secrets(&self, names: impl IntoIterator<Item = &str>) -> Result<(), Report> {
+        let any_valid_size = 1;
         let secrets = names
             .into_iter()
-            .map(|name| v1::PlannedSecret { name: name.to_owned(), size: 1, ..Default::default() })
+            .map(|name| v1::PlannedSecret { name: name.to_owned(), size: any_valid_size, ..Default::default() })
             .collect();
         self.check_objects(v1::CheckDeploymentRequest { secrets, services: Vec::new() }).await?;
         Ok(())

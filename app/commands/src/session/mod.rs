@@ -48,8 +48,9 @@ pub struct Session {
     /// Whether lists are allowed to be out of date. If so, the connected manager answers from its own state, which
     /// works even while the cluster has no leader.
     pub stale: bool,
+    /// Whether `--read-only` was given.
     pub read_only: bool,
-    prefixes: ExplainedPrefixes,
+    explained_prefixes: ExplainedPrefixes,
     /// Whether a call of this command has made a change.
     has_changed: Arc<AtomicBool>,
     /// The view that [`Self::view_for_plan`] has cached, with the kinds of objects that it contains.
@@ -57,7 +58,7 @@ pub struct Session {
     /// Data about where secret values exist, kept by [`Self::cache_evidence`] for reuse in the next plan.
     evidence: Cell<Option<Box<approve::Evidence>>>,
     /// Whether the manager supports dry runs of API calls. `None` until we have asked it.
-    rehearses: Cell<Option<bool>>,
+    supports_dry_run: Cell<Option<bool>>,
 }
 
 impl Session {
@@ -74,11 +75,11 @@ impl Session {
             target,
             stale: false,
             read_only: false,
-            prefixes: ExplainedPrefixes::default(),
+            explained_prefixes: ExplainedPrefixes::default(),
             has_changed: Arc::default(),
             plan_view: Cell::default(),
             evidence: Cell::default(),
-            rehearses: Cell::default(),
+            supports_dry_run: Cell::default(),
         }
     }
 
@@ -104,7 +105,8 @@ impl Session {
         }
         let has_changed = Arc::clone(&self.has_changed);
         Box::pin(self.client.call(message).map(move |response| {
-            let had_changed_before = has_changed.fetch_or(is_change && response.is_ok(), Ordering::Relaxed);
+            let made_change = is_change && response.is_ok();
+            let had_changed_before = has_changed.fetch_or(made_change, Ordering::Relaxed);
             if had_changed_before { response.map_err(CallError::after_change) } else { response }
         }))
     }
@@ -120,7 +122,10 @@ impl Session {
     /// If the reference is an id prefix, prints a note with the name of the object that it selects. Errors are ignored,
     /// because the change that follows reports them.
     pub async fn note_id_prefix(&self, kind: Kind, reference: &str) {
-        if kind == Kind::Cluster || !id_prefix::could_be_prefix(reference) || self.prefixes.has(noun(kind), reference) {
+        if kind == Kind::Cluster
+            || !id_prefix::could_be_prefix(reference)
+            || self.explained_prefixes.has(noun(kind), reference)
+        {
             return;
         }
         let references = vec![reference.to_owned()];
@@ -128,11 +133,13 @@ impl Session {
         let Ok(response) = self.call(request).await else { return };
         if let Some(object) = response.objects.into_iter().next() {
             let (id, name) = id_and_name(object);
-            self.prefixes.note(&SelectedObject { noun: noun(kind), reference, id: &id, name: &name }, &self.output);
+            self.explained_prefixes
+                .note(&SelectedObject { noun: noun(kind), reference, id: &id, name: &name }, &self.output);
         }
     }
 
-    /// Prints a note with the secret's name for each new grant in which the user named the secret by an id prefix.
+    /// Prints a note with the secret's name for each new grant in which the user named the secret by an id prefix. A
+    /// new grant has no `secret_id` yet, and its `secret_name` is what the user typed.
     pub async fn note_granted(&self, grants: &[v1::Grant]) {
         // Each lookup costs a call, and the managers refuse a service with more grants than this anyway.
         const GRANTS_MAX: usize = 1_000;
@@ -202,6 +209,7 @@ impl Session {
     }
 
     /// Returns the object with this name, id or id prefix. If there is none, the error suggests the most similar name.
+    /// For an id prefix, prints a note with the object's name. For a change, a very short prefix is refused.
     async fn resolve<T: ClusterObject>(&self, reference: &str, purpose: Purpose) -> Result<T, Report> {
         let references = vec![reference.to_owned()];
         let request = v1::ListRequest { kind: T::KIND.into(), references, ..Default::default() };
@@ -214,7 +222,7 @@ impl Session {
             if purpose == Purpose::Change {
                 selected.check_for_change()?;
             }
-            self.prefixes.note(&selected, &self.output);
+            self.explained_prefixes.note(&selected, &self.output);
             return Ok(object);
         }
         Err(self.explain(not_found_error(T::KIND, reference), T::KIND, reference).await)
@@ -232,12 +240,14 @@ impl Session {
     /// In `kinds`, `Kind::Cluster` must come before `Monitoring` and `Teams`. Those two are skipped unless the cluster
     /// object has shown that the managers support them.
     pub async fn view(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
-        self.read_view(kinds, false).await
+        let is_summary = false;
+        self.read_view(kinds, is_summary).await
     }
 
     /// Like [`Self::view`], but leaves out the secrets that have nothing to report, which keeps the view small.
     pub async fn summary(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
-        self.read_view(kinds, true).await
+        let is_summary = true;
+        self.read_view(kinds, is_summary).await
     }
 
     /// Lists the objects of each kind in turn, and combines them into one view. With `summary`, the managers leave out
@@ -294,8 +304,8 @@ impl Session {
         Report::new(Exit::Conflict, wardroom_api::not_on_docker_swarm(feature))
     }
 
-    /// Like [`Self::view`], but fails unless the cluster supports monitoring and teams.
-    /// The error names `feature`. `kinds` must start with `Kind::Cluster`.
+    /// Fetches all objects of these kinds, which must start with `Kind::Cluster`. Fails if the cluster is a Docker
+    /// Swarm or is too old to have monitoring and teams. The error says that `feature` is not supported.
     pub async fn view_requiring(&self, feature: &str, kinds: &[Kind]) -> Result<ClusterView, Report> {
         let capabilities = self.target.capabilities();
         if !capabilities.has_monitoring || !capabilities.has_operators {
@@ -312,6 +322,7 @@ impl Session {
     /// Returns the audit records that match the filter, oldest first, and the cluster object at the same Raft index.
     pub async fn audit_records(&self, filter: v1::AuditFilter) -> Result<(v1::Cluster, Vec<v1::AuditRecord>), Report> {
         let audit = Some(filter);
+        // `earlier_changes` adds the cluster object, and operators' changes that precede the newest records.
         let request = v1::ListRequest { kind: Kind::Audit.into(), earlier_changes: true, audit, ..Default::default() };
         let mut cluster = None;
         let mut records = Vec::new();
@@ -372,8 +383,8 @@ impl Session {
         }
     }
 
-    /// Converts a call's error into a report. If the reference matched nothing, the hint suggests the most similar
-    /// name.
+    /// Converts a call's error into a report. If no object matched `reference`, fetches the names of all objects of
+    /// this kind, and suggests the most similar one in the hint.
     pub async fn explain(&self, error: CallError, kind: Kind, reference: &str) -> Report {
         // Similar names in the cluster do not help if the value is missing at an external source.
         let is_missing_in_cluster = error.kind() == CallKind::NotFound

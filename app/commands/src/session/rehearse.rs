@@ -37,7 +37,8 @@ impl Calls {
         if request.value.is_some() {
             return Self::of(request);
         }
-        Self::of(&v1::CreateSecretRequest { value: Some(v1::Value::generated(1)), ..request.clone() }).partial()
+        let stand_in = v1::Value::generated(1);
+        Self::of(&v1::CreateSecretRequest { value: Some(stand_in), ..request.clone() }).partial()
     }
 }
 
@@ -49,10 +50,10 @@ impl Session {
         if calls.is_empty() {
             return Ok(!is_partial);
         }
-        if self.rehearses.get().is_none() {
-            self.rehearses.set(Some(self.status().await?.rehearses));
+        if self.supports_dry_run.get().is_none() {
+            self.supports_dry_run.set(Some(self.status().await?.rehearses));
         }
-        if self.rehearses.get() == Some(false) {
+        if self.supports_dry_run.get() == Some(false) {
             return Ok(false);
         }
         let response = self.call(v1::RehearseRequest { calls }).await?;

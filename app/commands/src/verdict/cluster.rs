@@ -13,7 +13,7 @@ use super::keys::{KeyTarget, incomplete_error, key_progress};
 use super::{State, Verdict, VerdictInputs};
 
 /// How long a node may take for one step, such as copying the log or stopping a task.
-const NODE_PATIENCE: Duration = Duration::from_secs(60);
+const NODE_STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the verdict on a transfer of leadership to the node `id`, which is complete as soon as it is accepted.
 /// `gap_ms` is how long the cluster couldn't accept changes.
@@ -39,11 +39,7 @@ pub fn of_service_status(name: &str, status: ServiceStatus) -> Verdict {
         ServiceStatus::Settled => Verdict::done(format!("{name}: every task is running and has its files")),
         ServiceStatus::Done => Verdict::done(format!("{name}: the job is done")),
         // No timeout is needed, because the status changes to `Failed` when a step takes too long.
-        ServiceStatus::Waiting(wait) => Verdict {
-            state: State::UnderWay { patience: Duration::MAX },
-            text: format!("{name}: {}", wait.what),
-            notes: Vec::new(),
-        },
+        ServiceStatus::Waiting(wait) => Verdict::under_way(format!("{name}: {}", wait.what), Duration::MAX),
         ServiceStatus::Failed(failure) if failure.is_timeout => {
             let text = format!("service {name}: {}", failure.reason);
             let error = Report::new(Exit::Timeout, &text).hint(failure.advice);
@@ -89,8 +85,9 @@ pub(super) fn node(inputs: &VerdictInputs<'_>, id: &str) -> Verdict {
     }
 }
 
+/// Returns the verdict on an unfinished change. `text` serves as its progress, and as its error if it has stalled.
 fn waiting_for_nodes(inputs: &VerdictInputs<'_>, text: &str) -> Verdict {
-    Verdict::waiting(inputs, text, NODE_PATIENCE, || Report::new(Exit::Timeout, text))
+    Verdict::waiting(inputs, text, NODE_STEP_TIMEOUT, || Report::new(Exit::Timeout, text))
 }
 
 /// Judges a rotation of the root CA. It is done once every node has a new certificate.
@@ -100,7 +97,7 @@ pub(super) fn root(inputs: &VerdictInputs<'_>) -> Verdict {
         return Verdict::done("every node has a certificate from the new root CA");
     }
     let (done, total) = change.done_and_total();
-    let (_, down_nodes) = change.pending_hostnames();
+    let (_all_pending, down_nodes) = change.pending_hostnames();
     let mut text = format!("{}: {done} of {total} done", change.description);
     if !down_nodes.is_empty() {
         text = format!("{text}; waiting for {} to come back", down_nodes.join(", "));
@@ -118,8 +115,9 @@ pub(super) fn unlock_key(inputs: &VerdictInputs<'_>) -> Verdict {
         return waiting_for_nodes(inputs, "a new unlock key was created: show it, store it safely, and confirm it");
     }
     let success_text = "every manager uses the new unlock key";
+    // A new unlock key comes with a rotation of the disk keys, which every manager must finish.
     match key_changes::latest_unlock_key_rotation(view) {
-        Some(order) => disk_keys(inputs, order, success_text),
+        Some(dek_order) => disk_keys(inputs, dek_order, success_text),
         None => Verdict::done(success_text),
     }
 }
@@ -131,7 +129,7 @@ pub(super) fn disk_keys(inputs: &VerdictInputs<'_>, order: u64, success_text: &s
     if managers.is_complete() {
         return Verdict::done(success_text);
     }
-    Verdict::waiting(inputs, format!("new disk keys: {}", managers.text()), managers.patience(), || {
+    Verdict::waiting(inputs, format!("new disk keys: {}", managers.text()), managers.stall_timeout(), || {
         incomplete_error(&format!("DEK rotation {order} is not finished"), &managers)
     })
 }

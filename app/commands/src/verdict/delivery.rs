@@ -32,7 +32,8 @@ pub struct DeliveryStatus {
 }
 
 impl DeliveryStatus {
-    /// Collects the delivery status of a version from the file records in the view.
+    /// Works out which tasks are confirmed to have the version, which are still awaited, and which are on nodes that
+    /// are down.
     pub fn of_version(view: &ClusterView, secret_id: &str, version: u32) -> Self {
         let mut status = Self::default();
         for file in view.file_records_of_secret(secret_id).filter(|file| file.version == version) {
@@ -70,12 +71,15 @@ impl DeliveryStatus {
         }
 
         let mut clauses = Vec::new();
+        // Sync tasks only copy the secret into a Docker Swarm, so they are described by the clause about that Swarm.
         if self.verified.len() > self.sync_tasks {
-            let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
+            let hosts = if self.hosts.len() > NAMED_HOSTS_MAX {
+                enum_names::count(self.hosts.len(), "node")
+            } else {
+                Vec::from_iter(self.hosts.clone()).join(", ")
+            };
             let tasks = enum_names::count(self.verified.len() - self.sync_tasks, "task");
             let verb = if self.is_unverified { "present" } else { "verified" };
-            let hosts =
-                if hosts.len() > NAMED_HOSTS_MAX { enum_names::count(hosts.len(), "node") } else { hosts.join(", ") };
             clauses.push(format!("{verb} in {tasks} on {hosts}"));
         }
         match &self.swarm_services {

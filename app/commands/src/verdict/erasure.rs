@@ -14,11 +14,11 @@ use wardroom_view::copies::{self, Copies, ErasureStatus, swarm};
 use wardroom_view::{Backend, Capabilities, credentials, format};
 
 use super::keys::{self, KeyProgress, KeyTarget};
-use super::{PATIENCE, Verdict, VerdictInputs, leftovers};
+use super::{ALL_VERSIONS, DEFAULT_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
 use crate::output::NoteLevel;
 
 /// How long we wait for a container in a Docker Swarm to stop before we report the erasure as stalled.
-const STOP_PATIENCE: Duration = Duration::from_secs(60);
+const CONTAINER_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The progress of the revocation of a secret, or of one of its versions.
 pub struct Revocation<'a> {
@@ -53,6 +53,7 @@ impl<'a> Revocation<'a> {
     /// is being shredded, `order` is the sequence number of the disk key (DEK) rotation for that, and otherwise 0.
     pub fn of(inputs: &VerdictInputs<'a>, secret_id: &'a str, name: &'a str, version: u32, order: u64) -> Self {
         let view = inputs.view;
+        // The value can be in a task's own file, inside an expanded template, or in an unconfirmed copy.
         let files = view
             .file_records
             .owned_by(secret_id)
@@ -63,7 +64,7 @@ impl<'a> Revocation<'a> {
             name,
             version,
             remaining: ErasureStatus::after_revoke(view, secret_id, version),
-            files: files.filter(|file| version == 0 || file.version == version).collect(),
+            files: files.filter(|file| version == ALL_VERSIONS || file.version == version).collect(),
             is_stored: is_stored(view, secret_id, version),
             shredding: shredding_progress(view, secret_id, order),
         }
@@ -88,10 +89,10 @@ impl<'a> Revocation<'a> {
         };
         let filter = AuditFilter { object: self.name.to_owned(), since_ms, ..AuditFilter::default() };
         let records = inputs.records.unwrap_or_default().iter().copied();
-        // The closure would look up hostnames, which a filter on the object doesn't need.
+        // `matches` takes a function that looks up hostnames. This filter doesn't select by node, so it needs none.
         let events = records.filter(|record| filter.matches(record, |_| None)).filter_map(AuditRecord::event);
 
-        let all_versions = self.version == 0;
+        let all_versions = self.version == ALL_VERSIONS;
         let mut history = History::default();
         for event in events {
             match event {
@@ -134,7 +135,7 @@ impl<'a> Revocation<'a> {
 
     /// Names what is revoked: `db` for a whole secret, or `db@2` for one version.
     fn reference(&self) -> String {
-        if self.version == 0 { self.name.to_owned() } else { format!("{}@{}", self.name, self.version) }
+        if self.version == ALL_VERSIONS { self.name.to_owned() } else { format!("{}@{}", self.name, self.version) }
     }
 
     /// Says how many files workers have confirmed as erased. For example, `2 erasure receipts`.
@@ -162,7 +163,7 @@ impl<'a> Revocation<'a> {
         let reference = self.reference();
         let History { written_off, was_in_swarm } = self.history(inputs);
         if !Capabilities::of(inputs.view).destroys_revoked_values {
-            let command = if self.version == 0 { "wardroom secret rm" } else { "wardroom secret prune" };
+            let command = if self.version == ALL_VERSIONS { "wardroom secret rm" } else { "wardroom secret prune" };
             let exception = if written_off == 0 { "" } else { ", except those that were written off" };
             return format!(
                 "{reference}: revoked, no container has it{exception}; Docker stores the value until you run \
@@ -170,15 +171,15 @@ impl<'a> Revocation<'a> {
                 self.name
             );
         }
-        let files = match (written_off, was_in_swarm) {
-            (0, true) => {
-                ", and Docker reports that it was removed from its store and containers; the Swarm's managers may \
-                 still have it in their Raft log, which cannot be checked"
-            }
-            (0, false) => ", no task has a file with it",
-            _ => "",
+        let assurance = if written_off > 0 {
+            "" // a copy that was written off may still exist
+        } else if was_in_swarm {
+            ", and Docker reports that it was removed from its store and containers; the Swarm's managers may \
+             still have it in their Raft log, which cannot be checked"
+        } else {
+            ", no task has a file with it"
         };
-        format!("{reference}: revoked and destroyed, {}{files}", self.receipts_text())
+        format!("{reference}: revoked and destroyed, {}{assurance}", self.receipts_text())
     }
 
     /// Returns a verdict while the managers are still replacing their disk keys to shred the value. Returns `None` if
@@ -188,7 +189,7 @@ impl<'a> Revocation<'a> {
         if managers.is_complete() {
             return None;
         }
-        Some(Verdict::waiting(inputs, format!("shredding: {}", managers.text()), managers.patience(), || {
+        Some(Verdict::waiting(inputs, format!("shredding: {}", managers.text()), managers.stall_timeout(), || {
             let reference = self.reference();
             let text =
                 format!("DEK rotation {order}, which makes old records of {reference} unreadable, is not finished");
@@ -215,13 +216,14 @@ impl<'a> Revocation<'a> {
             count if waits_for_docker => format!("it is being removed from {}", format::count(count, "place")),
             count => format!("waiting for {} of its erasure", format::count(count, "confirmation")),
         };
-        let patience = if waits_for_docker { STOP_PATIENCE } else { PATIENCE };
-        Some(Verdict::waiting(inputs, text, patience, || self.error(capabilities)))
+        let timeout = if waits_for_docker { CONTAINER_STOP_TIMEOUT } else { DEFAULT_STALL_TIMEOUT };
+        Some(Verdict::waiting(inputs, text, timeout, || self.error(capabilities)))
     }
 
     /// Returns Docker's reason why a container still has the value, as `: REASON`, or an empty text if it gave none.
     fn docker_reason_suffix(&self, capabilities: Capabilities) -> String {
         let is_docker_swarm = capabilities.backend == Backend::DockerSwarm;
+        // On a Docker Swarm, all files are Docker's. Otherwise, only the copies that were synced into a Swarm are.
         let docker_files = self.files.iter().filter(|file| is_docker_swarm || swarm::copy_of(file).is_some());
         let file_problems = docker_files.map(|file| &file.message);
         let service_problems = swarm::users(self.files.iter().copied()).map(|user| &user.service.problem);
@@ -248,8 +250,9 @@ impl<'a> Revocation<'a> {
             if capabilities.confirms_erasures { format!(" ({})", self.receipts_text()) } else { String::new() };
         let revoked = format!("{reference} is revoked{receipts}");
         let mut reports = Vec::new();
-        // If no copy is left, the erasure is incomplete only because the managers have yet to destroy the value.
-        if !pending.is_empty() || self.remaining.is_complete() {
+        // If nothing is listed as remaining, we can only be waiting for the managers to destroy the value.
+        let only_waits_for_managers = self.remaining.is_complete();
+        if !pending.is_empty() || only_waits_for_managers {
             let text = format!("{revoked}, but the erasure is not confirmed yet: {locations}{reason}");
             let hint = format!("the erasure continues; follow it with `wardroom secret holders {}`", self.name);
             reports.push(Report::new(Exit::Timeout, text).hint(hint));
@@ -276,7 +279,8 @@ fn is_stored(view: &ClusterView, secret_id: &str, version: u32) -> bool {
         return false;
     }
     let credentials = credentials::pending_withdrawals(secret);
-    let mut revoked_versions = secret.versions.iter().filter(|candidate| version == 0 || candidate.number == version);
+    let mut revoked_versions =
+        secret.versions.iter().filter(|candidate| version == ALL_VERSIONS || candidate.number == version);
     revoked_versions.any(|revoked| {
         let is_kept_for_hook =
             credentials.iter().any(|credential| credential.version == revoked.number && credential.value_kept);

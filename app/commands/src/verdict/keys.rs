@@ -104,13 +104,15 @@ fn finished_at_ms(
         return None;
     }
     if let Some(dek_order) = dek_order {
-        if dek_order.owing.iter().any(|id| id == node_id) {
+        let is_rotation_pending = dek_order.owing.iter().any(|id| id == node_id);
+        if is_rotation_pending {
             return None;
         }
         if let Some(completion) = dek_order.done.iter().find(|completion| completion.node_id == node_id) {
             return Some(completion.at_ms);
         }
     }
+    // No listed rotation involves this manager, so it is done. Use the time of its last report, if there is one.
     match keys {
         Some(keys) => Some(keys.at_ms),
         None => Some(0),
@@ -160,8 +162,8 @@ impl KeyProgress {
         !self.0.is_empty() && self.pending().all(|manager| manager.stage == Stage::Down)
     }
 
-    /// Returns how long to wait for more progress.
-    pub fn patience(&self) -> Duration {
+    /// Returns how long to wait for more progress before the change counts as stalled.
+    pub fn stall_timeout(&self) -> Duration {
         if self.only_down_managers_left() { DOWN_TIMEOUT } else { PROGRESS_TIMEOUT }
     }
 

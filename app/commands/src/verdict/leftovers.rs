@@ -9,15 +9,15 @@ use wardroom_view::backups::{self, BackupWithValue};
 use wardroom_view::exposure::remains;
 use wardroom_view::{Capabilities, copies, credentials, format, secrets};
 
-use super::{Verdict, VerdictInputs};
+use super::{ALL_VERSIONS, Verdict, VerdictInputs};
 use crate::output::NoteLevel;
 
 /// How long to wait for one step of withdrawing a credential, such as disabling a database account. It is longer than
 /// the timeouts for hooks and databases, so that their errors arrive before we give up.
-const STEP_PATIENCE: Duration = Duration::from_secs(75);
+const WITHDRAWAL_STEP_TIMEOUT: Duration = Duration::from_secs(75);
 /// How long to wait if a credential can't be withdrawn because something still uses it. A short wait often helps: a
 /// program may be about to read the new value, or `render --watch` may be about to confirm its files.
-const USE_PATIENCE: Duration = Duration::from_secs(4);
+const IN_USE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the error for copies of a value whose erasure no worker will ever confirm. The message starts with
 /// `achieved`, which says what did succeed. `reference` names the secret or version, and `locations` says where the
@@ -55,16 +55,17 @@ pub(super) fn unfinished_withdrawal(
     let unfinished = credentials::pending_withdrawals_of_version(inputs.view, secret_id, version);
     let newest = unfinished.last()?;
     // If every withdrawal has already failed, there's no point in waiting.
-    let patience = if unfinished.iter().all(|credential| credential.failure.is_some()) {
+    let timeout = if unfinished.iter().all(|credential| credential.failure.is_some()) {
         Duration::ZERO
     } else if unfinished.iter().all(credentials::is_blocked) {
-        USE_PATIENCE
+        IN_USE_TIMEOUT
     } else {
-        STEP_PATIENCE
+        WITHDRAWAL_STEP_TIMEOUT
     };
-    Some(Verdict::waiting(inputs, credentials::describe_problem(newest), patience, || {
+    Some(Verdict::waiting(inputs, credentials::describe_problem(newest), timeout, || {
         let mut text = format!("{achieved}, but {}", credentials::describe_problem(newest));
         let mut hint = credentials::next_steps(newest);
+        // Also mention the newest credential for different database accounts, because those need their own SQL.
         if let Some(other) = unfinished.iter().rfind(|other| other.accounts != newest.accounts) {
             text = format!("{text}; also, {}", credentials::summary(other));
             hint = format!("{hint} {}", credentials::manual_sql(other));
@@ -92,9 +93,10 @@ pub fn affected_backups<'a>(
 /// Adds warnings about the places from which wardroom cannot erase a value: running programs and backups. `version` is
 /// 0 for all versions.
 pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, secret_id: &str, version: u32) {
-    let read_files = remains::files_in_use(inputs.view, secret_id, |number| version == 0 || number == version);
+    let includes_version = |number| version == ALL_VERSIONS || number == version;
+    let files_in_use = remains::files_in_use(inputs.view, secret_id, includes_version);
     let tasks: BTreeSet<String> =
-        read_files.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
+        files_in_use.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
     if !tasks.is_empty() {
         let tasks = copies::abbreviated_list(&Vec::from_iter(tasks));
         verdict.note(NoteLevel::Warning, format!("restart the running programs that have read the value: {tasks}"));

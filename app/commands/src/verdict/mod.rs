@@ -25,8 +25,10 @@ pub use self::erasure::Revocation;
 use crate::output::{Change, Note, NoteLevel};
 
 /// How long to wait for the workers' responses before a change counts as stalled.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const DEFAULT_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPTED: &str = "accepted";
+/// The version number that stands for all versions of a secret, as it does in the API.
+const ALL_VERSIONS: u32 = 0;
 
 /// The state of the cluster from which a verdict is derived.
 #[derive(Clone, Copy)]
@@ -35,8 +37,8 @@ pub struct VerdictInputs<'a> {
     /// All audit records, oldest first, or why they cannot be read. Only the notes about an erased value need them.
     pub records: Result<&'a [&'a AuditRecord], &'a str>,
     pub now_ms: i64,
-    /// Whether the caller has given up waiting, because the verdict's text stayed the same for longer than the
-    /// `patience` in [`State::UnderWay`].
+    /// Whether the caller has given up waiting, because the verdict's text stayed the same for longer than the timeout
+    /// in [`State::UnderWay`].
     pub has_stalled: bool,
 }
 
@@ -52,8 +54,8 @@ pub struct Verdict {
 
 #[derive(Debug)]
 pub enum State {
-    /// The change is in progress. It counts as stalled if the verdict's text stays the same for `patience`.
     UnderWay {
+        /// How long the verdict's text may stay the same before the change counts as stalled.
         patience: Duration,
     },
     /// The change isn't making progress. The error says why, and the change continues once that cause is gone.
@@ -67,8 +69,10 @@ impl Verdict {
     pub fn of(change: &Change, index: u64, inputs: &VerdictInputs<'_>) -> Self {
         let view = inputs.view;
         match change {
+            // A transfer of leadership is complete once it is accepted. Every other change can only be judged from a
+            // view that includes it.
             Change::Leader { id, gap_ms } => cluster::leader(view, id, *gap_ms),
-            _ if view.index < index => Self::waiting(inputs, ACCEPTED, PATIENCE, || {
+            _ if view.index < index => Self::waiting(inputs, ACCEPTED, DEFAULT_STALL_TIMEOUT, || {
                 Report::new(Exit::Timeout, "the change was accepted, but the managers have not reported its result")
                     .hint("the change continues; `wardroom status` reports what is left")
             }),
@@ -89,7 +93,11 @@ impl Verdict {
     /// Returns the verdict on a change that was accepted, but that hasn't shown up in the client's view of the cluster
     /// yet.
     pub fn accepted() -> Self {
-        Self { state: State::UnderWay { patience: PATIENCE }, text: ACCEPTED.to_owned(), notes: Vec::new() }
+        Self::under_way(ACCEPTED, DEFAULT_STALL_TIMEOUT)
+    }
+
+    fn under_way(text: impl Into<String>, stall_timeout: Duration) -> Self {
+        Self { state: State::UnderWay { patience: stall_timeout }, text: text.into(), notes: Vec::new() }
     }
 
     pub fn done(text: impl Into<String>) -> Self {
@@ -103,15 +111,16 @@ impl Verdict {
     /// Returns the verdict on a change that isn't finished. Normally it is "under way", with `text` as the progress. If
     /// the caller has given up waiting (`inputs.has_stalled`), it is "stalled", with the result of `error`.
     ///
-    /// `error` is a closure because building the error can be expensive: it may list every task.
+    /// `stall_timeout` tells the caller how long to wait for `text` to change. `error` is a closure because building
+    /// the error can be expensive: it may list every task.
     fn waiting(
         inputs: &VerdictInputs<'_>,
         text: impl Into<String>,
-        patience: Duration,
+        stall_timeout: Duration,
         error: impl FnOnce() -> Report,
     ) -> Self {
         if !inputs.has_stalled {
-            return Self { state: State::UnderWay { patience }, text: text.into(), notes: Vec::new() };
+            return Self::under_way(text, stall_timeout);
         }
         let error = error();
         Self { text: error.message.clone(), state: State::Stalled(error), notes: Vec::new() }
@@ -123,14 +132,14 @@ impl Verdict {
     /// Otherwise the result has the errors of all parts. It is stalled if any part is stalled, and failed if none is.
     fn combine(achieved: &str, parts: Vec<Self>) -> Option<Self> {
         let mut clauses = vec![achieved.to_owned()];
-        let mut longest_patience = None;
+        let mut longest_timeout = None; // stays `None` unless a part is under way
         let mut errors = Vec::new();
         let mut is_any_stalled = false;
         for part in parts {
             match part.state {
-                State::UnderWay { patience } => {
+                State::UnderWay { patience: timeout } => {
                     clauses.push(part.text);
-                    longest_patience = longest_patience.max(Some(patience));
+                    longest_timeout = longest_timeout.max(Some(timeout));
                 }
                 State::Stalled(error) => {
                     is_any_stalled = true;
@@ -141,8 +150,8 @@ impl Verdict {
             }
         }
 
-        if let Some(patience) = longest_patience {
-            return Some(Self { state: State::UnderWay { patience }, text: clauses.join("; "), notes: Vec::new() });
+        if let Some(timeout) = longest_timeout {
+            return Some(Self::under_way(clauses.join("; "), timeout));
         }
         if errors.is_empty() {
             return None;
@@ -174,7 +183,8 @@ impl Verdict {
     }
 }
 
-/// Whether the verdict on this change needs the audit records.
+/// Whether the verdict on this change needs the audit records. That is so if the change erases a value, because the
+/// verdict then reports the backups that still contain the value.
 pub fn needs_records(change: &Change, view: &ClusterView) -> bool {
     match change {
         Change::Erasure { .. } => true,

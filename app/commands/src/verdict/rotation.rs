@@ -14,22 +14,22 @@ use wardroom_view::copies::{self, ErasureStatus, swarm};
 use wardroom_view::{Capabilities, credentials, format, old_values, rotations, secrets, service_status};
 
 use super::delivery::DeliveryStatus;
-use super::{PATIENCE, Verdict, VerdictInputs, leftovers};
+use super::{DEFAULT_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
 use crate::output::NoteLevel;
 
 /// How long to wait for a rotation in a Docker Swarm. This is practically unlimited, because the process that runs the
 /// rotation knows the time limits of the services, and reports when one is exceeded.
-const SWARM_PATIENCE: Duration = Duration::from_secs(7 * 24 * 3_600);
+const SWARM_ROTATION_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// How long we wait for the replaced tasks to stop, and for their workers to confirm that the old value is erased.
-const ERASURE_PATIENCE: Duration = Duration::from_secs(30);
-/// How long to wait for an erasure if it is already known that something prevents it.
-const HELD_UP_PATIENCE: Duration = Duration::from_secs(2);
+const ERASURE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait for an erasure that is already known to be blocked.
+const BLOCKED_ERASURE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the verdict on the rotation with this id. If the user has cancelled the rotation, a rollback counts as
 /// success.
 pub(super) fn judge(inputs: &VerdictInputs<'_>, id: &str, is_cancelled: bool) -> Verdict {
     let Some(rotation) = inputs.view.rotations.get(id) else {
-        return Verdict::waiting(inputs, "the rotation is starting", PATIENCE, || {
+        return Verdict::waiting(inputs, "the rotation is starting", DEFAULT_STALL_TIMEOUT, || {
             Report::new(Exit::Timeout, "the managers have not reported the rotation yet")
                 .hint("`wardroom rotation ls` shows its progress")
         });
@@ -96,14 +96,13 @@ fn judge_running(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict
         });
     }
 
-    let leader_runs_it = Capabilities::of(view).runs_rotations;
-    let patience = if leader_runs_it { stall_timeout(view, rotation) } else { SWARM_PATIENCE };
-    let mut verdict =
-        Verdict::waiting(inputs, running_text(view, rotation), patience, || stalled_error(view, rotation));
+    let is_docker_swarm = !Capabilities::of(view).runs_rotations;
+    let timeout = if is_docker_swarm { SWARM_ROTATION_TIMEOUT } else { stall_timeout(view, rotation) };
+    let mut verdict = Verdict::waiting(inputs, running_text(view, rotation), timeout, || stalled_error(view, rotation));
     // The command may now wait for minutes without any output. Say why, so that it doesn't look like a hang to someone
     // reading a script's log.
     if let Some(cause) = rotations::swarm_block_reason(rotation)
-        && !leader_runs_it
+        && is_docker_swarm
     {
         verdict.note(NoteLevel::Note, format!("the rotation has to wait: {cause}"));
     }
@@ -131,11 +130,12 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     let view = inputs.view;
     let v1::Rotation { secret_id, from, to, .. } = rotation;
     let achieved = current_version_text(view, rotation);
-    let erases_old = rotation.erases_old && *from > 0;
+    let had_old_version = *from > 0;
+    let erases_old = rotation.erases_old && had_old_version;
     let cleanup = if erases_old { unfinished_cleanup(inputs, rotation, &achieved) } else { None };
     let cleanup_failure = match cleanup {
         Some(verdict) if verdict.is_under_way() => return verdict,
-        stalled_or_failed => stalled_or_failed,
+        failure_if_any => failure_if_any,
     };
 
     let delivery = DeliveryStatus::of_version(view, secret_id, *to);
@@ -149,7 +149,8 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     if let Some(text) = delivery.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
     }
-    if !capabilities.runs_rotations && !rotation.message.is_empty() {
+    let is_docker_swarm = !capabilities.runs_rotations;
+    if is_docker_swarm && !rotation.message.is_empty() {
         verdict.note(NoteLevel::Warning, &rotation.message);
     }
     if erases_old && capabilities.confirms_erasures {
@@ -179,6 +180,7 @@ fn unfinished_cleanup(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achie
         Some(withdrawal) => withdrawal,
         None => unfinished_erasure(inputs, rotation, achieved)?,
     };
+    // With a single part, `combine` just puts `achieved` in front of its progress text.
     Verdict::combine(achieved, vec![part])
 }
 
@@ -190,16 +192,18 @@ fn unfinished_erasure(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achie
     let remaining = ErasureStatus::after_rotation(view, rotation);
     // A Docker Swarm confirms no erasures. There, the rotation itself has removed the old version.
     let confirms_erasures = Capabilities::of(view).confirms_erasures;
-    if remaining.stored_versions.contains(&rotation.to) && confirms_erasures {
+    let new_version_has_old_value = remaining.stored_versions.contains(&rotation.to);
+    if new_version_has_old_value && confirms_erasures {
         let text =
             format!("{achieved}, but this version has the same value as the old one, so that value was not erased");
         let hint = format!("rotate to a different value: wardroom secret rotate --erase-old {name}");
         return Some(Verdict::failed(Report::failure(text).hint(hint)));
     }
 
-    let oldest = remaining.remaining_versions.first()?;
+    let oldest = remaining.remaining_versions.first()?; // if none remains, the erasure is complete
     let verb = if remaining.remaining_versions.len() == 1 { "is" } else { "are" };
     let versions_are = format!("{} {verb}", remaining.version_names());
+    // Lost copies are those whose erasure no worker will ever confirm, so waiting doesn't help with them.
     let lost_copies_error = if remaining.lost_locations.is_empty() {
         None
     } else {
@@ -212,8 +216,8 @@ fn unfinished_erasure(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achie
         return lost_copies_error.map(Verdict::failed);
     }
 
-    let (condition, patience) = erasure_condition(inputs, &rotation.secret_id, &remaining);
-    Some(Verdict::waiting(inputs, format!("{versions_are} kept until {condition}"), patience, || {
+    let (condition, timeout) = erasure_condition(inputs, &rotation.secret_id, &remaining);
+    Some(Verdict::waiting(inputs, format!("{versions_are} kept until {condition}"), timeout, || {
         let text = format!("{achieved}, but {versions_are} not erased yet: the old value is kept until {condition}");
         let hint = format!("the erasure continues; follow it with `wardroom secret holders {name}`");
         let mut errors = vec![Report::new(Exit::Timeout, text).hint(hint)];
@@ -235,7 +239,7 @@ fn erasure_condition(inputs: &VerdictInputs<'_>, secret_id: &str, remaining: &Er
         }
     }
     if !obstacles.is_empty() {
-        return (old_values::describe_obstacles(&obstacles), HELD_UP_PATIENCE);
+        return (old_values::describe_obstacles(&obstacles), BLOCKED_ERASURE_TIMEOUT);
     }
 
     let condition = if !remaining.pending_locations.is_empty() {
@@ -248,13 +252,14 @@ fn erasure_condition(inputs: &VerdictInputs<'_>, secret_id: &str, remaining: &Er
     } else {
         "nothing needs it".to_owned()
     };
-    (condition, ERASURE_PATIENCE)
+    (condition, ERASURE_TIMEOUT)
 }
 
 /// Adds a note if the secret still has even older versions with other values. The rotation only erases the value that
 /// it replaced, so the user should know that these remain available for a rollback.
 fn note_kept_versions(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::Rotation) {
     let Some(secret) = view.secrets.get(&rotation.secret_id) else { return };
+    // Skip the versions that have the replaced value, or whose credential is being withdrawn.
     let mut being_erased = ErasureStatus::after_rotation(view, rotation).remaining_versions;
     being_erased.extend(credentials::pending_withdrawals(secret).iter().map(|credential| credential.version));
     let kept_versions: Vec<u32> = secret
@@ -277,9 +282,13 @@ fn note_kept_versions(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::
 /// Returns how long the rotation may go without progress before it counts as stalled. Normally, that is the longest
 /// time that one update step may take in any of the affected services.
 fn stall_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
+    // If the secret is synced to a Docker Swarm, wait only briefly while that Swarm is stuck, but practically forever
+    // while it is updating its services.
     match RotationMessage::parse(&rotation.message) {
-        Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) => return PATIENCE,
-        Some(RotationMessage::SwarmBusy { .. }) => return SWARM_PATIENCE,
+        Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) => {
+            return DEFAULT_STALL_TIMEOUT;
+        }
+        Some(RotationMessage::SwarmBusy { .. }) => return SWARM_ROTATION_TIMEOUT,
         _ => {}
     }
     let specs = rotation.services.iter().filter_map(|progress| {
@@ -288,7 +297,7 @@ fn stall_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
     });
     match specs.map(service_status::longest_step_ms).max() {
         Some(longest_ms) => Duration::from_millis(longest_ms),
-        None => PATIENCE,
+        None => DEFAULT_STALL_TIMEOUT,
     }
 }
 
@@ -300,13 +309,16 @@ fn progress_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     if monitored > 0 {
         return format!("{updated}, {} monitored with the new file", format::number(monitored));
     }
-    format!("{updated}, {} stable", format::number(rotations::task_counts(rotation).settled.min(done)))
+    // `settled` is the leader's raw count, which may exceed `done`. Never show more stable tasks than updated ones.
+    let stable = rotations::task_counts(rotation).settled.min(done);
+    format!("{updated}, {} stable", format::number(stable))
 }
 
 /// Describes the cause of a rollback, and how many tasks still have the new version.
 fn rollback_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     let cause = format::with_hostnames(view, rotations::failure_cause(rotation));
-    format!("{cause}; {} left", format::count(rotations::task_counts(rotation).verified, "task"))
+    let tasks_with_new_version = rotations::task_counts(rotation).verified;
+    format!("{cause}; {} left", format::count(tasks_with_new_version, "task"))
 }
 
 /// Returns the name of the rotation's phase, followed by `, paused` if it is paused.

@@ -117,7 +117,7 @@ fn a_pinned_version_holds_up_its_erasure() {
     view.services.get_mut("s").unwrap().spec.as_mut().unwrap().grants[0].pinned = 1;
     let change = rotate(&mut view, RotationPhase::Done, |rotation| rotation.erases_old = true);
     let State::UnderWay { patience } = judged(&change, &view, false).state else { panic!("v1 is still stored") };
-    assert!(patience < PATIENCE);
+    assert!(patience < DEFAULT_STALL_TIMEOUT);
     let text = judged(&change, &view, true).text;
     assert!(text.ends_with("v1 is not erased yet: the old value is kept until web no longer pins it"), "{text}");
 }
