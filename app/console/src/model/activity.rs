@@ -15,6 +15,7 @@ use crate::theme::Tone;
 
 const MINUTE_MS: i64 = 60_000;
 pub const HOUR_MS: i64 = 60 * MINUTE_MS;
+const MINUTES_PER_HOUR: usize = 60;
 /// How many delivered alerts are remembered for each alert receiver.
 const DELIVERIES_MAX: usize = 200;
 
@@ -83,7 +84,9 @@ impl EventCounts {
     /// Counts an event of a service or node, unless the event is more than an hour old.
     fn add(&mut self, object_id: &str, event: Event, at_ms: i64, now_ms: i64) {
         let counts = self.by_object.entry(object_id.to_owned()).or_insert_with(|| self.without_events.clone());
-        let minutes_ago = usize::try_from(now_ms.saturating_sub(at_ms).max(0) / MINUTE_MS).unwrap_or(usize::MAX);
+        // An event in the future, which clock differences can cause, counts for the current minute.
+        let age_ms = now_ms.saturating_sub(at_ms).max(0);
+        let minutes_ago = usize::try_from(age_ms / MINUTE_MS).unwrap_or(usize::MAX);
         if let Some(count) = counts[event as usize].iter_mut().rev().nth(minutes_ago) {
             *count = Some(count.unwrap_or(0) + 1);
         }
@@ -130,7 +133,8 @@ impl Activity {
         }
 
         for task in view.tasks.values() {
-            if is_in_last_hour(task.created_at_ms, now_ms) && oldest_ms_by_slot[&slot_key(task)] < task.created_at_ms {
+            let is_restart = oldest_ms_by_slot[&slot_key(task)] < task.created_at_ms;
+            if is_restart && is_in_last_hour(task.created_at_ms, now_ms) {
                 let restart = Restart {
                     service_id: task.service_id.clone(),
                     node_id: task.node_id.clone(),
@@ -198,11 +202,12 @@ impl Activity {
     fn recount_events(&mut self, view: &ClusterView, now_ms: i64) {
         let no_restarts = zero_counts_since(self.since_ms, now_ms);
         let no_reads = if Capabilities::of(view).tracks_reads {
+            // Reads are known only from audit records, so nothing is known about the time before the oldest record.
             let oldest_record_ms = view.audit.values().next().map(|record| record.at_ms);
             zero_counts_since(oldest_record_ms.unwrap_or(now_ms), now_ms)
         } else {
             // Docker does not report who reads a secret.
-            vec![None; 60]
+            vec![None; MINUTES_PER_HOUR]
         };
         self.counts = EventCounts { by_object: BTreeMap::new(), without_events: [no_restarts, no_reads] };
 
@@ -272,7 +277,10 @@ fn slot_key(task: &Task) -> (&str, &str) {
 /// Returns the counts for an hour without events. The minutes before `since_ms` are unknown, so they are `None`.
 fn zero_counts_since(since_ms: i64, now_ms: i64) -> Minutes {
     let observed_minutes = usize::try_from(now_ms.saturating_sub(since_ms) / MINUTE_MS).unwrap_or(0);
-    (0..60).rev().map(|minutes_ago| if minutes_ago <= observed_minutes { Some(0) } else { None }).collect()
+    (0..MINUTES_PER_HOUR)
+        .rev()
+        .map(|minutes_ago| if minutes_ago <= observed_minutes { Some(0) } else { None })
+        .collect()
 }
 
 #[cfg(test)]

@@ -37,10 +37,11 @@ impl Fields {
     /// Whether the text of the first field starts with `prefix`. `field_name` must be the name of that field. Skipping
     /// the name by its length makes this much faster than calling [`Self::first`].
     pub fn first_starts_with(&self, field_name: &str, prefix: &str) -> bool {
-        let text_start = field_name.len() + 1;
+        let text_start = field_name.len() + "=".len();
         self.0.as_bytes().get(text_start..).is_some_and(|text| text.starts_with(prefix.as_bytes()))
     }
 
+    /// Adds a field for each label. The field's text repeats the key, so that a search in all fields finds the key too.
     pub fn add_labels<'a>(&mut self, labels: impl IntoIterator<Item = (&'a String, &'a String)>) {
         for (key, value) in labels {
             self.add(key, &format!("{key}={value}"));
@@ -129,6 +130,7 @@ impl Term {
             _ => (None, text),
         };
 
+        // A pattern matches any part of a text, so a trailing `*`, as in `db_*`, is redundant.
         let patterns = value.split('|').filter(|pattern| !pattern.is_empty());
         let alternatives: Vec<String> = patterns.map(|pattern| pattern.trim_end_matches('*').to_lowercase()).collect();
         if alternatives.is_empty() {

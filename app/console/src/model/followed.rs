@@ -67,32 +67,34 @@ impl FollowedChanges {
 
     /// Updates the progress of the changes from the current state of the cluster.
     ///
-    /// Returns the level and text of the result the first time that there is one, or when it has changed, so that the
-    /// caller shows it once. A change whose result depends on the audit records stays under way until `has_records` is
-    /// true.
-    pub fn refresh(&mut self, facts: &VerdictInputs<'_>, has_records: bool) -> Option<(Level, String)> {
-        let may_still_fail = self.may_still_fail(facts.now_ms);
+    /// Returns the level and text of the result if it is new, so that the caller shows it once. A change whose result
+    /// depends on the audit records stays under way until `has_records` is true.
+    pub fn refresh(&mut self, inputs: &VerdictInputs<'_>, has_records: bool) -> Option<(Level, String)> {
+        let may_still_fail = self.may_still_fail(inputs.now_ms);
         let had_ended = self.have_all_ended();
-        if had_ended && !may_still_fail && !self.is_under_way() {
+        let has_reported_end = had_ended && self.level.is_some();
+        if has_reported_end && !may_still_fail {
             return None;
         }
 
         for change in &mut self.changes {
             if may_still_fail || !change.has_ended() {
-                change.update_verdict(facts, has_records);
+                change.update_verdict(inputs, has_records);
             }
         }
         let (level, text) = match self.changes.as_slice() {
             [change] if self.screen_shows_notes => (change.level(), change.verdict.text.replace('\n', "; ")),
             changes => summarize(changes),
         };
-        self.text = with_config_names(&format::with_hostnames(facts.view, &text));
+        self.text = with_config_names(&format::with_hostnames(inputs.view, &text));
 
-        if level == self.level && had_ended == self.have_all_ended() {
+        // The level alone is not enough: a stalled change that ends with a warning keeps the level `Warn`.
+        let is_same_result = level == self.level && had_ended == self.have_all_ended();
+        if is_same_result {
             return None;
         }
         self.level = level;
-        self.since_ms = facts.now_ms;
+        self.since_ms = inputs.now_ms;
         level.map(|level| (level, self.text.clone()))
     }
 
@@ -129,26 +131,27 @@ impl FollowedChange {
 
     /// Recomputes the change's progress or result from the current view of the cluster. If the progress has not moved
     /// for too long, the change is reported as stalled.
-    fn update_verdict(&mut self, facts: &VerdictInputs<'_>, has_records: bool) {
+    fn update_verdict(&mut self, inputs: &VerdictInputs<'_>, has_records: bool) {
         let Some((index, change)) = &self.accepted else { return };
-        let mut verdict = Verdict::of(change, *index, facts);
+        let mut verdict = Verdict::of(change, *index, inputs);
 
-        if let State::UnderWay { patience } = verdict.state {
+        if let State::UnderWay { patience: stall_timeout } = verdict.state {
             if verdict.text != self.progress_text {
                 self.progress_text.clone_from(&verdict.text);
-                self.progressed_at_ms = facts.now_ms;
+                self.progressed_at_ms = inputs.now_ms;
             } else if matches!(self.verdict.state, State::Stalled(_)) {
+                // The change was already reported as stalled, and has not progressed since.
                 return;
             }
-            let time_without_progress = Duration::from_millis(facts.now_ms.abs_diff(self.progressed_at_ms));
-            if time_without_progress >= patience {
-                verdict = Verdict::of(change, *index, &VerdictInputs { has_stalled: true, ..*facts });
+            let time_without_progress = Duration::from_millis(inputs.now_ms.abs_diff(self.progressed_at_ms));
+            if time_without_progress >= stall_timeout {
+                verdict = Verdict::of(change, *index, &VerdictInputs { has_stalled: true, ..*inputs });
             }
         }
 
         // If the result depends on audit records that the console has not loaded yet, it could be wrong. Keep the
         // previous verdict until the records are there.
-        if has_records || verdict.is_under_way() || !self.needs_records(facts.view) {
+        if has_records || verdict.is_under_way() || !self.needs_records(inputs.view) {
             self.verdict = verdict;
         }
     }
@@ -163,8 +166,8 @@ impl FollowedChange {
         }
     }
 
-    /// Returns the change's progress or result as one line, followed by its warnings. After a failure, the line also
-    /// includes the notes.
+    /// Returns the change's progress or result and its warnings as one line. Notes of the level `Note` are included
+    /// only after a failure.
     fn text(&self) -> String {
         let notes = self.verdict.notes.iter().filter(|note| match note.level {
             NoteLevel::Warning => true,
@@ -263,8 +266,8 @@ impl Model {
         // If the records could not be read, the verdict must not keep waiting for them.
         let has_records = records.is_err() || self.has_all_records();
 
-        let facts = VerdictInputs { view: &self.cluster, records, now_ms: self.now_ms, has_stalled: false };
-        if let Some((level, text)) = changes.refresh(&facts, has_records) {
+        let inputs = VerdictInputs { view: &self.cluster, records, now_ms: self.now_ms, has_stalled: false };
+        if let Some((level, text)) = changes.refresh(&inputs, has_records) {
             self.show_message(level, text);
         }
     }

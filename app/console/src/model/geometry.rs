@@ -26,8 +26,8 @@ pub struct Geometry {
 }
 
 impl Geometry {
-    /// Returns the viewport of a list in this frame. On first use, it is copied from the previous frame, so that the
-    /// list keeps its scroll position.
+    /// Returns the viewport of a list in this frame. It starts as a copy of `list.viewport`, which is from the previous
+    /// frame, so that the list keeps its scroll position.
     pub fn viewport(&mut self, id: ListId, list: &List) -> &mut Viewport {
         self.viewports.entry(id).or_insert_with(|| list.viewport.clone())
     }
@@ -50,10 +50,11 @@ impl Viewport {
     /// Returns the index of the first row to draw.
     pub fn scroll_to(&mut self, selected: Option<usize>, total: usize, height: usize) -> usize {
         self.height = height;
-        self.offset = self.offset.min(total.saturating_sub(height));
+        let last_page_offset = total.saturating_sub(height);
+        self.offset = self.offset.min(last_page_offset);
         if let Some(selected) = selected {
-            let min_offset = (selected + 1).saturating_sub(height);
-            self.offset = self.offset.min(selected).max(min_offset);
+            let offset_with_row_at_bottom = (selected + 1).saturating_sub(height);
+            self.offset = self.offset.min(selected).max(offset_with_row_at_bottom);
         }
         self.offset
     }

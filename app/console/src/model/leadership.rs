@@ -20,10 +20,11 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Applies the managers' current status. If the leader has changed, returns a message that describes the change.
-    /// The first leader that the console sees is not a change.
+    /// Records the current leader, or the time at which it was lost. If the leader has changed, returns a message that
+    /// describes the change. The first leader that the console sees is not a change.
     pub fn observe(&mut self, view: &ClusterView, now_ms: i64) -> Option<String> {
         let Some(status) = view.leader() else {
+            // A view without any manager's status says nothing about the leader.
             if !view.managers.is_empty() {
                 self.gone_since_ms.get_or_insert(now_ms);
             }

@@ -119,7 +119,8 @@ pub struct List {
 }
 
 impl List {
-    /// Sets new rows. The selection stays on its key, or moves to the row that took its place.
+    /// Sets new rows. `total` is the number of rows without the filter. The selection stays on its key. If that row is
+    /// gone, the selection moves to the row that took its place.
     pub fn set_keys(&mut self, keys: impl Into<Rc<Vec<String>>>, total: usize) {
         self.keys = keys.into();
         self.total = total;
@@ -218,8 +219,8 @@ impl List {
 
     /// Scrolls by one column to the right or to the left, if possible.
     ///
-    /// Returns false if the list is at its left edge and cannot move in that direction. The caller can then use the
-    /// arrow key for something else.
+    /// Returns whether the arrow key is used up. While the list is scrolled sideways it always is, even at the right
+    /// edge. Otherwise the caller can use a key that has not scrolled the list for something else.
     pub fn scroll_sideways(&mut self, to_right: bool) -> bool {
         if to_right && self.viewport.columns.has_more {
             self.skipped_columns += 1;
@@ -267,8 +268,8 @@ impl List {
     pub fn sort_by_next_column(&mut self) {
         let headings = &self.viewport.columns.headings;
         let current_sort = self.sort.map(|order| order.by);
-        let next_heading = match headings.iter().position(|heading| current_sort == Some(Sort::Column(heading.column)))
-        {
+        let sorted_heading = headings.iter().position(|heading| current_sort == Some(Sort::Column(heading.column)));
+        let next_heading = match sorted_heading {
             Some(index) => headings.get(index + 1),
             None => headings.first(),
         };

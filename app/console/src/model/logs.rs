@@ -39,7 +39,7 @@ pub enum Subject {
 
 /// A task that has appeared in the log. If the task is replaced by one with the same name, such as `web.1`, this entry
 /// is reused, so that the lines keep their colour.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoggedTask {
     pub name: String,
     task_id: String,
@@ -85,8 +85,7 @@ struct LineBuffer {
 impl LineBuffer {
     /// Inserts a line at its place by time, and drops the oldest lines if the buffer is over its limits.
     ///
-    /// Lines can arrive out of order, because a new stream first sends all the past lines of one task, then of the
-    /// next.
+    /// Lines can arrive out of order, because a new stream sends the past lines one task at a time.
     fn push(&mut self, mut line: Line) {
         let newest_ms = match self.lines.back() {
             Some(newest) => newest.at_ms,
@@ -158,11 +157,12 @@ impl Logs {
 
     /// Adds the task that wrote this line to `tasks`, or updates its entry.
     fn record_task(&mut self, line: &LogLine) {
-        let index = self.tasks.iter().position(|task| task.name == line.task_name).unwrap_or(self.tasks.len());
-        if index == self.tasks.len() {
-            let name = line.task_name.clone();
-            self.tasks.push(LoggedTask { name, task_id: String::new(), node_id: String::new(), exit_note: None });
-        }
+        let index = if let Some(index) = self.tasks.iter().position(|task| task.name == line.task_name) {
+            index
+        } else {
+            self.tasks.push(LoggedTask { name: line.task_name.clone(), ..LoggedTask::default() });
+            self.tasks.len() - 1
+        };
 
         let task = &mut self.tasks[index];
         if line.ended {
@@ -194,7 +194,7 @@ impl Logs {
         }
     }
 
-    /// Adds lines from the log stream. While scrolling is paused, they are held back until it resumes.
+    /// Adds lines from the log stream, and records their tasks. While scrolling is paused, the lines are held back.
     pub fn append(&mut self, lines: Vec<LogLine>) {
         for line in lines {
             self.record_task(&line);

@@ -193,8 +193,8 @@ pub struct Model {
     pub rebuild: Rebuild,
     /// The titles of the columns that the user has hidden.
     pub hidden_columns: BTreeMap<ListId, Vec<String>>,
-    /// Whether the cluster has changed since the rows were built. The rows are then rebuilt for the next frame. Unlike
-    /// with `rebuild`, a key press does not wait for that, and acts on the rows that the user sees.
+    /// Whether the cluster has changed since the rows were built. The rows are then rebuilt before the next frame, but
+    /// not before a key press, so that the key acts on the rows that the user sees.
     pub cluster_changed: bool,
     /// The state of each secret, such as used or rotating, derived from `cluster`. This and `secrets` are updated with
     /// every event from the cluster.
@@ -391,7 +391,8 @@ impl Model {
         self.rebuild = self.rebuild.max(rebuild);
     }
 
-    /// Applies a message of the watch stream to the view. Returns false if it changed nothing.
+    /// Applies a message of the watch stream to the view and to the index of secrets, and starts its animations. A
+    /// snapshot also discards the older audit records. Returns whether the message has changed the view.
     pub fn apply(&mut self, message: WatchMessage) -> bool {
         let is_snapshot = matches!(message.body, Some(watch_message::Body::Snapshot(_)));
         if self.shows_motion() {
@@ -421,9 +422,8 @@ impl Model {
 
     /// Whether the console already has a newer status of this manager than `status`.
     ///
-    /// That can happen after reconnecting to another manager, which passes on the last status that it heard from each
-    /// peer. If we were connected to an isolated leader before, we have seen log entries of that leader which the
-    /// others have not.
+    /// Each manager passes on the last status that it has heard from its peers. So if the console was connected to an
+    /// isolated leader and reconnects to another manager, it may be sent an older status of that leader.
     pub fn has_later_status(&self, status: &ManagerStatus) -> bool {
         let Some(existing) = self.cluster.managers.get(&status.node_id) else { return false };
         existing.term == status.term && existing.at_ms > status.at_ms && existing.last_index > status.last_index
@@ -434,7 +434,7 @@ impl Model {
         self.secrets = SecretOrder::new(&self.cluster, &self.states, self.now_ms);
     }
 
-    /// Replaces the whole view of the cluster.
+    /// Replaces the whole view of the cluster, rebuilds the index of secrets, and discards the older audit records.
     pub fn replace_view(&mut self, view: ClusterView) {
         self.cluster = view;
         self.older_records = OlderRecords::NotRead;
@@ -481,8 +481,9 @@ impl Model {
 
     /// The next time at which the screen changes without an event, in Unix milliseconds.
     pub fn next_change_ms(&self, now_ms: i64) -> Option<i64> {
-        if let Some(locked) = &self.lock {
-            return if locked.retry_at_ms > 0 { Some(locked.retry_at_ms.max(now_ms)) } else { None };
+        if let Some(unlock_screen) = &self.lock {
+            let must_wait_to_retry = unlock_screen.retry_at_ms > 0;
+            return if must_wait_to_retry { Some(unlock_screen.retry_at_ms.max(now_ms)) } else { None };
         }
         if matches!(self.link, Link::Connecting(_)) {
             return None;
@@ -515,7 +516,7 @@ impl Model {
 
     /// Whether the screen counts seconds, or something has to be checked or retried every second.
     fn needs_tick_every_second(&self, now_ms: i64) -> bool {
-        let has_just_become_stale =
+        let is_stale_for_under_a_minute =
             self.stale_since_ms().is_some_and(|since_ms| now_ms.saturating_sub(since_ms) < 60_000);
         let shows_running_rotation = match self.screen() {
             ScreenId::Rotation(id) => self.cluster.rotations.get(id).is_some_and(rotations::is_running),
@@ -525,7 +526,7 @@ impl Model {
 
         self.followed_changes().any(FollowedChanges::is_under_way)
             || self.must_retry_secret_page()
-            || has_just_become_stale
+            || is_stale_for_under_a_minute
             || shows_running_rotation
             || shows_countdown
     }

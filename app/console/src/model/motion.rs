@@ -32,13 +32,16 @@ impl Progress {
     /// Returns the step that the animation has reached, if it has `step_count` steps in all. The result is less than
     /// `step_count`, unless that is 0.
     pub fn current_step(self, step_count: usize) -> usize {
-        step_count * usize::try_from(self.elapsed_ms).unwrap_or(0) / usize::try_from(DURATION_MS).unwrap_or(1)
+        let elapsed_ms = usize::try_from(self.elapsed_ms).unwrap_or(0);
+        let duration_ms = usize::try_from(DURATION_MS).unwrap_or(1);
+        step_count * elapsed_ms / duration_ms
     }
 }
 
 #[derive(Debug, Default)]
 pub struct Motions {
     started_ms: BTreeMap<Motion, i64>,
+    /// When the animation that was started last ends.
     ends_ms: i64,
 }
 
@@ -65,6 +68,7 @@ impl Motions {
         let id = file_record.id();
         let previous_record = match view.file_records.get(&id) {
             Some(record) => Some(record),
+            // A value inside the file of a template is stored apart from the ordinary files.
             None => view.insertions.get(&id),
         };
         if previous_record.is_some_and(|previous| previous.state == file_record.state) {
@@ -110,6 +114,7 @@ impl Motions {
         }
         // Aim for the next multiple of `FRAME_MS`. Otherwise each message in between would postpone the frame.
         let next_frame_ms = now_ms.saturating_sub(now_ms.rem_euclid(FRAME_MS)).saturating_add(FRAME_MS);
-        Some(next_frame_ms.min(self.ends_ms.max(now_ms)))
+        let last_frame_ms = self.ends_ms.max(now_ms);
+        Some(next_frame_ms.min(last_frame_ms))
     }
 }

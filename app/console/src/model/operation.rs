@@ -69,8 +69,8 @@ pub enum Changed {
 pub enum LastKey {
     /// A character that no field accepted.
     Stray,
-    /// The key that confirms the change (`y`), which we refused. The user may press it again, or it may have been the
-    /// first letter of a word.
+    /// The confirmation key (`y`), when the console did not accept it. The user may press it again to confirm, or may
+    /// go on typing a word that starts with it.
     RefusedRun,
     /// A key that moved the focus to another field, where the user may expect to type.
     MovedFocus,
@@ -175,8 +175,8 @@ impl OperationPage {
         self.operation.as_ref().is_ok_and(|operation| operation.command.destroys)
     }
 
-    /// Whether the page can show the equivalent shell command. It cannot while the user has yet to pick an option, such
-    /// as a secret, because the command would name one that the user has not chosen.
+    /// Whether the page can show the equivalent shell command. While the user has yet to pick an option, such as a
+    /// secret, the command is hidden, because it would name an option that the user has not chosen.
     pub fn has_command_line(&self) -> bool {
         let lacks_choice = matches!(
             self.operation,
@@ -211,7 +211,8 @@ impl OperationPage {
     /// until the plan has arrived.
     pub fn name_to_confirm(&self) -> Option<&str> {
         // The field for the name comes after all fields of the form.
-        if !self.needs_name_confirmation() || self.page.form.focus < self.page.form.visible_indexes().len() {
+        let is_focus_in_form = self.page.form.focus < self.page.form.visible_indexes().len();
+        if !self.needs_name_confirmation() || is_focus_in_form {
             return None;
         }
         Some(self.plan.as_ref().map(CombinedPlan::confirmation_name).unwrap_or_default())
@@ -236,6 +237,7 @@ impl OperationPage {
         self.takes_text() || form.searches_with_letter(letter) || (form.awaits_value_below() && !is_run_key)
     }
 
+    /// Erases the secret values that were typed into the form.
     pub fn wipe(&mut self) {
         self.page.form.wipe();
     }

@@ -23,13 +23,14 @@ pub struct ReadRecords {
     records: Vec<AuditRecord>,
     /// How many of the first `records` come before the last gap in the sequence numbers.
     pub earlier_change_count: usize,
-    /// The sequence number of the first record that breaks the hash chain: it lacks the hash of the record before it.
+    /// The sequence number of the first record whose `previous` hash does not match the record before it.
     pub broken_record: Option<u64>,
 }
 
 impl ReadRecords {
     /// Takes the fetched `records`, drops those that the event stream already has, and checks the hash chain of the
-    /// rest. `first_of_stream` is the oldest record that the stream has delivered.
+    /// rest. The chain cannot be checked across a gap in the sequence numbers. `first_of_stream` is the oldest record
+    /// that the stream has delivered.
     pub fn new(mut records: Vec<AuditRecord>, first_of_stream: Option<&AuditRecord>) -> Self {
         if let Some(first) = first_of_stream {
             records.retain(|record| record.sequence < first.sequence);
@@ -43,7 +44,10 @@ impl ReadRecords {
             let has_gap = record.sequence + 1 != successor.sequence;
             if has_gap {
                 earlier_change_count = index + 1;
-            } else if broken_record.is_none() && record.hash != successor.previous {
+                continue;
+            }
+            let breaks_hash_chain = successor.previous != record.hash;
+            if breaks_hash_chain && broken_record.is_none() {
                 broken_record = Some(successor.sequence);
             }
         }

@@ -71,6 +71,7 @@ pub struct Entry {
     pub version: u32,
     /// The size of the current version, or 0 if there is none.
     pub size: u32,
+    /// The number of versions that still have a stored value, and therefore a key.
     pub data_keys: usize,
     pub origin: Origin,
     pub due: Option<(i64, Renewal)>,
@@ -85,11 +86,11 @@ pub struct Entry {
 
 impl Entry {
     fn new(secret: &Secret, states: &SecretIndex, now_ms: i64) -> Self {
-        let mut text = Fields::default();
-        text.add("name", &secret.name);
-        text.add_labels(&secret.labels);
+        let mut fields = Fields::default();
+        fields.add("name", &secret.name);
+        fields.add_labels(&secret.labels);
         if let Some(source) = sources::followed_source_name(secret) {
-            text.add("source", source);
+            fields.add("source", source);
         }
 
         let files = states.files_of_secret(&secret.id);
@@ -98,7 +99,7 @@ impl Entry {
         let first_with_current_value =
             current_version.map(|current| secret.version(current.first_with_value()).unwrap_or(current));
         Self {
-            fields: text,
+            fields,
             is_in_memory: files.total() > 0,
             is_config,
             is_variable: environments::variable(secret).is_some(),
@@ -168,7 +169,8 @@ impl SecretOrder {
             let start = self.entries.partition_point(|entry| natural_order(entry.name(), &lowest_name).is_lt());
             self.ids[start..].iter().zip(&self.entries[start..]).take_while(move |(_, entry)| {
                 let Some(suffix) = entry.name().strip_prefix(prefix) else { return false };
-                !ends_with_digit || suffix.bytes().take_while(u8::is_ascii_digit).count() == extra_digits
+                let digits_after_prefix = suffix.bytes().take_while(u8::is_ascii_digit).count();
+                !ends_with_digit || digits_after_prefix == extra_digits
             })
         })
     }
@@ -214,14 +216,16 @@ impl SecretOrder {
         let mut insertions = Vec::new();
         for id in changed_ids {
             let new_entry = view.secrets.get(id).map(|secret| Entry::new(secret, states, now_ms));
-            let old_index =
-                if states.added_secrets.contains(id) { None } else { self.find_index(id, new_entry.as_ref()) };
+            // A new secret has no entry yet, and looking for one would search the whole list.
+            let is_new = states.added_secrets.contains(id);
+            let old_index = if is_new { None } else { self.find_index(id, new_entry.as_ref()) };
             match (old_index, new_entry) {
                 // The fields that decide the order are unchanged, so the entry keeps its index.
                 (Some(index), Some(new_entry)) if self.entries[index].fields == new_entry.fields => {
                     in_memory_ids_changed |= self.entries[index].is_in_memory != new_entry.is_in_memory;
                     self.entries[index] = new_entry;
                 }
+                // The secret was added or removed, or may have moved.
                 (old_index, new_entry) => {
                     if let Some(index) = old_index {
                         Rc::make_mut(&mut self.ids).remove(index);

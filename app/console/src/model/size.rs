@@ -15,8 +15,8 @@ pub const LESSON_AT_SIDE_MIN_WIDTH: u16 = 110;
 /// The width of the lesson panel when it is beside the screen, including a margin of two columns.
 pub const LESSON_WIDTH: u16 = 43;
 
-/// Returns how many of the `width` columns a screen's lists get. From `WIDEST` on they get 55%, and the details of the
-/// selected row get the rest. Below that they get everything.
+/// Returns how many of the `width` columns a screen's lists get. If `width` is at least `WIDEST`, that is about 55%,
+/// and the rest is for the details of the selected row. On a narrower screen, the lists get all columns.
 pub fn lists_width(width: u16) -> u16 {
     if width >= WIDEST { width / 20 * 11 } else { width }
 }
