@@ -36,6 +36,7 @@ pub struct ScreenCache {
     /// The number of audit records in each bar of the audit chart, by the start time of the bar.
     pub audit_counts: BTreeMap<i64, AuditCount>,
     pub audit_step: AuditStep,
+    /// For the leak screen: who had the leaked value, and the steps that make it useless.
     pub exposure: Option<Exposure>,
     /// The id of the secret that the leak screen reports on. `None` if that secret has been removed.
     pub leaked_id: Option<String>,
@@ -46,6 +47,7 @@ pub struct ScreenCache {
     /// For the Why screen: for each pair of a service and a secret, the explanation of why the service can or cannot
     /// read it.
     pub whys: Vec<Why>,
+    /// For the Backups screen: the revoked values that a backup may still contain.
     pub revoked: Vec<RevokedValue>,
     /// The log entry that the Raft screen has selected automatically. `None` once the user has chosen another one.
     pub followed_entry: Option<u64>,
@@ -140,10 +142,10 @@ pub struct NodeChange {
 #[derive(Debug, Default)]
 pub struct OwnedSecrets {
     pub count: usize,
-    /// How many of the team's secrets none of its services reads.
-    pub unread_count: usize,
-    /// The names of a few of the unread secrets.
-    pub unread_names: Vec<String>,
+    /// How many of the team's secrets are granted to none of its services.
+    pub unused_count: usize,
+    /// The names of a few of the unused secrets.
+    pub unused_names: Vec<String>,
 }
 
 /// The time that one bar of the audit chart stands for.

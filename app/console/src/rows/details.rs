@@ -7,6 +7,10 @@ use crate::model::Model;
 use crate::theme::Tone;
 use crate::widgets::{Text, dim, key, plain, styled, wrap};
 
+/// The space between the names and the values of the properties.
+const COLUMN_GAP: usize = 3;
+const VALUE_WIDTH_MIN: usize = 12;
+
 /// The name and the value of each property of an object.
 pub type Properties<'a> = Vec<(&'a str, Text)>;
 
@@ -42,9 +46,9 @@ impl Details {
     pub fn lines(&self, width: usize) -> Vec<Text> {
         let name_width = match self.properties.iter().map(|(name, _)| name.len()).max() {
             None | Some(0) => 0,
-            Some(widest) => widest + 3,
+            Some(widest) => widest + COLUMN_GAP,
         };
-        let value_width = width.saturating_sub(name_width).max(12);
+        let value_width = width.saturating_sub(name_width).max(VALUE_WIDTH_MIN);
 
         let mut lines = Vec::new();
         for (name, value) in &self.properties {

@@ -22,52 +22,54 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let rows = table.sorted_rows(model.problems_only, list.sort);
     let total = rows.len();
 
-    // The user can mark rows to change several objects at once. Unmark the objects that no longer exist.
+    // The user can mark rows to change several objects at once. Unmark the objects that no longer exist. That is not
+    // possible while only problems are listed, because `rows` is then incomplete.
     if !list.marked.is_empty() && !model.problems_only {
         let existing_keys: BTreeSet<&str> = rows.iter().map(|row| row.key.as_ref()).collect();
         list.marked.retain(|key| existing_keys.contains(key.as_str()));
     }
 
-    // Building the searchable text of every row is slow, so reuse it from one keystroke to the next while the user is
-    // typing a filter.
-    let previous_texts = std::mem::take(&mut list.search_cache);
+    // Building the searchable fields of every row is slow, so reuse them from one keystroke to the next while the user
+    // is typing a filter.
+    let previous_fields = std::mem::take(&mut list.search_cache);
     let is_typing = max_rows < usize::MAX;
-    let reusable_texts = if is_typing { previous_texts } else { Vec::new() };
+    let cached_fields = if is_typing { previous_fields } else { Vec::new() };
 
     let keys = if list.filter.is_empty() {
         fold_rows(model, &table, rows, list)
     } else {
-        search_rows(&table, &rows, reusable_texts, list, max_rows)
+        search_rows(&table, &rows, cached_fields, list, max_rows)
     };
     list.set_keys(keys, total);
 }
 
-/// Returns the keys of the first `max_rows` rows that match the list's filter.
+/// Returns the keys of the first `max_rows` rows that match the list's filter, and sets `list.has_more` if rows remain
+/// unexamined.
 ///
-/// The searchable text of each examined row is saved in `list.search_cache`. `reusable_texts` is that cache from the
+/// The searchable fields of each examined row are saved in `list.search_cache`. `cached_fields` is that cache from the
 /// previous search, in the order of the rows.
 fn search_rows(
     table: &Table<'_>,
     rows: &[Row<'_>],
-    reusable_texts: Vec<(String, Fields)>,
+    cached_fields: Vec<(String, Fields)>,
     list: &mut List,
     max_rows: usize,
 ) -> Vec<String> {
-    let mut reusable_texts = reusable_texts.into_iter().peekable();
+    let mut cached_fields = cached_fields.into_iter().peekable();
     let mut keys = Vec::new();
     for row in rows {
         if keys.len() == max_rows {
             list.has_more = true;
             break;
         }
-        let (key, text) = match reusable_texts.next_if(|(key, _)| *key == row.key) {
+        let (key, fields) = match cached_fields.next_if(|(key, _)| *key == row.key) {
             Some(reused) => reused,
             None => (row.key.to_string(), table.searchable_fields(row)),
         };
-        if list.passes(&text) {
+        if list.passes(&fields) {
             keys.push(key.clone());
         }
-        list.search_cache.push((key, text));
+        list.search_cache.push((key, fields));
     }
     keys
 }
@@ -75,7 +77,7 @@ fn search_rows(
 /// Returns the row keys of a list that has no filter.
 ///
 /// Rows of little interest, such as erased files, are marked as foldable. They are replaced by one summary row at the
-/// end. If the user has expanded the summary row, they are listed below it.
+/// end, whose content is stored in `list.older_rows`. If the user has expanded that row, they are listed below it.
 fn fold_rows(model: &Model, table: &Table<'_>, rows: Vec<Row<'_>>, list: &mut List) -> Vec<String> {
     let (foldable, current): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.is_foldable && !model.problems_only);

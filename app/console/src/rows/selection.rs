@@ -22,7 +22,7 @@ use crate::operations::Selected;
 pub struct Selection<'a> {
     /// The key of the selected row. Empty if the list has no rows.
     pub key: &'a str,
-    /// The name of the row. Lists leave it unset if the row is named after its task, secret, service, operator or node.
+    /// The name of the row. If it is unset, the row is named after one of the objects below, such as its task.
     pub name: Option<&'a str>,
     pub secret: Option<&'a Secret>,
     pub version: Option<u32>,
@@ -172,7 +172,7 @@ pub fn token_role(model: &Model) -> Role {
     current(model).token_role.unwrap_or(Role::Worker)
 }
 
-/// Returns the name of the object that the selected row stands for.
+/// Returns the name of the object that the selected row stands for. If there are several, the first match below wins.
 pub fn name(model: &Model) -> Option<String> {
     let name = match current(model) {
         Selection { name: Some(name), .. } => name,

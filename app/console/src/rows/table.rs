@@ -159,7 +159,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Creates a table with one row for each of the objects.
+    /// Creates a table with one row for each of the objects. `row_of` builds an object's row, and `cells_of` its cells.
     pub fn from_objects<T: 'a, C: Into<Cell>>(
         columns: impl Into<Vec<Column>>,
         objects: Vec<T>,
@@ -177,12 +177,14 @@ impl<'a> Table<'a> {
         // Cells are requested row after row while a frame is drawn. Starting each search at the previous match, and
         // wrapping around, therefore finds the next object almost at once.
         let previous_match = std::cell::Cell::new(0);
-        Self::new(columns, rows, move |key| {
+        let cells_for_key = move |key: &str| {
             let start = previous_match.get();
-            let index = (start..objects.len()).chain(0..start).find(|index| row_of(&objects[*index]).key == key)?;
+            let mut search_order = (start..objects.len()).chain(0..start);
+            let index = search_order.find(|index| row_of(&objects[*index]).key == key)?;
             previous_match.set(index);
             Some(cells_of(&objects[index]))
-        })
+        };
+        Self::new(columns, rows, cells_for_key)
     }
 
     /// Creates a table whose cells are built one at a time, from the key of a row and the index of a column. Such a
@@ -191,7 +193,8 @@ impl<'a> Table<'a> {
         let cell: SingleCellFn<'a> = Rc::new(cell);
         let single_cell = Rc::clone(&cell);
         let column_count = columns.len();
-        let table = Self::new(columns, Vec::new, move |key| {
+        let no_rows = Vec::new;
+        let table = Self::new(columns, no_rows, move |key| {
             (0..column_count).map(|column| cell(key, column)).collect::<Option<Vec<Cell>>>()
         });
         Self { cell: Some(single_cell), ..table }
@@ -300,10 +303,10 @@ impl<'a> Table<'a> {
         fields
     }
 
-    /// Whether the row's cell in the named column matches a word of a filter.
-    pub fn cell_matches(&self, key: &str, column_name: &str, word: &str) -> bool {
+    /// Whether the row's cell in the named column matches a pattern of a filter.
+    pub fn cell_matches(&self, key: &str, column_name: &str, pattern: &str) -> bool {
         let column = self.columns.iter().position(|column| column.filter_name().eq_ignore_ascii_case(column_name));
-        column.is_some_and(|column| matches_pattern(&self.cell_text(key, column).to_lowercase(), word))
+        column.is_some_and(|column| matches_pattern(&self.cell_text(key, column).to_lowercase(), pattern))
     }
 
     /// Returns all rows, or only those with a problem. They are in the default order unless `order` is given.

@@ -47,6 +47,7 @@ impl ScreenId {
             other => other,
         };
         match all().find(|tab| tab.screen == *list_screen) {
+            // Digits are counted from 1.
             Some(tab) => tab.digit - 1,
             None => 0,
         }

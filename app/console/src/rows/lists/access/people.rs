@@ -42,7 +42,7 @@ pub static PEOPLE: Description = Description {
     needs_older_records: true,
     select: |model, row| {
         row.operator = model.cluster.operators.get(row.key);
-        row.finding = checks::find_line(model, row.key).and_then(CheckResult::finding);
+        row.finding = checks::find_result(model, row.key).and_then(CheckResult::finding);
     },
     details,
     actions: &[
@@ -69,8 +69,8 @@ const LATEST_RECORDS: usize = 5;
 /// The width of the bar that shows the share of all secrets that somebody can read.
 const BAR_WIDTH: usize = 8;
 
-/// Returns a note about those who are admins without being registered as operators, such as root on a manager. They
-/// have no row in the list.
+/// Returns a note about the admins who are not registered as operators, such as root on a manager. They have no row in
+/// the list.
 pub fn unnamed_admins_note(model: &Model) -> Text {
     dim(format!("Also admins: {}.", access::describe_implicit_admins(&model.cluster)))
 }
@@ -115,12 +115,12 @@ fn readable_counts(model: &Model, operator: &Operator, totals: &[usize]) -> Vec<
         (OperatorRole::Runner, _) => {
             candidate_ids.extend(model.secrets.matching(&operator.secrets).into_iter().map(String::as_str));
         }
-        _ => {}
+        (OperatorRole::Viewer | OperatorRole::Unspecified, _) => {}
     }
-    let reach = access::OperatorAccess::new(view, operator);
-    for secret in candidate_ids.into_iter().filter_map(|id| view.secrets.get(id)) {
-        if !is_config(secret) && matches!(reach.reason_for(secret), Some(AccessReason::Shared(_) | AccessReason::Token))
-        {
+    let operator_access = access::OperatorAccess::new(view, operator);
+    for secret in candidate_ids.into_iter().filter_map(|id| view.secrets.get(id)).filter(|secret| !is_config(secret)) {
+        // Access for any other reason is already included in the counts that were copied from `totals`.
+        if matches!(operator_access.reason_for(secret), Some(AccessReason::Shared(_) | AccessReason::Token)) {
             counts[owner_index(teams, &secret.name)] += 1;
         }
     }
@@ -149,7 +149,8 @@ fn owner_index(teams: &[Team], secret_name: &str) -> usize {
 fn readable_cells(model: &Model, operator: &Operator) -> Vec<Cell> {
     let counts = model.screen_cache.readable.get(&operator.id).map(Vec::as_slice).unwrap_or_default();
     let mut cells = vec![readable_total_cell(model, counts.iter().sum())];
-    if counts.len() > 1 {
+    let has_teams = counts.len() > 1;
+    if has_teams {
         cells.extend(counts.iter().map(|count| readable_count_cell(model, *count)));
     }
     cells

@@ -49,7 +49,7 @@ pub static TEAMS: Description = Description {
 };
 
 /// The access tree names a team's unused secrets only if there are at most this many. Otherwise it shows their number.
-const UNREAD_LISTED: usize = 5;
+const UNUSED_NAMES_MAX: usize = 5;
 
 /// Counts the secrets that each team owns, and stores the result in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
@@ -60,7 +60,7 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 }
 
 /// Counts the team's secrets into `owned`. Secrets that are granted to none of the team's services are also counted as
-/// unread, and the names of the first few are kept.
+/// unused, and the names of the first few are kept.
 fn count_owned_secrets(model: &Model, team: &Team, owned: &mut OwnedSecrets) {
     let view = &model.cluster;
     let granted_ids: BTreeSet<&str> =
@@ -70,11 +70,11 @@ fn count_owned_secrets(model: &Model, team: &Team, owned: &mut OwnedSecrets) {
         if granted_ids.contains(id.as_str()) {
             continue;
         }
-        owned.unread_count += 1;
-        if owned.unread_count <= UNREAD_LISTED
+        owned.unused_count += 1;
+        if owned.unused_count <= UNUSED_NAMES_MAX
             && let Some(secret) = view.secrets.get(id)
         {
-            owned.unread_names.push(secret.name.clone());
+            owned.unused_names.push(secret.name.clone());
         }
     }
 }
@@ -173,12 +173,13 @@ pub fn access_tree(model: &Model, scope: AccessScope<'_>, max_lines: usize) -> V
             break;
         }
         let branch = service_branch(&model.cluster, service, free_lines);
+        // A service without secrets still takes one line.
         free_lines = free_lines.saturating_sub(branch.leaves.len().max(1));
         branches.push(branch);
     }
     let omitted_services = services.len() - branches.len();
     if let AccessScope::Team(team) = scope
-        && let Some(branch) = unread_branch(model, team)
+        && let Some(branch) = unused_branch(model, team)
     {
         branches.push(branch);
     }
@@ -208,12 +209,12 @@ fn service_branch<'a>(view: &'a ClusterView, service: &'a Service, max_lines: us
 }
 
 /// Builds the branch of the team's secrets that none of its services reads, if there are any.
-fn unread_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
+fn unused_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
     let owned = model.screen_cache.secrets_of_team.get(&team.name)?;
-    let leaves = match owned.unread_count {
+    let leaves = match owned.unused_count {
         0 => return None,
-        1..=UNREAD_LISTED => {
-            let mut names: Vec<&str> = owned.unread_names.iter().map(String::as_str).collect();
+        1..=UNUSED_NAMES_MAX => {
+            let mut names: Vec<&str> = owned.unused_names.iter().map(String::as_str).collect();
             names.sort_by_key(|name| Natural(*name));
             names.into_iter().map(Leaf::Secret).collect()
         }
@@ -230,7 +231,8 @@ fn branch_lines(branches: &[Branch<'_>], scope: AccessScope<'_>) -> Vec<Text> {
 
     let mut lines = Vec::new();
     for Branch { label, leaves } in branches {
-        let root = strong(*label) + line(format!(" {}", "─".repeat(label_width - label.len())));
+        let rule_to_tree = "─".repeat(label_width - label.len());
+        let root = strong(*label) + line(format!(" {rule_to_tree}"));
         if leaves.is_empty() {
             lines.push(root.clone() + line("─── ") + dim("no secret"));
         }

@@ -71,6 +71,7 @@ impl FileState {
             && !secrets::is_value_stored(view, &copy.secret_id, copy.version);
         match swarm::copy_of(copy) {
             Some(swarm_copy) if swarm_copy.revoked || is_destroyed => Self::MustBeErased,
+            // The Swarm's id is empty until the first report about the copy has arrived.
             Some(swarm_copy) if swarm_copy.swarm_id.is_empty() => Self::Arriving,
             _ if is_being_replaced(view, copy) => Self::Old,
             _ => Self::Unverified,
@@ -141,6 +142,7 @@ fn service_spec<'a>(view: &'a ClusterView, task: &Task) -> Option<&'a ServiceSpe
 /// Whether a rotation is waiting for the task's program to read the new file, and will restart the task otherwise.
 fn is_monitored(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(rotation) = view.rotation_of_secret(&file_record.secret_id) else { return false };
+    // A Docker Swarm's files are only assumed to exist, and Docker reports no reads.
     if rotation.to != file_record.version || file_record.assumed {
         return false;
     }
@@ -153,6 +155,7 @@ fn is_monitored(view: &ClusterView, file_record: &FileRecord) -> bool {
     if !rotations::may_replace_tasks(view, rotation, spec) {
         return false;
     }
+    // A task with a verified file counts as settled once it has run for its service's monitor time.
     let progress = rotation.services.iter().find(|progress| progress.service_id == task.service_id);
     progress.is_some_and(|progress| progress.settled < progress.verified)
 }
@@ -165,6 +168,7 @@ fn has_outdated_version(view: &ClusterView, file_record: &FileRecord) -> bool {
 /// revoked version, which has to be erased at once.
 fn is_stopping(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(task) = view.tasks.get(&file_record.task_id) else { return false };
+    // Task states are ordered by lifecycle, so every state after `Running` means that the task has ended.
     let is_task_stopping = task.desired() > TaskState::Running && task.state() <= TaskState::Running;
     file_record.erasure_pending
         && file_record.state() != FileRecordState::Failed
@@ -290,7 +294,8 @@ pub fn state_symbols(files: &[File<'_>], max_width: usize) -> Text {
         && let Some(most_urgent) = FileState::most_urgent(files)
     {
         let count = format::number(states.iter().filter(|state| **state == most_urgent).count());
-        let gap = if count.len() + 2 <= max_width { " " } else { "" };
+        let symbol_and_gap_width = 2;
+        let gap = if symbol_and_gap_width + count.len() <= max_width { " " } else { "" };
         return most_urgent.symbol() + plain(format!("{gap}{count}"));
     }
     sort_verified_first(&mut states);
@@ -313,7 +318,8 @@ pub fn progress_symbols(files: &[File<'_>], max_width: usize) -> Text {
     text
 }
 
-/// Shows the number of files that are in use and the number that must be erased, each after its symbol.
+/// Shows the number of files that are in use and the number that must be erased, each after its symbol. The files
+/// in use get the symbol for "arriving" if some are not verified yet, or if `is_rotating` is set.
 pub fn counts_text(counts: FileCounts, is_rotating: bool) -> Text {
     let in_use_count = counts.verified + counts.waiting;
     let mut text = Text::default();

@@ -11,7 +11,8 @@ use wardroom_view::format;
 use wardroom_view::secret_index::FileCounts;
 use wardroom_view::secrets::{self, SecretState};
 
-use super::{files, overview};
+use super::files::{self, FileState};
+use super::overview;
 use crate::model::map::SecretGroup;
 use crate::model::screen_cache::ScreenCache;
 use crate::model::size::WIDE;
@@ -23,28 +24,28 @@ use crate::rows::{Cell, Description, Destination, Selection, Table, cells};
 use crate::theme::symbol;
 use crate::widgets::{Column, SafeText, Text, dim, plain};
 
-/// If more secrets than this are in memory, the list groups them by name prefix. If that gives more groups than this
-/// too, grouping does not help and the secrets are listed one by one.
-const LISTED_MAX: usize = 60;
+/// If more secrets than this are in memory, the list groups them by name prefix. This is also the maximum number of
+/// groups. With more groups, grouping does not help, so the secrets are listed one by one after all.
+const ROWS_MAX: usize = 60;
 /// The maximum number of secrets that are listed above the groups because they are being rotated or erased.
 const ABOVE_GROUPS_MAX: usize = 8;
 /// A secret with at most this many files gets one symbol per file in the `FILES` column.
 const DOTS_MAX: usize = 7;
 /// A rotating secret with more files than this gets a count instead of a progress bar. The bar needs the state of every
 /// file, and a secret may have thousands.
-const EXAMINED_MAX: usize = 200;
+const PROGRESS_BAR_FILES_MAX: usize = 200;
 /// The width of a rotation's progress bar. It equals the width of the heading `FILES`, so the bar does not widen that
 /// column at the expense of the names.
-const PROGRESS_CELLS: usize = 5;
+const PROGRESS_BAR_WIDTH: usize = 5;
 /// The maximum width of the name prefix in a group's row. The number of secrets follows the prefix, and has to fit too.
-const PREFIX_MAX: usize = 14;
+const PREFIX_WIDTH_MAX: usize = 14;
 
 pub static MEMORY: Description = Description {
     tabs: &[Tab::new(1, "Map", ScreenId::Cluster)],
     keeps_selection: true,
     gather,
     set_rows,
-    initial_row: initial_secret,
+    initial_row: initial_secret_id,
     select: secret::select,
     open,
     fix: |model, _| overview::first_fix(model),
@@ -80,8 +81,8 @@ pub fn highlighted_secret(model: &Model) -> Option<&Secret> {
     model.cluster.secrets.get(model.selected(ListId::Memory)?)
 }
 
-/// Counts the secrets and configs that the list omits because no worker has them. It omits none if it is filtered or
-/// sorted, or if no secret is in memory at all.
+/// Counts the secrets and configs that the list omits because no worker has them. The list omits nothing while it is
+/// filtered or sorted, or while no secret is in memory at all.
 pub fn omitted_count(model: &Model) -> usize {
     let in_memory_count = model.secrets.in_memory_ids.len() + model.screen_cache.map.inserted.len();
     let Some(list) = model.list(ListId::Memory) else { return 0 };
@@ -101,7 +102,7 @@ fn secret_name<'a>(model: &'a Model, id: &str) -> &'a str {
 
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     screen_cache.map.inserted = only_in_templates(model);
-    if model.secrets.in_memory_ids.len() > LISTED_MAX {
+    if model.secrets.in_memory_ids.len() > ROWS_MAX {
         screen_cache.map.groups = secret_groups(model);
     }
 }
@@ -122,8 +123,10 @@ fn secret_groups(model: &Model) -> Vec<SecretGroup> {
     // The ids are sorted by name, so all names share the common prefix of the first and the last one.
     let common_length =
         format::common_prefix_len([secret_name(model, &ids[0]), secret_name(model, &ids[ids.len() - 1])]);
+    let name_at = |index: usize| secret_name(model, &ids[index]);
     let mut ranges = Vec::new();
-    if !group_by_word(&|index| secret_name(model, &ids[index]), 0..ids.len(), common_length, &mut ranges) {
+    let has_few_groups = group_by_word(&name_at, 0..ids.len(), common_length, &mut ranges);
+    if !has_few_groups {
         return Vec::new();
     }
     let groups = ranges.into_iter().map(|(prefix, range)| SecretGroup {
@@ -135,8 +138,8 @@ fn secret_groups(model: &Model) -> Vec<SecretGroup> {
     groups.collect()
 }
 
-/// Groups the sorted names in `range` by [`group_prefix`], and appends each prefix with its range to `groups`. Returns
-/// false as soon as there are too many groups.
+/// Groups the sorted names at the indexes in `range` by [`group_prefix`], and appends each prefix with its indexes to
+/// `groups`. `name_at` looks up the name at an index. Stops and returns false once there are over `ROWS_MAX` groups.
 ///
 /// It halves the range until the first and the last name have the same prefix. All names between them then have that
 /// prefix too, so most names are never looked up.
@@ -153,10 +156,11 @@ fn group_by_word<'a>(
             && group_by_word(name_at, middle..range.end, common_length, groups);
     }
     match groups.last_mut() {
+        // Halving may have split a group, so join the two parts again.
         Some((last_prefix, last_range)) if *last_prefix == prefix => last_range.end = range.end,
         _ => groups.push((prefix, range)),
     }
-    groups.len() <= LISTED_MAX
+    groups.len() <= ROWS_MAX
 }
 
 /// Returns the name up to and including the first separator after its first `common_length` bytes, or the whole name if
@@ -167,8 +171,8 @@ fn group_prefix(name: &str, common_length: usize) -> &str {
     name.get(..common_length + word.len()).unwrap_or(name)
 }
 
-/// Lists the secrets in memory, or their groups. If there are none, or if the list is filtered or sorted, it lists all
-/// secrets instead.
+/// Sets the rows to the secrets in memory, or to their groups. If no secret is in memory, or if the list is filtered or
+/// sorted, the rows are taken from all secrets instead. In an unattended demo, this also moves the selection.
 fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let map_cache = &model.screen_cache.map;
     let is_memory_empty = model.secrets.in_memory_ids.is_empty() && map_cache.inserted.is_empty();
@@ -188,6 +192,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     } else {
         Rc::new(grouped_keys(model))
     };
+    // `in_memory_ids` lacks the secrets that workers have only inside the files of templates.
     for secret_id in &map_cache.inserted {
         ensure_listed(&mut keys, list, secret_id);
     }
@@ -201,15 +206,15 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     list.set_keys(keys, model.cluster.secret_count());
 }
 
-/// Adds the secret to the row keys in `keys` if it is missing. If it is the selected secret, it is inserted at the
-/// position that it had in `list`. Any other secret is added at the end.
-fn ensure_listed(keys: &mut Rc<Vec<String>>, list: &List, secret_id: &String) {
+/// Adds the secret to the new row keys in `keys` if it is missing. The selected secret keeps the position that it has
+/// in `old_list`, so that the selection does not jump. Any other secret is added at the end.
+fn ensure_listed(keys: &mut Rc<Vec<String>>, old_list: &List, secret_id: &String) {
     if keys.contains(secret_id) {
         return;
     }
     let mut position = keys.len();
-    if list.selected.as_ref() == Some(secret_id)
-        && let Some(previous_position) = list.position()
+    if old_list.selected.as_ref() == Some(secret_id)
+        && let Some(previous_position) = old_list.position()
     {
         position = position.min(previous_position);
     }
@@ -235,21 +240,22 @@ fn grouped_keys(model: &Model) -> Vec<String> {
 }
 
 /// Chooses the secret that is selected initially: one that an operator is rotating, or else the one with the most
-/// files.
+/// files among the first `ROWS_MAX` secrets in memory.
 ///
 /// Automatic rotations are ignored. Otherwise their timing would decide which secret the user's next key press acts on.
-fn initial_secret(model: &Model) -> Option<String> {
+fn initial_secret_id(model: &Model) -> Option<String> {
     let rotating_ids = model.states.ids_in_state(SecretState::Rotating);
     if let Some(id) = rotating_ids.iter().find(|id| is_rotated_manually(model, id)) {
         return Some(id.clone());
     }
     // `max_by_key` returns the last maximum, so the reverse order makes the first name win a tie.
-    let candidates = model.secrets.in_memory_ids.iter().take(LISTED_MAX).rev();
+    let candidates = model.secrets.in_memory_ids.iter().take(ROWS_MAX).rev();
     candidates.max_by_key(|id| model.states.files_of_secret(id).total()).cloned()
 }
 
 fn is_rotated_manually(model: &Model, secret_id: &str) -> bool {
-    model.cluster.rotation_of_secret(secret_id).is_some_and(|rotation| rotation.cause() <= RotationCause::Operator)
+    let Some(rotation) = model.cluster.rotation_of_secret(secret_id) else { return false };
+    matches!(rotation.cause(), RotationCause::Operator | RotationCause::Unspecified)
 }
 
 /// Finds the group that has this row key. A group with a single secret is shown as that secret instead.
@@ -278,15 +284,19 @@ fn files_text(model: &Model, secret_id: &str) -> Text {
         return if dots.width() == 0 { dim(symbol::NOTHING) } else { dots };
     }
     let is_rotating = model.states.ids_in_state(SecretState::Rotating).contains(secret_id);
-    if !is_rotating || counts.total() > EXAMINED_MAX {
+    if !is_rotating || counts.total() > PROGRESS_BAR_FILES_MAX {
         return files::counts_text(counts, is_rotating);
     }
 
     // Once all files are verified, the full progress bar would look like the symbols of exactly five files. Show the
     // number of files instead.
     let files = files::of_secret(&model.cluster, secret_id);
-    let are_all_verified = files.iter().all(|file| file.state == files::FileState::Verified || !file.is_in_memory());
-    if are_all_verified { files::counts_text(counts, false) } else { files::progress_symbols(&files, PROGRESS_CELLS) }
+    let are_all_verified = files.iter().all(|file| file.state == FileState::Verified || !file.is_in_memory());
+    if are_all_verified {
+        let shows_as_rotating = false;
+        return files::counts_text(counts, shows_as_rotating);
+    }
+    files::progress_symbols(&files, PROGRESS_BAR_WIDTH)
 }
 
 /// Builds the table of the list. The table lists no rows, because [`set_rows`] provides them.
@@ -300,10 +310,11 @@ fn table(model: &Model) -> Table<'_> {
 }
 
 fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
-    let prefix = SafeText::new(display_name(&group.prefix)).cut_middle(PREFIX_MAX);
+    let prefix = SafeText::new(display_name(&group.prefix)).cut_middle(PREFIX_WIDTH_MAX);
     let count = if model.size.width >= WIDE { format!(" {}", format::number(group.count)) } else { String::new() };
     let name = dim(format!("{} ", symbol::INTO)) + plain(prefix) + dim(format!("*{count}"));
-    cells![name, files::counts_text(group.files, false)]
+    let shows_as_rotating = false;
+    cells![name, files::counts_text(group.files, shows_as_rotating)]
 }
 
 fn secret_cells(model: &Model, secret: &Secret) -> Vec<Cell> {
@@ -329,6 +340,6 @@ mod tests {
         let names: Vec<String> = (0..1_000).map(|number| format!("key{number}")).collect();
         let mut groups = Vec::new();
         assert!(!group_by_word(&|row| &names[row], 0..names.len(), 0, &mut groups));
-        assert_eq!(groups.len(), LISTED_MAX + 1);
+        assert_eq!(groups.len(), ROWS_MAX + 1);
     }
 }

@@ -122,9 +122,8 @@ fn state_cell(model: &Model, node: &Node, manager: Option<&Manager<'_>>) -> Text
     {
         return status.text() + dim(format!(", {}", time::age(model.now_ms, since_ms)));
     }
-    if let Some(manager) = manager
-        && status.tone == Tone::Good
-    {
+    let is_ready = status.tone == Tone::Good;
+    if is_ready && let Some(manager) = manager {
         return raft_state(model, manager);
     }
     if members::is_changing_role(node) {
@@ -159,8 +158,8 @@ fn certificate_cell(model: &Model, node: &Node) -> Cell {
     text.by_time(expires_ms)
 }
 
-/// Splits the services that have a task on the node into two lists. The first has the services that are known to run on
-/// another node too. The second has the services that may depend on this node alone.
+/// Splits the services that have an active task on the node into two lists. The first has the services that are known
+/// to run on another node too. The second has the services that may depend on this node alone.
 pub fn services_by_redundancy<'a>(model: &'a Model, node: &Node) -> (Vec<&'a Service>, Vec<&'a Service>) {
     let view = &model.cluster;
     let ids: BTreeSet<&String> = model.activity.active_tasks(view, &node.id).map(|task| &task.service_id).collect();
@@ -201,10 +200,12 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
     (dots(&[troubled, starting, healthy], DOTS) + remark).by_number(task_count)
 }
 
-/// Shows how many files the node has in memory. The bar is scaled to `max_files`, the highest count of any node.
+/// Shows how many files the node has in memory, as a bar with one symbol per file. If `max_files`, the highest count of
+/// any node, exceeds `DOTS`, the bar is scaled down. Files that must be erased are counted instead, if there are any.
 fn memory_cell(model: &Model, node: &Node, max_files: usize) -> Cell {
     let files = model.states.files_of_node(&node.id);
-    let bar = symbol::ENTRY.repeat((files.total() * DOTS).div_ceil(max_files.max(DOTS)));
+    let files_in_full_bar = max_files.max(DOTS);
+    let bar = symbol::ENTRY.repeat((files.total() * DOTS).div_ceil(files_in_full_bar));
     let count = format!(" {}", format::number(files.total()));
     let text = if files.total() == 0 {
         if node.runs_tasks { dim("none") } else { Text::default() }
@@ -298,8 +299,8 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
         .folded(Fold { noun: "erased file", is_past: true })
 }
 
-/// Lists the file records whose keys begin with the prefix. Files that must be erased come first and erased files last.
-/// Otherwise they are sorted by task and secret.
+/// Lists the file records of one node, whose keys begin with `key_prefix`. Files that must be erased come first and
+/// erased files last. Within those groups, they are sorted by task and secret.
 fn file_rows<'a>(model: &'a Model, key_prefix: &str) -> Vec<Row<'a>> {
     let from_prefix = model.cluster.file_records.range(key_prefix.to_owned()..);
     let mut files: Vec<(&String, &FileRecord)> =

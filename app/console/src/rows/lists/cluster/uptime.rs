@@ -11,6 +11,7 @@ use crate::model::Model;
 use crate::model::records::OlderRecords;
 use crate::model::screen_cache::{NodeChange, ScreenCache};
 use crate::model::size::WIDE;
+use crate::rows::lists::monitoring::audit;
 use crate::rows::lists::services::tasks::recent_period;
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
@@ -23,7 +24,7 @@ const DRAINED: char = '░';
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let start_ms = recent_period(model).start;
     let recent_records = model.records().rev().take_while(|record| record.at_ms >= start_ms);
-    for record in recent_records.filter(|record| record.outcome == "ok") {
+    for record in recent_records.filter(|record| audit::has_succeeded(record)) {
         match record.action.as_str() {
             "node.state" => {
                 let was_down = matches!(record.event(), Some(Event::NodeState { from: "down", .. }));
@@ -64,6 +65,7 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
     let recorded_period = complete_records_since_ms(model).max(lifetime.start)..lifetime.end;
     let mut track = Track::new(period, width);
 
+    // Whatever is not painted over stays marked as "not recorded".
     track.fill(lifetime.clone(), symbol::EMPTY, Tone::Line);
     if matches!(node.state(), NodeState::Ready | NodeState::Down) {
         let start_ms = state_known_since_ms(model, node).max(lifetime.start);
@@ -92,7 +94,9 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
 fn draw_outages(track: &mut Track, model: &Model, node: &Node, recorded_period: Range<i64>) {
     let end_ms = recorded_period.end;
     let changes = model.screen_cache.outages.get(&node.hostname).map(Vec::as_slice).unwrap_or_default();
-    for outage in periods_in_state(false, changes, recorded_period) {
+    // Leave out the current outage, which is drawn below from the node's present state.
+    let includes_current_outage = false;
+    for outage in periods_in_state(includes_current_outage, changes, recorded_period) {
         track.fill(outage, symbol::BROKEN_RULE, Tone::Bad);
     }
     if let Some(since_ms) = unreachable_since_ms(model, node) {
@@ -122,6 +126,7 @@ fn state_known_since_ms(model: &Model, node: &Node) -> i64 {
     if !node.runs_tasks {
         return model.now_ms;
     }
+    // The node itself tells since when it has been in its present state, and the records tell of earlier changes.
     node.state_since_ms.min(complete_records_since_ms(model))
 }
 

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use wardroom_api::audit::Outcome;
 use wardroom_api::v1::AuditRecord;
 use wardroom_commands::nouns::audit::requests::{TermError, Terms};
 use wardroom_view::history::{self, index};
@@ -72,7 +73,7 @@ fn gather_counts(model: &Model, screen_cache: &mut ScreenCache) {
     for record in model.records().filter(|record| is_in_view(model, record)) {
         let count = screen_cache.audit_counts.entry(screen_cache.audit_step.start_of(record.at_ms)).or_default();
         count.records += 1;
-        count.has_problem |= record.outcome != "ok";
+        count.has_problem |= !has_succeeded(record);
     }
 }
 
@@ -80,7 +81,7 @@ fn gather_counts(model: &Model, screen_cache: &mut ScreenCache) {
 /// calls. If the user asks for problems only, that takes precedence.
 fn is_in_view(model: &Model, record: &AuditRecord) -> bool {
     if model.problems_only {
-        return record.outcome != "ok";
+        return !has_succeeded(record);
     }
     match model.screen() {
         ScreenId::Audit(AuditView::People) => !index::is_routine(record),
@@ -89,8 +90,12 @@ fn is_in_view(model: &Model, record: &AuditRecord) -> bool {
     }
 }
 
+pub fn has_succeeded(record: &AuditRecord) -> bool {
+    record.outcome == Outcome::Ok.as_str()
+}
+
 pub fn record_row(record: &AuditRecord) -> Row<'_> {
-    Row::new(record.sequence.to_string(), &record.object).at(record.at_ms).problem(record.outcome != "ok")
+    Row::new(record.sequence.to_string(), &record.object).at(record.at_ms).problem(!has_succeeded(record))
 }
 
 /// Describes what an audit record says was done, without saying who did it. For example, `rotated db_password to v8`.
@@ -121,15 +126,16 @@ impl Search {
     pub fn new(text: &str, now_ms: i64) -> Self {
         let mut terms = Terms::default();
         let mut words = Vec::new();
-        let mut mistake = None;
+        let mut last_error = None;
         for term in text.split_whitespace() {
             match terms.add(term, now_ms) {
+                // A term that still lacks its name, such as `who=`, is ignored, because the user is typing it.
                 Ok(()) | Err(TermError::NoName(_)) => {}
                 Err(TermError::Unknown(_)) => words.push(term),
-                Err(error) => mistake = Some(error),
+                Err(error) => last_error = Some(error),
             }
         }
-        Self { terms, words: Filter::new(&words.join(" ")), error: mistake }
+        Self { terms, words: Filter::new(&words.join(" ")), error: last_error }
     }
 
     /// Whether the record passes both parts of the filter: the terms such as `who=ben`, and the plain words.
@@ -142,7 +148,7 @@ impl Search {
             return true;
         }
         let fields = searchable_fields(model, record);
-        self.words.passes(|name, word| fields.matches(name, word))
+        self.words.passes(|field_name, pattern| fields.matches(field_name, pattern))
     }
 }
 
@@ -191,8 +197,8 @@ fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
         let (automatic, others): (Vec<_>, Vec<_>) =
             day.iter().copied().partition(|record| is_automatic_rotation(record));
         let mut runs: Vec<&[&AuditRecord]> = others.chunk_by(|newer, older| continues_burst(older, newer)).collect();
-        // All automatic rotations of a day are collapsed together, even if other records lie between them. Their row
-        // goes where the newest of them would be.
+        // All automatic rotations of a day form one run, even if other records lie between them. That run is placed
+        // where the newest rotation belongs.
         if let Some(newest) = automatic.first() {
             let position = runs.partition_point(|run| run[0].sequence > newest.sequence);
             runs.insert(position, &automatic);
@@ -227,7 +233,7 @@ fn push_run(list: &mut List, keys: &mut Vec<String>, run: &[&AuditRecord]) {
 /// Whether this audit record is about a rotation that the managers started on their own, either on a schedule or
 /// because the value changed in an external source.
 pub fn is_automatic_rotation(record: &AuditRecord) -> bool {
-    record.actor == "system" && record.action == "secret.rotate" && record.outcome == "ok"
+    record.actor == "system" && record.action == "secret.rotate" && has_succeeded(record)
 }
 
 fn continues_burst(older: &AuditRecord, newer: &AuditRecord) -> bool {
@@ -241,7 +247,7 @@ fn burst_sequences<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
 }
 
 fn outcome_symbol(record: &AuditRecord) -> Text {
-    if record.outcome == "ok" {
+    if has_succeeded(record) {
         good(symbol::GOOD)
     } else if record.is_refusal() {
         warning(symbol::WARNING)
@@ -345,7 +351,7 @@ fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static>
     let from = if is_remote(record) { format!(" from {}", record.from) } else { String::new() };
     let who = format::with_hostnames(view, &format!("{}{from}", record.actor));
     let mut properties = vec![("when", date_and_age(model, record.at_ms)), ("who", plain(who))];
-    if record.outcome != "ok" {
+    if !has_succeeded(record) {
         properties.push(("outcome", warning(&record.outcome)));
     }
     for (before, after) in wardroom_api::audit::transitions(&record.detail) {
@@ -367,6 +373,7 @@ fn technical_properties(model: &Model, record: &AuditRecord) -> Properties<'stat
     let object = format::with_hostnames(&model.cluster, &record.object);
     let chain = match is_chained(model, record) {
         Some(true) => good("matches the previous record"),
+        // `record_properties` already reports a mismatch.
         Some(false) => Text::default(),
         None => dim("the previous record is not stored here"),
     };

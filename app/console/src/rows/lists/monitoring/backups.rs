@@ -81,6 +81,7 @@ fn verified_text(model: &Model, backup: &BackupRecord) -> Text {
 }
 
 /// Lists the revoked values that the backup still contains. Anyone who has the backup and its key can read them.
+/// `format_names` joins their names into one text.
 fn revoked_values_text(model: &Model, backup: &BackupRecord, format_names: fn(&[String]) -> String) -> Text {
     if !model.has_all_records() {
         return dim("unknown");
@@ -88,7 +89,8 @@ fn revoked_values_text(model: &Model, backup: &BackupRecord, format_names: fn(&[
     let mut seen_names = BTreeSet::new();
     let mut names = Vec::new();
     for value in &model.screen_cache.revoked {
-        if value.stored_indexes.contains(&backup.index) && seen_names.insert(&value.name) {
+        let is_in_backup = value.stored_indexes.contains(&backup.index);
+        if is_in_backup && seen_names.insert(&value.name) {
             names.push(value.name.clone());
         }
     }

@@ -16,7 +16,7 @@ use crate::widgets::{Column, Text, dim, good, plain};
 pub static CHECKS: Description = Description {
     tabs: &[Tab::new(1, "Health", ScreenId::Checks).aliases(&["checks", "check"])],
     gather,
-    select: |model, row| row.set_finding(&model.cluster, find_line(model, row.key).and_then(CheckResult::finding)),
+    select: |model, row| row.set_finding(&model.cluster, find_result(model, row.key).and_then(CheckResult::finding)),
     details: |model, row| details(model, row.key),
     open: Destination::finding,
     actions: &[actions::OPEN, actions::FIX, actions::MUTE],
@@ -29,46 +29,46 @@ const SEVERITY_WIDTH: u16 = 12;
 /// Fills the checklist in the screen cache: active findings first, then muted findings, then passed checks.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     screen_cache.checklist = checklist(&model.cluster, all_findings(&model.cluster, &model.states, model.now_ms));
-    screen_cache.checklist.sort_by_key(|line| (has_passed(line), !needs_attention(line)));
+    screen_cache.checklist.sort_by_key(|result| (has_passed(result), !needs_attention(result)));
 }
 
-fn has_passed(line: &CheckResult) -> bool {
-    line.finding().is_none()
+fn has_passed(result: &CheckResult) -> bool {
+    result.finding().is_none()
 }
 
-fn needs_attention(line: &CheckResult) -> bool {
-    matches!(line, CheckResult::Failed(finding) if finding.mute.is_none())
+fn needs_attention(result: &CheckResult) -> bool {
+    matches!(result, CheckResult::Failed(finding) if finding.mute.is_none())
 }
 
 /// Returns the name of the check or finding, which is also the key of its row.
-fn line_name(line: &CheckResult) -> &str {
-    match line {
+fn result_name(result: &CheckResult) -> &str {
+    match result {
         CheckResult::Passed(check) => check.name(),
         CheckResult::Failed(finding) => &finding.name,
     }
 }
 
-/// Finds the line of the checklist that has this row key.
-pub fn find_line<'a>(model: &'a Model, key: &str) -> Option<&'a CheckResult> {
-    model.screen_cache.checklist.iter().find(|line| line_name(line) == key)
+/// Finds the finding or the passed check that has this row key.
+pub fn find_result<'a>(model: &'a Model, key: &str) -> Option<&'a CheckResult> {
+    model.screen_cache.checklist.iter().find(|result| result_name(result) == key)
 }
 
 pub fn table(model: &Model) -> Table<'_> {
     Table::new(
         [Column::untitled(), Column::untitled()],
-        || model.screen_cache.checklist.iter().map(line_row).collect(),
-        |key| find_line(model, key).map(line_cells),
+        || model.screen_cache.checklist.iter().map(result_row).collect(),
+        |key| find_result(model, key).map(result_cells),
     )
     .wrapping_after(SEVERITY_WIDTH)
     .folded(Fold { noun: "passed check", is_past: false })
 }
 
-fn line_row(line: &CheckResult) -> Row<'_> {
-    Row::new(line_name(line), line_name(line)).problem(needs_attention(line)).foldable(has_passed(line))
+fn result_row(result: &CheckResult) -> Row<'_> {
+    Row::new(result_name(result), result_name(result)).problem(needs_attention(result)).foldable(has_passed(result))
 }
 
-fn line_cells(line: &CheckResult) -> Vec<Text> {
-    match line {
+fn result_cells(result: &CheckResult) -> Vec<Text> {
+    match result {
         CheckResult::Passed(check) => vec![good(symbol::GOOD) + dim(" passed"), plain(check.goal())],
         CheckResult::Failed(finding) if finding.mute.is_some() => {
             vec![dim(format!("{} muted", symbol::NOTHING)), dim(&finding.what)]
@@ -83,7 +83,7 @@ fn line_cells(line: &CheckResult) -> Vec<Text> {
 }
 
 pub fn details(model: &Model, key: &str) -> Option<Details> {
-    let details = match find_line(model, key)? {
+    let details = match find_result(model, key)? {
         CheckResult::Passed(check) => Details::new("Passed", vec![("check", plain(check.goal()))])
             .with_technical(vec![("name", dim(check.name()))]),
         // The finding's row already says what is wrong and why. So put that among the technical properties, which only

@@ -8,6 +8,7 @@ use wardroom_view::format;
 use wardroom_view::time::{self, DAY_MS};
 
 use crate::input::char_key;
+use crate::model::activity::HOUR_MS;
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
@@ -44,6 +45,7 @@ pub static DUE: Description = Description {
 };
 
 const WEEK_MS: i64 = 7 * DAY_MS;
+const HOURS_PER_WEEK: usize = 7 * 24;
 /// The time line shows a quarter of a year.
 const WEEKS: usize = 13;
 /// The width of a date on the axis, including the gap after it.
@@ -86,15 +88,16 @@ impl TimeLine {
     /// Returns how many character cells from the left the time `at_ms` lies. The result is 0 for a past time, and may
     /// be beyond the end of the time line.
     fn cell_index(self, at_ms: i64) -> usize {
-        let hours = usize::try_from(at_ms.saturating_sub(self.now_ms) / (DAY_MS / 24)).unwrap_or(0);
-        hours.saturating_mul(self.cells_per_week) / (7 * 24)
+        let hours_ahead = usize::try_from(at_ms.saturating_sub(self.now_ms) / HOUR_MS).unwrap_or(0);
+        hours_ahead.saturating_mul(self.cells_per_week) / HOURS_PER_WEEK
     }
 
     /// Returns the heading of the time line, such as `today   12 Jan  26 Jan`.
     fn axis(self) -> String {
         let mut axis = "today".to_owned();
-        for (week, weeks_ahead) in (0..WEEKS).zip(0..).step_by(self.weeks_per_date()).skip(1) {
-            let date = time::day(self.now_ms + weeks_ahead * WEEK_MS);
+        let weeks_per_date = self.weeks_per_date();
+        for week in (weeks_per_date..WEEKS).step_by(weeks_per_date) {
+            let date = time::day(self.now_ms + i64::try_from(week).unwrap_or(0) * WEEK_MS);
             let start = week * self.cells_per_week;
             if start + date.len() <= self.width() {
                 axis = format!("{axis:<start$}{date}");
@@ -182,13 +185,13 @@ fn group_heading(due: &DueItem) -> &'static str {
 
 /// Says how many secrets the list omits, because they are due later or have no date.
 pub fn omitted_note(model: &Model) -> Text {
-    let Calendar { omitted_secrets: later, undated_secrets: undated, .. } = model.screen_cache.calendar;
+    let Calendar { omitted_secrets, undated_secrets, .. } = model.screen_cache.calendar;
     let mut parts = Vec::new();
-    if later > 0 {
-        parts.push(format!("{} due later", format::count(later, "more secret")));
+    if omitted_secrets > 0 {
+        parts.push(format!("{} due later", format::count(omitted_secrets, "more secret")));
     }
-    if undated > 0 {
-        parts.push(format!("no date is known for {}", format::count(undated, "secret")));
+    if undated_secrets > 0 {
+        parts.push(format!("no date is known for {}", format::count(undated_secrets, "secret")));
     }
     dim(parts.join("; "))
 }
@@ -198,6 +201,7 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     if let Some(DueItem { about: About::Secret(id), .. }) = row.due {
         row.secret = model.cluster.secrets.get(id);
     }
+    // `About::Operators` does not say which operator is meant. Only the item's key, `operator/ID`, does.
     if let Some(id) = row.key.strip_prefix("operator/") {
         row.operator = model.cluster.operators.get(id);
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use wardroom_api::RunnerHostname;
 use wardroom_api::v1::{AuditRecord, Secret};
 use wardroom_commands::advice::quoted;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
@@ -45,8 +46,8 @@ pub static HOLDERS: Description = Description {
 
 /// The row key of the step that tells the operator to delete the backups that contain the leaked value.
 const BACKUPS: &str = "backups";
-/// The name of a service that had the leaked value counts as long above this length, even on a wide screen.
-/// `HoldersLayout` drops columns to make room for long names.
+/// A holder's title is long if it exceeds this length or a quarter of the screen's width. `HoldersLayout` drops columns
+/// to make room for long titles.
 const LONG_NAME: usize = 30;
 /// The positions of the `TIMELINE` and `WHERE` columns in the table of those who had the leaked value.
 const TIME_LINE_COLUMN: usize = 1;
@@ -77,7 +78,8 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 
     let Some(exposure) = &screen_cache.exposure else { return };
-    if !has_revoked_credential(exposure) && !was_opened_by_revocation(model) {
+    let is_revoked = has_revoked_credential(exposure) || was_opened_by_revocation(model);
+    if !is_revoked {
         return;
     }
     if let Some(step) = new_value_step(model, name) {
@@ -88,8 +90,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Whether the console knows if a secret with this name exists. That is so once it has loaded either this secret or all
-/// secrets.
+/// Whether the console has loaded the secret with this name, or has loaded all secrets and so knows that there is none.
 pub fn is_secret_loaded(model: &Model, name: &str) -> bool {
     model.cluster.left_out.all == 0 || model.cluster.secret_named(name).is_some()
 }
@@ -221,6 +222,7 @@ fn exposed_cells(exposed: &Exposed<'_>, track: Track) -> Vec<Cell> {
 
 fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     let (state_symbol, tone) = if holder.is_erased() && holder.is_in_swarm() {
+        // Only Docker says that the value is gone, and that cannot be verified.
         (accent(symbol::UNVERIFIED), Tone::Dim)
     } else if holder.is_erased() {
         (good(symbol::GOOD), Tone::Good)
@@ -229,12 +231,10 @@ fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     };
     track.span(holder.from_ms, holder.until_ms(), tone);
 
-    // The `STATE` cell names the machines that still have the value. Leave the `WHERE` cell empty if it would only
-    // repeat those names.
-    let mut machines = Cell::from_column(&WHERE, holder, &());
-    if holder.describe_state().ends_with(&machines.text.to_plain_string()) {
-        machines = Text::default().into();
-    }
+    // Outside a Docker Swarm, the `STATE` cell names the machines that still have the value. Leave the `WHERE` cell
+    // empty if it would only repeat those names.
+    let repeats_state = !holder.is_in_swarm() && has_files_on_every_machine(holder);
+    let machines = if repeats_state { Text::default().into() } else { Cell::from_column(&WHERE, holder, &()) };
     vec![
         Cell::from_column(&WHO, holder, &()),
         track.text().by_time(holder.from_ms),
@@ -244,10 +244,22 @@ fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     ]
 }
 
+/// Whether each machine on which the holder had the value still has a file whose erasure is not confirmed.
+fn has_files_on_every_machine(holder: &Holder) -> bool {
+    let mut machines_with_files = BTreeSet::new();
+    for hostname in &holder.remaining_file_hosts {
+        // `holder.hostnames` has only the machine's part of a runner's hostname.
+        let machine = if let Some(runner) = RunnerHostname::parse(hostname) { runner.machine } else { hostname };
+        machines_with_files.insert(machine);
+    }
+    holder.hostnames.iter().all(|machine| machines_with_files.contains(machine.as_str()))
+}
+
 /// Builds the row for a service whose files are erased, but which must be restarted because its programs may still have
 /// the leaked value in memory.
 fn running_holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
-    track.span(holder.from_ms, None, Tone::Warning);
+    let no_end = None;
+    track.span(holder.from_ms, no_end, Tone::Warning);
     cells![
         Cell::from_column(&WHO, holder, &()),
         track.text().by_time(holder.from_ms),
@@ -354,8 +366,8 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     }
     let mut rows: Vec<StepRow<'_>> = steps.into_iter().map(StepRow::from).collect();
 
-    // Problems caused by the revocation, such as a missing value, are listed before the first open step. That step may
-    // restart a program, which could not start again while the secret has no value.
+    // Insert the problems caused by the revocation, such as a missing value, before the first open step. That step may
+    // restart a program, and the program could not start again while the secret has no value.
     let first_open = rows.iter().position(|row| !row.is_done()).unwrap_or(rows.len());
     rows.splice(first_open..first_open, model.screen_cache.disruptions.iter().cloned().map(StepRow::from));
     if let Some(step) = delete_backups_step(model, exposure) {

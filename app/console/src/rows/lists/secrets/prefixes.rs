@@ -23,9 +23,8 @@ const FOLDED_MIN: usize = 4;
 /// If grouping by name prefix still leaves more rows than this, the names have too little in common, and the secrets
 /// are listed without groups.
 const ROWS_MAX: usize = 2_000;
-/// Inside an open group, each name starts with the group's prefix. If that prefix is longer than this, it is shown as
-/// an ellipsis.
-const REPEATED_MAX: usize = 18;
+/// Inside an open group, each name repeats the group's prefix. A prefix longer than this is shown as an ellipsis.
+const REPEATED_PREFIX_MAX: usize = 18;
 const INDENT: &str = "  ";
 
 /// The states of a secret, most important first. The row of a group of secrets shows the first state in this list that
@@ -52,7 +51,8 @@ pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     let selected = list.selected.as_ref().and_then(|id| model.cluster.secrets.get(id));
     let selected_name = selected.map(|secret| secret.name.to_lowercase()).unwrap_or_default();
     let mut builder = RowBuilder { model, list, selected_name, keys: Vec::new() };
-    builder.add_parts(parts, 0);
+    let top_level_depth = 0;
+    builder.add_parts(parts, top_level_depth);
     let keys = builder.keys;
     list.set_keys(keys, model.secrets.ids.len() - model.secrets.config_count());
     true
@@ -129,7 +129,8 @@ impl RowBuilder<'_> {
         }
     }
 
-    /// Adds the row of a fold and, if the fold is open, the rows inside it.
+    /// Adds the row of the fold for the secrets in `range` and, if the fold is open, the rows inside it. The fold is
+    /// recorded in `list.prefixes`, and is opened if it contains the selected secret.
     fn add_fold(&mut self, prefix: &str, range: Range<usize>, depth: usize) {
         let secrets = &self.model.secrets;
         let ids = &secrets.ids[range.clone()];
@@ -155,6 +156,7 @@ impl RowBuilder<'_> {
             return;
         }
 
+        // A long fold is divided into further folds. Otherwise its secrets are listed one by one.
         match split_by_prefix(secrets.entries(), range) {
             Some(parts) if ids.len() > LISTED_MAX => self.add_parts(parts, depth + 1),
             _ => self.keys.extend_from_slice(ids),
@@ -229,7 +231,10 @@ pub fn secret_ids_in_fold<'a>(model: &'a Model, key: &'a str) -> impl Iterator<I
 /// up with the groups beside them.
 pub fn secret_indent(model: &Model, fold: Option<&PrefixFold>) -> Text {
     match fold {
-        Some(fold) => indent(fold.depth + 2),
+        Some(fold) => {
+            let depth_inside_fold = fold.depth + 1;
+            indent(depth_inside_fold + 1)
+        }
         None if folds(model).is_some_and(|folds| !folds.is_empty()) => indent(1),
         None => Text::default(),
     }
@@ -238,7 +243,7 @@ pub fn secret_indent(model: &Model, fold: Option<&PrefixFold>) -> Text {
 /// Splits a name into the fold's prefix and the rest. A long prefix is replaced by an ellipsis.
 pub fn split_name<'a>(name: &'a str, fold: &PrefixFold) -> (String, &'a str) {
     let (prefix, suffix) = name.split_at_checked(fold.text.len()).unwrap_or(("", name));
-    let short_prefix = if prefix.len() > REPEATED_MAX { symbol::MORE.to_string() } else { prefix.to_owned() };
+    let short_prefix = if prefix.len() > REPEATED_PREFIX_MAX { symbol::MORE.to_string() } else { prefix.to_owned() };
     (short_prefix, suffix)
 }
 

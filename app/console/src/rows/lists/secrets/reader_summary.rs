@@ -45,8 +45,8 @@ impl Reads {
     }
 }
 
-/// Whether version `number` of the secret is revoked or destroyed. Callers pass 0 if the secret has no current version.
-/// That counts as revoked, unless the secret has never had a version.
+/// Whether version `number` of the secret is revoked or destroyed. The number 0 means that there is no current version.
+/// The result is then true if the secret once had a version.
 pub fn is_revoked(secret: &Secret, number: u32) -> bool {
     if number == 0 {
         return !secret.versions.is_empty();
@@ -56,7 +56,8 @@ pub fn is_revoked(secret: &Secret, number: u32) -> bool {
 }
 
 /// Summarizes the tasks that read one secret file in up to four cells: a symbol per task, the version, the workers, and
-/// the time of the last read. Trailing cells that do not apply are omitted. `readers` must not be empty.
+/// the time of the last read. Readers in a Docker Swarm get three cells instead: their number, the oldest version among
+/// them, and their location. `readers` must not be empty.
 pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text> {
     let view = &model.cluster;
     let grant = readers[0].grant;

@@ -22,12 +22,14 @@ use crate::widgets::names;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
 
 /// If any service in the list has a name longer than this, task names are shortened, for example from `api.1` to `1`.
-const REPEATED_MAX: usize = 14;
+const SHORT_SERVICE_NAME_MAX: usize = 14;
 /// A long service name is shortened to a quarter of the screen's width, but never to less than this.
 const NAME_MIN: usize = 20;
 /// If a secret is granted under more service and file name combinations than this, the list has one summary row for
 /// each combination instead of one row for each task.
-const FILES_WITH_TASKS: usize = 6;
+const TREE_FILES_MAX: usize = 6;
+/// The width of the tree line between a file's name and a task, including the spaces around it.
+const BRANCH_WIDTH: usize = 4;
 
 pub static READERS: Description = Description {
     select,
@@ -126,7 +128,7 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
     let readers = find_readers(model, secret_id);
     let secret = model.cluster.secrets.get(secret_id);
     if let Some(secret) = secret
-        && readers.chunk_by(Reader::has_same_file).count() > FILES_WITH_TASKS
+        && readers.chunk_by(Reader::has_same_file).count() > TREE_FILES_MAX
     {
         return summary_table(model, secret, &readers);
     }
@@ -143,7 +145,8 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
 fn tree_table<'a>(model: &'a Model, readers: &[Reader<'a>]) -> Table<'a> {
     let layout = TreeLayout::of(readers);
     // The file name and the task share one column, so that a tree line can be drawn from the file to its tasks.
-    let file_and_task = format!("{:<1$}TASK", files_heading(readers), layout.file_width + 4);
+    let task_offset = layout.file_width + BRANCH_WIDTH;
+    let file_and_task = format!("{:<task_offset$}TASK", files_heading(readers));
     let columns = vec![
         Column::new("SERVICE"),
         Column::new(file_and_task),
@@ -190,6 +193,7 @@ fn summary_cells(model: &Model, secret: &Secret, readers: &[Reader<'_>], shows_f
     let name = names::shortened(format::service_name(service), usize::from(model.size.width) * 2 / 5);
     let mut cells = vec![strong(name)];
     cells.extend(reader_summary::cells(model, secret, readers));
+    // Pad a short summary with empty cells, so that the following cells stay in their columns.
     cells.resize(1 + reader_summary::MAX_CELLS, Text::default());
     cells.push(dim(service::rotation_effect(service, grant)));
     if shows_file {
@@ -204,7 +208,7 @@ struct TreeLayout {
     /// The width of the longest file name, or of the column heading above the file names if that is wider.
     file_width: usize,
     /// Whether some service has a long name, so that other texts have to be shorter.
-    is_brief: bool,
+    has_long_name: bool,
 }
 
 impl TreeLayout {
@@ -212,7 +216,9 @@ impl TreeLayout {
         let longest_file = readers.iter().map(|reader| reader.grant.target.chars().count()).max().unwrap_or(0);
         Self {
             file_width: longest_file.max(files_heading(readers).len()),
-            is_brief: readers.iter().any(|reader| format::service_name(reader.service).len() > REPEATED_MAX),
+            has_long_name: readers
+                .iter()
+                .any(|reader| format::service_name(reader.service).len() > SHORT_SERVICE_NAME_MAX),
         }
     }
 }
@@ -263,13 +269,13 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, position: TreePosition, layo
 
     let mut delivery = Delivery::of(model, reader, task);
     // If service names are long, there is space only for the version and its symbol, so drop the explanation.
-    if layout.is_brief && model.size.width < WIDEST {
+    if layout.has_long_name && model.size.width < WIDEST {
         delivery.verification = Text::default();
     }
     let service_name = names::shortened(service_name, usize::from(model.size.width / 4).max(NAME_MIN));
     cells![
         if position.is_first_of_service { strong(service_name) } else { Text::default() },
-        file + branch + task_name(model, task, layout.is_brief),
+        file + branch + task_name(model, task, layout.has_long_name),
         worker_text(model, task),
         delivery.state + delivery.verification,
         read_cell(model, reader, task),
@@ -279,6 +285,7 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, position: TreePosition, layo
 
 /// Draws the line from a file to one of its readers. `padding` is the unused width after the text in the file column.
 fn tree_branch(position: TreePosition, padding: usize) -> Text {
+    // The row of the first reader has the line that starts at the file's name. The other rows branch off that line.
     if position.index > 0 {
         let corner = if position.is_last_of_file { symbol::LAST_BRANCH } else { symbol::BRANCH };
         Text::from(" ".repeat(padding + 1)) + line(corner)
@@ -293,12 +300,12 @@ fn horizontal_rule(width: usize) -> String {
     std::iter::repeat_n(symbol::RULE, width).collect()
 }
 
-/// Shows the name of a task, such as `api.1`. With `is_brief`, the service's name is omitted. What remains is the
-/// replica number, or the worker's hostname if the service runs on every worker.
-fn task_name(model: &Model, task: &Task, is_brief: bool) -> Text {
+/// Shows the name of a task, such as `api.1`. With `omits_service`, only the replica number remains, or the worker's
+/// hostname if the service runs on every worker.
+fn task_name(model: &Model, task: &Task, omits_service: bool) -> Text {
     let name = format::with_hostnames(&model.cluster, &task.name);
     match name.split_once('.') {
-        Some((_service, slot)) if is_brief => plain(slot),
+        Some((_service, slot)) if omits_service => plain(slot),
         _ => plain(name),
     }
 }
@@ -351,6 +358,7 @@ impl Delivery {
             Some(record) if record.state() == FileRecordState::Failed => {
                 Self::problem(version + bad(format!("{} {}", symbol::BAD, record.message)))
             }
+            // A Docker Swarm sends no receipts. Its running containers are assumed to keep even a revoked file.
             Some(record) if record.assumed && record.erasure_pending => {
                 Self::problem(version + bad(format!("{} revoked", symbol::BAD)))
             }

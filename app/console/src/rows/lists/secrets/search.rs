@@ -56,6 +56,7 @@ impl<'a, 'model> Matcher<'a, 'model> {
         }
         match field {
             None => state_contains(entry, word) || self.is_used_by(id, entry, word),
+            // The name is among `entry.fields`, which were searched above.
             Some("name") => false,
             Some("state") => state_contains(entry, word),
             Some("used") => self.is_used_by(id, entry, word),
@@ -92,6 +93,7 @@ impl Scope {
     fn of_list(model: &Model, id: ListId) -> Self {
         let is_config = match id {
             ListId::Configs => Some(true),
+            // Without any configs there is nothing to exclude, and the list can use the ids of all secrets as they are.
             ListId::Secrets if model.secrets.has_configs() => Some(false),
             _ => None,
         };
@@ -108,17 +110,21 @@ impl Scope {
     }
 }
 
-/// Sets the rows of a list of all secrets. The index of the secrets is already sorted by name, so in that order the
-/// search can stop after `max_rows` matches.
+/// Sets the rows of a list of all secrets, and unmarks the secrets that no longer exist. If the list is sorted by name,
+/// as the index of secrets is, the search stops after `max_rows` matches.
 pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
-    let Some(all_ids) = all_secret_ids(model, id) else { return filtering::set_rows(model, id, list, max_rows) };
+    let Some(all_ids) = all_secret_ids(model, id) else {
+        // The list shows only some of the secrets, and its table provides the rows.
+        return filtering::set_rows(model, id, list, max_rows);
+    };
     let table = lists::table(model, id);
     list.search_cache.clear();
     list.prefixes.clear();
     list.marked.retain(|id| model.cluster.secrets.contains_key(id));
 
     let may_fold = id == ListId::Secrets && list.sort.is_none() && list.filter.is_empty() && !model.problems_only;
-    if may_fold && prefixes::set_folded_rows(model, list) {
+    let was_folded = may_fold && prefixes::set_folded_rows(model, list);
+    if was_folded {
         return;
     }
     let order = sort_order(id, list);
@@ -173,11 +179,12 @@ fn sorted<'a>(
 /// where possible.
 fn sorted_by_column<'a>(
     table: &Table<'_>,
-    id: ListId,
+    list_id: ListId,
     secrets: &[IndexedSecret<'a>],
     column: usize,
 ) -> Vec<IndexedSecret<'a>> {
-    let secret_column = if id == ListId::Secrets { SecretColumn::ALL.get(column) } else { None };
+    // Other lists have other columns, so their sort keys always come from cells.
+    let secret_column = if list_id == ListId::Secrets { SecretColumn::ALL.get(column) } else { None };
     let mut keyed_secrets: Vec<(Option<SortKey>, IndexedSecret<'a>)> = Vec::with_capacity(secrets.len());
     for &(id, entry) in secrets {
         let key = secret_column.and_then(|column| sort_key_from_entry(*column, entry));

@@ -223,7 +223,8 @@ pub fn own_team(model: &Model) -> Option<&Team> {
 pub fn shared_prefix<'a>(model: &Model, name: &'a str) -> Option<&'a str> {
     let separator_index = name.find(['.', '_', '-'])?;
     let prefix = &name[..=separator_index];
-    let is_shared = model.secrets.ids_with_prefix(&prefix.to_lowercase()).nth(1).is_some();
+    // One of the matches is the secret with this name itself.
+    let is_shared = model.secrets.ids_with_prefix(&prefix.to_lowercase()).take(2).count() == 2;
     if is_shared { Some(prefix) } else { None }
 }
 

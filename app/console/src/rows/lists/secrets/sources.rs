@@ -59,11 +59,12 @@ const SAME_CHECK_MS: i64 = 60_000;
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for (id, entry) in model.secrets.iter() {
         let Origin::Source(follow) = &entry.origin else { continue };
+        // `from` has the form `SOURCE:PATH`.
         let source_name = follow.from.split(':').next().unwrap_or_default();
         let followers = screen_cache.followers.entry(source_name.to_lowercase()).or_default();
         followers.ids.push(id.clone());
 
-        // The leader does not query the source for a revoked secret.
+        // The leader does not query the source for a revoked secret, whose current version is 0.
         let is_polled = follow.every_ms > 0 && entry.version > 0;
         if is_polled && let Ok(every_ms) = i64::try_from(follow.every_ms) {
             keep_minimum(&mut followers.every_ms, every_ms);

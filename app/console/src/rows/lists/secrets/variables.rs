@@ -72,6 +72,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     index.names.sort_by_cached_key(|name| (name != reference, Natural(name.clone())));
     index.missing = missing_count(index, reference);
 
+    // A value that several environments share is flagged only outside the reference environment.
     for secret in same_value_groups(model).flatten().filter_map(|id| model.cluster.secrets.get(id)) {
         let is_outside_reference =
             environments::variable(secret).is_some_and(|variable| variable.environment != reference);
@@ -154,8 +155,8 @@ fn secrets_with_same_value<'a>(model: &'a Model, secret: &Secret) -> Vec<&'a Sec
         let (Some(other_variable), Some(other_size)) = (environments::variable(other), value_size(other)) else {
             continue;
         };
-        // The leader's report of equal values lingers for a while after one of them was changed. If the two values now
-        // differ in size, the report must be out of date.
+        // The leader's finding remains for a while after one of the values was changed. If two values of one variable
+        // now differ in size, the finding must be out of date.
         let has_changed = other_variable.name == variable.name && other_size != size;
         if other_variable.environment != variable.environment && !has_changed {
             equal_secrets.push(other);

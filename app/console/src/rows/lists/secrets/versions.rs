@@ -47,6 +47,9 @@ pub static VERSIONS: Description = Description {
     ..Description::new(|model| versions_table(model, model.screen().object_id(), model.size.width))
 };
 
+/// The version number that stands for all versions of a secret.
+const ALL_VERSIONS: u32 = 0;
+
 /// The minimum width of the time line.
 const TIME_LINE_MIN: usize = 22;
 /// The total width of the margins, and of the gaps between the four columns.
@@ -298,14 +301,13 @@ impl<'a> VersionRow<'a> {
 
     /// Says where the value of a revoked version remains.
     fn not_erased_note(&self) -> Text {
-        let ErasureStatus { stored_versions: stored, pending_locations: pending, lost_locations: lost, .. } =
-            &self.usage.erasure;
-        if !stored.is_empty() {
-            bad(format!("value still stored in {}", secrets::version_names(stored.iter().copied())))
-        } else if lost.is_empty() {
-            bad(format!("{} not confirmed", format::count(pending.len(), "erasure")))
+        let ErasureStatus { stored_versions, pending_locations, lost_locations, .. } = &self.usage.erasure;
+        if !stored_versions.is_empty() {
+            bad(format!("value still stored in {}", secrets::version_names(stored_versions.iter().copied())))
+        } else if lost_locations.is_empty() {
+            bad(format!("{} not confirmed", format::count(pending_locations.len(), "erasure")))
         } else {
-            bad(format!("{} never confirmed", format::count(lost.len(), "erasure")))
+            bad(format!("{} never confirmed", format::count(lost_locations.len(), "erasure")))
         }
     }
 
@@ -376,7 +378,7 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
         };
         rows.push(CopyRow { key: copy.id(), version: format!("v{}", copy.version), since_ms: copy.since_ms, location });
     }
-    for machine in copies::Copies::find(view, id, 0).suspect_machines {
+    for machine in copies::Copies::find(view, id, ALL_VERSIONS).suspect_machines {
         let location = bad(&machine.location);
         rows.push(CopyRow {
             key: machine.node_id.clone(),
@@ -428,7 +430,8 @@ fn history_rows<'a>(model: &'a Model, secret_names: &BTreeSet<String>) -> Vec<Ro
 }
 
 fn can_be_revoked(model: &Model, row: &Selection<'_>) -> bool {
-    row.secret.is_some_and(|secret| !revoke::is_version_gone(&model.cluster, secret, row.version.unwrap_or(0)))
+    row.secret
+        .is_some_and(|secret| !revoke::is_version_gone(&model.cluster, secret, row.version.unwrap_or(ALL_VERSIONS)))
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {

@@ -97,6 +97,7 @@ pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action
 
 /// A service with at most this many tasks shows one dot for each. With more, it shows a bar of this width.
 const DOTS: usize = 10;
+const ROTATION_BAR_WIDTH: usize = 6;
 /// If the cluster has at least this many services, each stack is collapsed into one row that the user can expand.
 const FOLDED_FROM: usize = 20;
 
@@ -146,7 +147,8 @@ fn tasks_of<'a, 'b>(all_tasks: &'b TasksByService<'a>, service: &Service) -> &'b
 }
 
 fn status_of(model: &Model, all_tasks: &TasksByService<'_>, service: &Service) -> ServiceStatus {
-    service_status::evaluate(&model.cluster, service, tasks_of(all_tasks, service), None, model.now_ms)
+    let ignored_update = None;
+    service_status::evaluate(&model.cluster, service, tasks_of(all_tasks, service), ignored_update, model.now_ms)
 }
 
 /// Returns the name of the stack below which the service is listed.
@@ -229,9 +231,9 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let failed_keys: BTreeSet<_> = rows(model).into_iter().filter(|row| row.has_problem).map(|row| row.key).collect();
     let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
     keys.retain(|key| {
-        failed_keys.contains(key.as_str())
-            || list.marked.contains(key)
-            || stack_row_key(model, key).is_none_or(|stack_key| list.open_folds.contains(&stack_key))
+        let is_in_collapsed_stack =
+            stack_row_key(model, key).is_some_and(|stack_key| !list.open_folds.contains(&stack_key));
+        !is_in_collapsed_stack || failed_keys.contains(key.as_str()) || list.marked.contains(key)
     });
     list.set_keys(keys, list.total);
 }
@@ -298,6 +300,7 @@ impl Replicas {
         let active_tasks = tasks.iter().filter(|task| format::is_active(task));
         let desired = match &service.spec {
             Some(spec) if !spec.global => spec.replicas as usize,
+            // A global service has no number of replicas. It has one task on each eligible node.
             _ => active_tasks.clone().count(),
         };
         let running = active_tasks.filter(|task| members::is_task_running(&model.cluster, task)).count();
@@ -371,7 +374,7 @@ fn service_state(model: &Model, service_id: &str, status: &ServiceStatus) -> Tex
     if status.failure().is_none()
         && let Some(progress) = rotation_progress(model, service_id)
     {
-        let bar = bar(progress.verified.into(), progress.tasks.max(1).into(), 6, Tone::Accent);
+        let bar = bar(progress.verified.into(), progress.tasks.max(1).into(), ROTATION_BAR_WIDTH, Tone::Accent);
         return Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating ").text() + bar;
     }
     status_text(status)
@@ -455,11 +458,8 @@ fn grant_rows<'a>(model: &Model, service: Option<&'a Service>) -> Vec<Row<'a>> {
     let mut rows = Vec::new();
     for grant in grants_of(service) {
         let key = format!("{}/{}", service.id, grant.target);
-        rows.push(Row::new(key, &grant.secret_name).problem(!secrets::is_grant_delivered(
-            &model.cluster,
-            service,
-            grant,
-        )));
+        let is_delivered = secrets::is_grant_delivered(&model.cluster, service, grant);
+        rows.push(Row::new(key, &grant.secret_name).problem(!is_delivered));
     }
     rows
 }
@@ -493,7 +493,8 @@ fn in_memory_cell(model: &Model, service: &Service, grant: &Grant) -> Cell {
 
     let summary = format!("v{version} in {verified_count} of {}", format::count(tasks.len(), "task"));
     let pinned = if grant.pinned == 0 { "" } else { ", pinned" };
-    let text = if version == 0 {
+    let has_no_value = version == 0;
+    let text = if has_no_value {
         bad(symbol::BAD) + plain(" revoked")
     } else if verified_count == tasks.len() && verified_count > 0 {
         good(symbol::GOOD) + plain(format!(" {summary}{pinned}"))

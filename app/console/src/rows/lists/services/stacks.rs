@@ -66,8 +66,7 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
     for (id, entry) in model.secrets.iter() {
         let Some(name) = &entry.stack else { continue };
-        // This avoids `entry` when the stack is already known, since `entry` would allocate the stack's name for every
-        // secret.
+        // Try `get_mut` first, because `BTreeMap::entry` would allocate the stack's name for every secret.
         let stack = match screen_cache.stacks.get_mut(&**name) {
             Some(stack) => stack,
             None => screen_cache.stacks.entry(name.to_string()).or_default(),

@@ -51,7 +51,8 @@ pub const TIME_LINE: &str = "TIMELINE";
 
 /// Builds the table of the tasks for which `is_listed` is true.
 pub fn table<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a) -> Table<'a> {
-    build_table(model, is_listed, max_name_width(model.size.width), None)
+    let no_time_line = None;
+    build_table(model, is_listed, max_name_width(model.size.width), no_time_line)
 }
 
 /// Like [`table`], but with a time line for each task. The time lines fill up a table that is `width` columns wide.
@@ -130,6 +131,7 @@ fn max_name_width(table_width: u16) -> u16 {
 /// Returns the width that the other columns leave for the time line in a table of tasks.
 pub fn time_line_width(model: &Model, table_width: u16) -> u16 {
     let longest_name = model.cluster.services.values().map(|service| format::service_name(service).len()).max();
+    // A task is named after its service and its replica number.
     let name_width = to_u16(longest_name.unwrap_or(0) + ".99".len()).min(max_name_width(table_width));
     table_width.saturating_sub(OTHER_COLUMNS_WIDTH + name_width).max(TIME_LINE_MIN)
 }
@@ -313,10 +315,10 @@ fn rotation_rows(model: &Model) -> Vec<Row<'_>> {
     let mut seen_secret_ids = BTreeSet::new();
     let mut rows = Vec::with_capacity(sorted.len());
     for rotation in sorted {
-        let is_newest = seen_secret_ids.insert(&rotation.secret_id);
+        let is_first_of_secret = seen_secret_ids.insert(&rotation.secret_id);
         let has_problem = rotation.paused || !matches!(rotation.phase(), RotationPhase::Done | RotationPhase::Rolling);
         let row = Row::new(&rotation.id, &rotation.secret_name)
-            .foldable(!is_newest && rotation.phase() == RotationPhase::Done)
+            .foldable(!is_first_of_secret && rotation.phase() == RotationPhase::Done)
             .at(rotation.started_at_ms)
             .problem(has_problem);
         rows.push(row);

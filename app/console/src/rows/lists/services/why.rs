@@ -34,8 +34,7 @@ pub static WHY: Description = Description {
 /// secret's file, the row has only the steps that concern the service.
 pub struct Chain<'a> {
     view: &'a ClusterView,
-    /// The key of the row, `PAIR/TASK_ID/FILE`, where `PAIR` is `pair_index`. The task id is empty if the row is not
-    /// about a wardroom task.
+    /// The key of the row, `PAIR_INDEX/TASK_ID/FILE`. For a service in a Docker Swarm, its name is appended.
     pub key: String,
     /// The Why screen can explain several pairs of a service and a secret at once. This is the index of this row's
     /// pair.
@@ -49,6 +48,20 @@ pub struct Chain<'a> {
     /// If the secret goes into a Docker Swarm, the first step that wardroom cannot verify itself and knows only from
     /// Docker's reports.
     unverified_from: Option<Step>,
+}
+
+/// The objects that a row's key, `PAIR_INDEX/TASK_ID/FILE`, refers to.
+struct RowKey<'a> {
+    pair_index: usize,
+    /// Empty if the row is about a whole service, or about a service in a Docker Swarm.
+    task_id: &'a str,
+}
+
+impl<'a> RowKey<'a> {
+    fn parse(key: &'a str) -> Option<Self> {
+        let mut parts = key.split('/');
+        Some(Self { pair_index: parts.next()?.parse().ok()?, task_id: parts.next()? })
+    }
 }
 
 impl Chain<'_> {
@@ -91,21 +104,21 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 /// Builds all rows of the Why screen.
 pub fn chains(model: &Model) -> Vec<Chain<'_>> {
     let mut chains = Vec::new();
-    for (pair, why) in model.screen_cache.whys.iter().enumerate() {
+    for (pair_index, why) in model.screen_cache.whys.iter().enumerate() {
         if why.tasks.is_empty() {
-            chains.push(service_chain(model, pair, why));
+            chains.push(service_chain(model, pair_index, why));
         }
-        chains.extend(why.tasks.iter().map(|task| task_chain(model, pair, why, task)));
+        chains.extend(why.tasks.iter().map(|task| task_chain(model, pair_index, why, task)));
     }
     chains
 }
 
 /// Builds the Why screen's row for a service in which no task has the secret's file.
-fn service_chain<'a>(model: &'a Model, pair: usize, why: &'a Why) -> Chain<'a> {
+fn service_chain<'a>(model: &'a Model, pair_index: usize, why: &'a Why) -> Chain<'a> {
     Chain {
         view: &model.cluster,
-        key: format!("{pair}//"),
-        pair_index: pair,
+        key: format!("{pair_index}//"),
+        pair_index,
         unverified_from: None,
         service: &why.service,
         secret: &why.secret,
@@ -115,14 +128,16 @@ fn service_chain<'a>(model: &'a Model, pair: usize, why: &'a Why) -> Chain<'a> {
 }
 
 /// Builds the Why screen's row for one secret file in a task, or in a service of a Docker Swarm.
-fn task_chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: &'a TaskChain) -> Chain<'a> {
+fn task_chain<'a>(model: &'a Model, pair_index: usize, why: &'a Why, task: &'a TaskChain) -> Chain<'a> {
     let view = &model.cluster;
     let is_swarm_service = task.task_id.is_empty();
     let key = if is_swarm_service {
-        format!("{pair}//{}/{}", task.target, task.task_name)
+        format!("{pair_index}//{}/{}", task.target, task.task_name)
     } else {
-        format!("{pair}/{}/{}", task.task_id, task.target)
+        format!("{pair_index}/{}/{}", task.task_id, task.target)
     };
+    // For a Swarm's own service, everything after the version is known only from Docker. A task that syncs into the
+    // Swarm is an ordinary task up to its file.
     let unverified_from = if is_swarm_service {
         Some(Step::Assignment)
     } else if view.tasks.get(&task.task_id).is_some_and(|task| is_sync_task(view, task)) {
@@ -135,7 +150,7 @@ fn task_chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: &'a TaskCha
     Chain {
         view,
         key,
-        pair_index: pair,
+        pair_index,
         unverified_from,
         service: &why.service,
         secret: &why.secret,
@@ -150,15 +165,13 @@ pub fn selected_chain(model: &Model) -> Option<Chain<'_>> {
 
 /// Builds only the row with this key. The Why screen may have thousands of rows, so building them all would be slow.
 fn find_chain<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
-    let (pair, task_and_file) = key.split_once('/')?;
-    let pair: usize = pair.parse().ok()?;
-    let why = model.screen_cache.whys.get(pair)?;
+    let RowKey { pair_index, task_id } = RowKey::parse(key)?;
+    let why = model.screen_cache.whys.get(pair_index)?;
     if why.tasks.is_empty() {
-        return Some(service_chain(model, pair, why));
+        return Some(service_chain(model, pair_index, why));
     }
-    let task_id = task_and_file.split('/').next()?;
     let candidates = why.tasks.iter().filter(|task| task.task_id == task_id);
-    candidates.map(|task| task_chain(model, pair, why, task)).find(|chain| chain.key == key)
+    candidates.map(|task| task_chain(model, pair_index, why, task)).find(|chain| chain.key == key)
 }
 
 pub fn table(model: &Model) -> Table<'_> {
@@ -202,9 +215,9 @@ fn chain_cells(chain: &Chain<'_>, shows_secret: bool) -> Vec<Text> {
     let mut cells = vec![plain(&chain.name) + secret];
     for steps in STEPS_BY_COLUMN {
         let mut links = chain.links.iter().filter(|link| steps.contains(&link.step));
-        if let Some(broken) = links.clone().find(|link| matches!(link.result, StepResult::Failed | StepResult::Waiting))
-        {
-            cells.push(link_cell(chain, broken));
+        let blocking_link = links.clone().find(|link| matches!(link.result, StepResult::Failed | StepResult::Waiting));
+        if let Some(link) = blocking_link {
+            cells.push(link_cell(chain, link));
             break;
         }
         let Some(last) = links.next_back() else { break };
@@ -228,13 +241,12 @@ fn link_cell(chain: &Chain<'_>, link: &Link) -> Text {
     }
 }
 
-/// Selects the service, the secret and the task that the row's key, `PAIR/TASK_ID/FILE`, refers to.
+/// Selects the service, the secret and the task of the row.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
-    let mut key_parts = row.key.split('/');
-    let Ok(pair_index) = key_parts.next().unwrap_or_default().parse::<usize>() else { return };
+    let Some(RowKey { pair_index, task_id }) = RowKey::parse(row.key) else { return };
     let Some(pair) = pairs.get(pair_index) else { return };
     row.service = model.cluster.services.get(&pair.service_id);
     row.secret = model.cluster.secrets.get(&pair.secret_id);
-    row.task = key_parts.next().and_then(|id| model.cluster.tasks.get(id));
+    row.task = model.cluster.tasks.get(task_id);
 }

@@ -63,10 +63,11 @@ fn list_certificates(model: &Model) -> Vec<Certificate> {
     rows
 }
 
-/// Returns the certificates of all nodes and operators, sorted by expiry date and name.
+/// Returns the certificates of the cluster's permanent nodes and of the operators, sorted by expiry date and name.
 fn issued_certificates(model: &Model) -> Vec<Certificate> {
     let view = &model.cluster;
     let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner);
+    // An operator who signs in as a Unix user has no certificate.
     let operators = view.operators.values().filter(|operator| operator.unix_user.is_empty());
 
     let mut certificates: Vec<Certificate> = nodes.map(|node| node_certificate(model, node)).collect();
@@ -138,6 +139,7 @@ fn merge_group(group: Vec<Certificate>) -> Option<Certificate> {
         return Some(first);
     }
 
+    // The prefix `with/` keeps a group's row key from being taken for the id of its first operator.
     let (key, name) = match first.kind {
         CertificateKind::Manager => ("managers".to_owned(), format::count(names.len(), "manager")),
         CertificateKind::Worker => ("workers".to_owned(), format::count(names.len(), "worker")),
@@ -194,9 +196,10 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     }
     let certificate = find_certificate(model, row.key)?;
     let holder_id = certificate.holders.first()?.clone();
+    let is_single_node = row.node.is_some();
     Some(match certificate.kind {
         CertificateKind::Person | CertificateKind::Runner => Destination::Row(ScreenId::People, holder_id),
-        _ if row.node.is_some() => Destination::Screen(ScreenId::Node(holder_id)),
+        _ if is_single_node => Destination::Screen(ScreenId::Node(holder_id)),
         _ => Destination::Row(ScreenId::Nodes, holder_id),
     })
 }

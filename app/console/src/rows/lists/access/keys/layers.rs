@@ -17,6 +17,7 @@ use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, date_and_age};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::raft;
+use crate::rows::lists::monitoring::audit;
 use crate::rows::{Description, Destination, Row, Selection, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, plain};
@@ -57,9 +58,45 @@ pub const VERSION: &str = "secret/chosen";
 /// A disk key that is younger than this is shown as just created, without an age.
 const JUST_CREATED_MS: i64 = 60_000;
 
+/// Which key of the hierarchy a layer stands for.
+#[derive(PartialEq, Eq)]
+enum LayerKind {
+    Unlock,
+    Disk {
+        node_id: String,
+    },
+    /// All disk keys of a Docker Swarm, which does not report them.
+    SwarmDisks,
+    Master,
+    Version,
+}
+
+impl LayerKind {
+    fn row_key(&self) -> String {
+        match self {
+            Self::Unlock => UNLOCK.to_owned(),
+            Self::Disk { node_id } => format!("{DISK}{node_id}"),
+            Self::SwarmDisks => SWARM_DISKS.to_owned(),
+            Self::Master => MASTER.to_owned(),
+            Self::Version => VERSION.to_owned(),
+        }
+    }
+
+    fn from_row_key(key: &str) -> Option<Self> {
+        Some(match key {
+            UNLOCK => Self::Unlock,
+            SWARM_DISKS => Self::SwarmDisks,
+            MASTER => Self::Master,
+            VERSION => Self::Version,
+            _ => Self::Disk { node_id: key.strip_prefix(DISK)?.to_owned() },
+        })
+    }
+}
+
 /// One encryption key in the hierarchy that protects a value. The Keys screen draws it as a box around the keys that it
 /// encrypts.
 pub struct Layer {
+    kind: LayerKind,
     /// The identifier of the layer's row in the list. It is not key material.
     pub key: String,
     /// For a disk key, the manager that has it.
@@ -111,9 +148,10 @@ impl Alert {
 }
 
 impl Layer {
-    fn new(key: impl Into<String>, name: impl Into<String>, tone: Tone, purpose: impl Into<String>) -> Self {
+    fn new(kind: LayerKind, name: impl Into<String>, tone: Tone, purpose: impl Into<String>) -> Self {
         Self {
-            key: key.into(),
+            key: kind.row_key(),
+            kind,
             hostname: None,
             name: name.into(),
             tone,
@@ -127,9 +165,9 @@ impl Layer {
 
     /// Whether a thief who has the item described by `theft` can get past this layer of encryption.
     pub fn is_exposed_by(&self, theft: &Theft) -> bool {
-        let is_master_or_inside = self.key == MASTER || self.key == VERSION;
+        let is_master_or_inside = matches!(self.kind, LayerKind::Master | LayerKind::Version);
         match (&theft.item, theft.opens) {
-            (Item::UnlockKey, _) => self.key == UNLOCK,
+            (Item::UnlockKey, _) => self.kind == LayerKind::Unlock,
             (Item::Disk | Item::DiskAndKey, Opens::Everything) => true,
             // A backup contains the master key, and a machine that joins as a manager receives it.
             (Item::BackupAndKey, _) | (Item::JoinToken(_), Opens::Everything) => is_master_or_inside,
@@ -146,7 +184,7 @@ pub fn all(model: &Model) -> Vec<Layer> {
     if !Capabilities::of(&model.cluster).reports_disk_keys {
         let purpose = "each manager's key encrypts its log";
         let note = "not reported by Docker".to_owned();
-        layers.push(Layer { note, ..Layer::new(SWARM_DISKS, "Disk keys", Tone::FirstTask, purpose) });
+        layers.push(Layer { note, ..Layer::new(LayerKind::SwarmDisks, "Disk keys", Tone::FirstTask, purpose) });
         return layers;
     }
     layers.extend(keys::of_managers(&model.cluster).iter().map(|manager| disk_key(model, manager)));
@@ -163,7 +201,7 @@ fn unlock_key(model: &Model) -> Layer {
         note: unlock_key_note(model, &protection),
         alert: unlock_key_warning(view, &protection).map(Alert::Warning),
         is_broken: protection.is_readable(),
-        ..Layer::new(UNLOCK, "Unlock key", Tone::ThirdTask, purpose)
+        ..Layer::new(LayerKind::Unlock, "Unlock key", Tone::ThirdTask, purpose)
     }
 }
 
@@ -196,14 +234,14 @@ fn unlock_key_note(model: &Model, protection: &Protection) -> String {
 
 fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
     let hostname = &manager.node.hostname;
-    let row_key = format!("{DISK}{}", manager.node.id);
+    let kind = LayerKind::Disk { node_id: manager.node.id.clone() };
     Layer {
         hostname: Some(hostname.clone()),
         note: disk_key_age(model, manager),
         bytes: encrypted_bytes(manager),
         alert: disk_alert(model, manager),
         is_broken: manager.is_unreachable,
-        ..Layer::new(row_key, format!("Disk key of {hostname}"), Tone::FirstTask, "encrypts log and snapshots")
+        ..Layer::new(kind, format!("Disk key of {hostname}"), Tone::FirstTask, "encrypts log and snapshots")
     }
 }
 
@@ -259,7 +297,11 @@ fn master_key(model: &Model) -> Layer {
         "encrypts the version keys".to_owned()
     };
     let note = "one for the cluster".to_owned();
-    Layer { note, alert: master_alert(&model.cluster), ..Layer::new(MASTER, "Master key", Tone::SecondTask, purpose) }
+    Layer {
+        note,
+        alert: master_alert(&model.cluster),
+        ..Layer::new(LayerKind::Master, "Master key", Tone::SecondTask, purpose)
+    }
 }
 
 /// Returns a failure if some manager has a different master key than the cluster.
@@ -273,15 +315,16 @@ fn master_alert(view: &ClusterView) -> Option<Alert> {
 
 /// Builds the layer for the key of the secret's current version.
 fn version_key(secret: Option<&Secret>) -> Layer {
+    let kind = LayerKind::Version;
     let tone = Tone::FourthTask;
-    let Some(secret) = secret else { return Layer::new(VERSION, "Version key", tone, "encrypts one value") };
+    let Some(secret) = secret else { return Layer::new(kind, "Version key", tone, "encrypts one value") };
     let Some(version) = secret.current_version() else {
-        return Layer { is_broken: true, ..Layer::new(VERSION, "Version key", tone, "no version is current") };
+        return Layer { is_broken: true, ..Layer::new(kind, "Version key", tone, "no version is current") };
     };
     Layer {
         note: format!("only for v{}", version.number),
         bytes: Some(version.size.into()),
-        ..Layer::new(VERSION, format!("Key of v{}", version.number), tone, "XChaCha20-Poly1305")
+        ..Layer::new(kind, format!("Key of v{}", version.number), tone, "XChaCha20-Poly1305")
     }
 }
 
@@ -294,7 +337,8 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 /// records that, so the result is `None` if the console has not loaded such a record.
 fn last_shown_form(view: &ClusterView) -> Option<UnlockKeyForm> {
     let epoch = UnlockEpoch(keys::unlock_epoch(view));
-    let mut reads = view.audit.values().filter(|record| record.action == "unlock-key.read" && record.outcome == "ok");
+    let mut reads =
+        view.audit.values().filter(|record| record.action == "unlock-key.read" && audit::has_succeeded(record));
     let last_read = reads.rfind(|record| UnlockEpoch::parse(&record.object) == Some(epoch))?;
     UnlockKeyForm::parse(&last_read.detail)
 }
@@ -317,38 +361,37 @@ fn layer_row<'a>(layer: Layer) -> Row<'a> {
 /// Adds the row's object to the selection: the secret for the row of the version key, and the manager for the row of a
 /// disk key.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
-    if row.key == VERSION {
-        row.secret = values::selected_secret(model);
-    } else if let Some(id) = row.key.strip_prefix(DISK) {
-        row.node = model.cluster.nodes.get(id);
+    match LayerKind::from_row_key(row.key) {
+        Some(LayerKind::Version) => row.secret = values::selected_secret(model),
+        Some(LayerKind::Disk { node_id }) => row.node = model.cluster.nodes.get(&node_id),
+        _ => {}
     }
 }
 
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
-    if row.key == UNLOCK && !model.is_read_only() {
-        Some(Destination::UnlockKey)
-    } else if row.secret.is_some() {
-        Destination::secret(model, row)
-    } else {
-        Destination::node(model, row)
+    match LayerKind::from_row_key(row.key)? {
+        LayerKind::Unlock if !model.is_read_only() => Some(Destination::UnlockKey),
+        LayerKind::Version => Destination::secret(model, row),
+        LayerKind::Disk { .. } => Destination::node(model, row),
+        LayerKind::Unlock | LayerKind::SwarmDisks | LayerKind::Master => None,
     }
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let (title, explanation) = match row.key {
-        UNLOCK => return Some(unlock_key_details(model)),
-        SWARM_DISKS => ("Disk keys", "A Docker Swarm does not report anything about its disk keys."),
-        MASTER => (
+    let (title, explanation) = match LayerKind::from_row_key(row.key)? {
+        LayerKind::Unlock => return Some(unlock_key_details(model)),
+        LayerKind::Disk { .. } => return raft::manager_details(model, row),
+        LayerKind::SwarmDisks => ("Disk keys", "A Docker Swarm does not report anything about its disk keys."),
+        LayerKind::Master => (
             "Master key",
             "The master key encrypts the key of each version, and is never rotated. Every manager stores it, \
              encrypted with the unlock key.",
         ),
-        VERSION => (
+        LayerKind::Version => (
             "Version key",
             "Each version of a secret has its own key, which is erased when the version is destroyed. Rotating the \
              secret creates a new version with a new key.",
         ),
-        _ => return raft::manager_details(model, row),
     };
     Some(Details::new(title, vec![("", plain(explanation))]))
 }

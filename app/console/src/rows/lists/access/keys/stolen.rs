@@ -34,7 +34,7 @@ const BAR_WIDTH: usize = 12;
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     let backup = theft::newest_backup(view);
-    // In a large cluster, the console may not have loaded all secrets yet. Start with the number of those it lacks.
+    // In a large cluster, the console may not have loaded all secrets yet. The managers have counted the missing ones.
     let mut secret_count = usize::try_from(view.left_out.current).unwrap_or(0);
     let mut count_in_backup = 0;
     for (_, entry) in model.secrets.iter().filter(|(_, entry)| !entry.is_config) {
@@ -85,6 +85,7 @@ pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
             .operators
             .get(id)
             .is_some_and(|operator| OperatorAccess::new(view, operator).reason_for(secret).is_some()),
+        // The worker token. A thief's worker may be assigned any task, and so receive any secret that is granted.
         (Item::JoinToken(_), _) => view.services_granted(&secret.id).next().is_some(),
         // The only item left is a backup stolen together with its key. It exposes the values that were created before
         // the newest backup. If no backup is on record, assume that it contains every value.
@@ -95,6 +96,7 @@ pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
 /// Returns the first command to run against this theft, which the user opens with the key `f`. Returns `None` if there
 /// is no such command, or if the user cannot run it: that takes an admin and a console that is not read-only.
 pub fn first_step<'a>(model: &Model, theft: &'a Theft) -> Option<&'a str> {
+    // A user without an operator account, such as root on a manager, is an admin.
     let is_admin = model.current_operator().is_none_or(|myself| myself.role() == OperatorRole::Admin);
     if is_admin && !model.is_read_only() { theft.fix.command.as_deref() } else { None }
 }
@@ -119,7 +121,7 @@ fn exposed_count(opens: Opens, total: usize) -> Option<usize> {
 }
 
 /// Says how many of the cluster's `total` secrets are exposed, such as `up to 3 secrets`. If `with_noun` is false, the
-/// word "secrets" is omitted. A narrow list shows it in the column's heading instead.
+/// word "secrets" is omitted, for narrow lists that have the word in the column's heading.
 fn exposure_text(opens: Opens, total: usize, with_noun: bool) -> Text {
     let text = match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => "nothing".to_owned(),
@@ -208,8 +210,9 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let theft = find_theft(model, row.key)?;
+    let with_noun = true;
     let properties = vec![
-        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secrets, true)),
+        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secrets, with_noun)),
         ("why", plain(&theft.reason)),
         (if theft.fix.is_preventive { "to prevent it" } else { "afterwards" }, plain(theft.fix.steps)),
         ("first step", plain(theft.fix.command.as_deref().unwrap_or_default())),

@@ -42,6 +42,7 @@ impl Protection {
         if !keys::is_autolock_on(view) {
             return Self::Off;
         }
+        // A Docker Swarm reports nothing about its managers' disks, so its autolock setting has to be trusted.
         if !Capabilities::of(view).reports_disk_keys {
             return Self::Full;
         }
@@ -49,7 +50,8 @@ impl Protection {
         let unprotected = managers.iter().filter(|manager| manager.has_reported() && !manager.needs_unlock_key());
         let hostnames: Vec<String> = unprotected.map(|manager| manager.node.hostname.clone()).collect();
         if !hostnames.is_empty() {
-            return if keys::is_unlock_key_active(view) { Self::NotAppliedOn(hostnames) } else { Self::Unconfirmed };
+            let is_confirmed = keys::is_unlock_key_active(view);
+            return if is_confirmed { Self::NotAppliedOn(hostnames) } else { Self::Unconfirmed };
         }
         if managers.iter().all(keys::ManagerKeyInfo::has_reported) { Self::Full } else { Self::Unknown }
     }
@@ -351,6 +353,7 @@ fn runner_exposure(model: &Model, runner: &Operator) -> (Opens, String) {
     if model.cluster.cluster.as_ref().is_some_and(|cluster| cluster.refuses_runners) {
         return (Opens::Nothing, "The cluster refuses all runners.".to_owned());
     }
+    // Such a runner must also present the identity token of a CI job.
     if runner.identity.is_some() {
         let reason =
             format!("The token is not enough by itself. Only {} can use it.", members::authentication_method(runner));
@@ -360,7 +363,8 @@ fn runner_exposure(model: &Model, runner: &Operator) -> (Opens, String) {
         "Anyone with this token can read only the secrets that match {}.",
         copies::abbreviated_list(&runner.secrets)
     );
-    (Opens::Exactly(readable_count(model, runner, &runner.secrets, BTreeSet::new())), reason)
+    let no_granted_ids = BTreeSet::new();
+    (Opens::Exactly(readable_count(model, runner, &runner.secrets, no_granted_ids)), reason)
 }
 
 /// Counts the secrets that a member of a team can read: the secrets that the team owns, and the secrets that are
@@ -381,7 +385,7 @@ fn readable_count(model: &Model, operator: &Operator, patterns: &[String], grant
     let mut candidate_ids = granted_ids;
     candidate_ids.extend(prefixes.iter().flat_map(|prefix| model.secrets.ids_with_prefix(prefix)).map(String::as_str));
 
-    let reach = OperatorAccess::new(&model.cluster, operator);
+    let operator_access = OperatorAccess::new(&model.cluster, operator);
     let candidates = candidate_ids.into_iter().filter_map(|id| model.cluster.secrets.get(id));
-    candidates.filter(|secret| is_worth_stealing(secret) && reach.reason_for(secret).is_some()).count()
+    candidates.filter(|secret| is_worth_stealing(secret) && operator_access.reason_for(secret).is_some()).count()
 }

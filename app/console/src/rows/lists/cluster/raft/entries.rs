@@ -28,12 +28,13 @@ pub static CHANGES: Description = Description {
     ..Description::new(table)
 };
 
-/// Stores the index of the newest change in the screen cache, so that `set_rows` moves the selection there. It stores
-/// nothing if the user has selected some other entry.
+/// Stores the index of the newest change in the new `screen_cache`, so that `set_rows` moves the selection there. It
+/// stores nothing if the user has selected some other entry.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let newest = newest_change(model);
+    let previously_followed = model.screen_cache.followed_entry;
     let is_following = match selected_index(model) {
-        Some(index) => index == newest || Some(index) == model.screen_cache.followed_entry,
+        Some(index) => index == newest || Some(index) == previously_followed,
         None => true,
     };
     if is_following {

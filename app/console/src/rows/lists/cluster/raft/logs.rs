@@ -22,38 +22,38 @@ pub enum Slot {
 pub struct Log<'a> {
     pub manager: Manager<'a>,
     /// Up to this index, the log is known to be equal to the leader's.
-    matched: u64,
+    matched_index: u64,
 }
 
 impl<'a> Log<'a> {
     fn new(manager: Manager<'a>, leader: Option<&ManagerStatus>) -> Self {
-        let mut matched = 0;
+        let mut matched_index = 0;
         if let Some(leader) = leader
             && let Some(follower) = leader.followers.iter().find(|follower| follower.node_id == manager.node.id)
         {
-            matched = follower.matched;
+            matched_index = follower.matched;
         }
-        Self { manager, matched }
+        Self { manager, matched_index }
     }
 
     /// Returns the index of the last entry in this log, as reported by the manager itself or by the leader, whichever
     /// is higher. Returns `None` if neither has reported one.
     pub fn last_index(&self) -> Option<u64> {
-        let reported = self.manager.status.map(|status| status.last_index).unwrap_or_default();
-        let last = reported.max(self.matched);
-        if last > 0 { Some(last) } else { None }
+        let self_reported_index = self.manager.status.map(|status| status.last_index).unwrap_or_default();
+        let last_index = self_reported_index.max(self.matched_index);
+        if last_index > 0 { Some(last_index) } else { None }
     }
 }
 
 /// The logs of all managers, for comparing them with the leader's.
 pub struct Logs<'a> {
     pub all: Vec<Log<'a>>,
-    /// The status report against which the other logs are compared. It is the leader's, or if there is no leader, that
-    /// of the manager with the most up-to-date log.
-    reference: Option<&'a ManagerStatus>,
-    /// The index of the last entry in the leader's log, or 0 if there is no leader. It may be higher than the index in
-    /// the leader's status report, since that report can be out of date.
-    leader_last_index: u64,
+    /// The leader's latest status report, against which the other logs are compared. While there is no leader, it is
+    /// the report of the manager with the most up-to-date log.
+    best_report: Option<&'a ManagerStatus>,
+    /// The index up to which the leader's log must reach, judging by all reports, or 0 if there is no leader. It
+    /// exceeds the `last_index` in `best_report` if the leader has appended entries since it sent that report.
+    inferred_last_index: u64,
     /// The highest index that is known to be committed.
     pub committed: u64,
     /// The highest index that any manager has. 0 on a Docker Swarm, which does not report its log.
@@ -68,35 +68,37 @@ impl<'a> Logs<'a> {
         let statuses: Vec<&ManagerStatus> = logs.iter().filter_map(|log| log.manager.status).collect();
         let newest = logs.iter().filter_map(Log::last_index).max().unwrap_or(0);
         // Managers report their status only a few times a second. The console may already have received a later
-        // committed change, so its own index counts too.
-        let committed = statuses.iter().map(|status| status.committed).fold(view.index, u64::max).min(newest);
+        // committed change, so the index of its view counts too.
+        let reported_committed = statuses.iter().map(|status| status.committed).max().unwrap_or(0);
+        let committed = reported_committed.max(view.index).min(newest);
 
         let Some(leader) = leader else {
             let most_up_to_date =
                 statuses.into_iter().max_by_key(|status| (term_in(status, status.last_index), status.last_index));
-            return Self { all: logs, reference: most_up_to_date, leader_last_index: 0, committed, newest };
+            return Self { all: logs, best_report: most_up_to_date, inferred_last_index: 0, committed, newest };
         };
-        let leader_last_index = last_index_of_leader(leader, &statuses, committed);
+        let inferred_last_index = infer_last_index(leader, &statuses, committed);
+        // The leader is not among its own followers, so `Log::new` has found no matched index for it.
         for log in logs.iter_mut().filter(|log| log.manager.node.id == leader.node_id) {
-            log.matched = leader_last_index;
+            log.matched_index = inferred_last_index;
         }
-        Self { all: logs, reference: Some(leader), leader_last_index, committed, newest }
+        Self { all: logs, best_report: Some(leader), inferred_last_index, committed, newest }
     }
 
-    /// Returns the term of an entry in the leader's log.
+    /// Returns the term of an entry in the leader's log, or in the most up-to-date log while there is no leader.
     pub fn term(&self, index: u64) -> Option<u64> {
-        let reference = self.reference?;
-        // The leader appended this entry after sending its last status report, so the entry belongs to its current
-        // term.
-        if index > reference.last_index && index <= self.leader_last_index {
-            return Some(reference.term);
+        let report = self.best_report?;
+        let was_appended_after_report = report.last_index < index && index <= self.inferred_last_index;
+        if was_appended_after_report {
+            // A leader appends entries only in its own term.
+            return Some(report.term);
         }
-        term_in(reference, index)
+        term_in(report, index)
     }
 
     /// Returns the term of an entry in one manager's log.
     pub fn term_of(&self, log: &Log<'_>, index: u64) -> Option<u64> {
-        if index <= log.matched { self.term(index) } else { term_in(log.manager.status?, index) }
+        if index <= log.matched_index { self.term(index) } else { term_in(log.manager.status?, index) }
     }
 
     /// Returns what one manager's log has at this index.
@@ -113,7 +115,7 @@ impl<'a> Logs<'a> {
         }
 
         let term = self.term_of(log, index);
-        let matches_leader = index <= log.matched || (term.is_some() && term == self.term(index));
+        let matches_leader = index <= log.matched_index || (term.is_some() && term == self.term(index));
         if matches_leader && index <= self.committed {
             Slot::Committed
         } else if term.is_some_and(|term| self.is_abandoned(term, index)) {
@@ -126,7 +128,7 @@ impl<'a> Logs<'a> {
     /// Whether an entry of this term and index can never be committed. That is so if the committed log has an entry of
     /// another term at that index, or has already reached a later term before that index.
     fn is_abandoned(&self, term: u64, index: u64) -> bool {
-        let committed = self.reference.map(|status| status.committed).unwrap_or_default();
+        let committed = self.best_report.map(|report| report.committed).unwrap_or_default();
         let Some(committed_term) = self.term(index.min(committed)) else { return false };
         if index <= committed { term != committed_term } else { term < committed_term }
     }
@@ -138,10 +140,10 @@ impl<'a> Logs<'a> {
         indexes.take_while(|index| self.slot(log, *index) == Slot::Abandoned).count()
     }
 
-    /// Whether the manager last reported itself as the leader, and a later term has begun since.
+    /// Whether the manager last reported itself as the leader, although an entry of a later term is already committed.
     pub fn is_deposed(&self, log: &Log<'_>) -> bool {
-        let (Some(status), Some(reference)) = (log.manager.status, self.reference) else { return false };
-        status.role == "leader" && self.term(reference.committed).is_some_and(|term| status.term < term)
+        let (Some(status), Some(report)) = (log.manager.status, self.best_report) else { return false };
+        status.role == "leader" && self.term(report.committed).is_some_and(|term| status.term < term)
     }
 
     /// Returns the logs of the managers that have the leader's entry at this index.
@@ -149,24 +151,25 @@ impl<'a> Logs<'a> {
         self.all.iter().filter(move |log| !matches!(self.slot(log, index), Slot::Missing | Slot::Abandoned))
     }
 
-    /// Whether the entry at `index` is the first of its Raft term. The oldest entry in the log never counts, because a
-    /// status report lists it as the start of a term even if a snapshot has replaced earlier entries of that term.
+    /// Whether the entry at `index` is the first of its Raft term. The result is false for the oldest entry in the log.
+    /// A report always lists that entry as the start of a term, even if a snapshot has replaced the real start.
     pub fn starts_term(&self, index: u64) -> bool {
-        let Some(reference) = self.reference else { return false };
-        index > reference.first_index && reference.terms.iter().any(|start| start.index == index)
+        let Some(report) = self.best_report else { return false };
+        index > report.first_index && report.terms.iter().any(|start| start.index == index)
     }
 }
 
 /// Returns the index up to which the leader's log must reach, even if the leader's status report is out of date.
 ///
 /// A leader has every committed entry and every entry of its own term, so a follower's report of such an entry proves
-/// that the leader has it too. This no longer holds once a later term has begun.
-fn last_index_of_leader(leader: &ManagerStatus, statuses: &[&ManagerStatus], committed: u64) -> u64 {
+/// that the leader has it too. Once a later term has begun, only the leader's own report counts.
+fn infer_last_index(leader: &ManagerStatus, statuses: &[&ManagerStatus], committed: u64) -> u64 {
     if statuses.iter().any(|status| status.term > leader.term) {
         return leader.last_index;
     }
     let in_leaders_term = statuses.iter().filter(|status| term_in(status, status.last_index) == Some(leader.term));
-    in_leaders_term.map(|status| status.last_index).fold(committed.max(leader.last_index), u64::max)
+    let last_index_in_term = in_leaders_term.map(|status| status.last_index).max().unwrap_or(0);
+    leader.last_index.max(committed).max(last_index_in_term)
 }
 
 /// Returns the term of an entry according to one manager's status. Returns `None` if the manager does not have the

@@ -37,8 +37,8 @@ pub static MANAGERS: Description = Description {
     ..Description::new(managers_table)
 };
 
-// The list of entries begins with the newest one, but the screen draws that at the right. So the key `left` moves
-// forward in the list, and `right` moves back.
+// The list of entries begins with the newest one, but the screen draws the newest entry at the right. So the key `left`
+// is bound to `Action::Right`, which moves forward in the list, and the key `right` to `Action::Left`.
 const OLDER_ENTRY: Binding = Binding::new("left", &[key(Code::Left)], Action::Right)
     .bar("older entry")
     .help("the previous entry of the log")
@@ -129,7 +129,7 @@ pub fn log_position(model: &Model, manager: &Manager<'_>) -> LogPosition {
     LogPosition { stored, last: logs.newest, tone }
 }
 
-/// Formats a duration in milliseconds with one decimal, such as `0.2 ms`.
+/// Converts microseconds to milliseconds, rounded to one decimal, such as `0.2 ms`.
 pub fn format_sync_time(microseconds: u64) -> String {
     let tenths = microseconds.saturating_add(50) / 100;
     format!("{}.{} ms", tenths / 10, tenths % 10)
@@ -155,9 +155,12 @@ fn disk_cell(manager: &Manager<'_>) -> Cell {
 
 /// Shows the last index of the manager's log, with a bar that compares it with the longest log.
 fn stored_cell(model: &Model, manager: &Manager<'_>) -> Cell {
+    const BAR_WIDTH: usize = 12;
     let LogPosition { stored, last, tone } = log_position(model, manager);
     match stored {
-        Some(index) => (bar(index, last, 12, tone) + plain(format!(" {}", format::number(index)))).by_number(index),
+        Some(index) => {
+            (bar(index, last, BAR_WIDTH, tone) + plain(format!(" {}", format::number(index)))).by_number(index)
+        }
         None => dim("unknown").by_number(0),
     }
 }
@@ -226,17 +229,17 @@ fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'stati
 /// Says how many managers may fail before the cluster loses its quorum and stops accepting changes.
 pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
-    let Quorum { reachable: answering, voters: members, stalled, .. } = quorum;
-    let has_working_majority = answering.saturating_sub(stalled) * 2 > members;
+    let Quorum { reachable, voters, stalled, .. } = quorum;
+    let has_working_majority = reachable.saturating_sub(stalled) * 2 > voters;
     if !quorum.is_met() && has_working_majority {
         return warning(format!("{} changes wait until a leader is elected", symbol::WARNING));
     }
     if !quorum.is_met() {
-        return bad(format!("{} {answering} of {members} managers reachable: nothing can be changed", symbol::BAD));
+        return bad(format!("{} {reachable} of {voters} managers reachable: nothing can be changed", symbol::BAD));
     }
     match quorum.tolerated_failures() {
-        0 if members == 1 => dim("only one manager: if it fails, changes stop"),
-        0 if answering < members => warning(format!("{} one more failure blocks all changes", symbol::WARNING)),
+        0 if voters == 1 => dim("only one manager: if it fails, changes stop"),
+        0 if reachable < voters => warning(format!("{} one more failure blocks all changes", symbol::WARNING)),
         0 => dim("cannot lose any manager"),
         1 => dim("can lose any one manager"),
         count => dim(format!("can lose any {count} managers")),

@@ -115,7 +115,7 @@ fn passes_filter(service: &Service, filter: &Filter) -> bool {
     if let Some(spec) = &service.spec {
         fields.add_labels(&spec.labels);
     }
-    filter.passes(|name, word| fields.matches(name, word))
+    filter.passes(|field_name, pattern| fields.matches(field_name, pattern))
 }
 
 /// Returns the list of services that forms the columns of the grant matrix, but only if the user has filtered it.
@@ -206,15 +206,15 @@ fn first_granted_service(model: &Model) -> Option<String> {
 
 /// Among the columns in which the selected row has a grant, returns the one nearest to the selected column.
 ///
-/// Returns `None` if the selection should stay in its column: the row has no grant, or all columns are visible anyway.
+/// Returns `None` if the selection should stay in its column: the row has no grant, all columns are visible anyway, or
+/// the selected column is not on the screen.
 pub fn nearest_grant_column(model: &Model) -> Option<usize> {
     let services = model.list(ListId::Matrix)?;
     let selected_column = services.position()?;
-    // Give up if the selected column is not on the screen. That is the case before the first frame, when it is not
-    // known yet which columns are visible.
-    services.viewport.line_of(selected_column)?;
+    // The columns of the matrix are the rows of the list of services. Before the first frame, none counts as visible.
+    let is_visible = |column| services.viewport.line_of(column).is_some();
     let columns = 0..services.keys.len();
-    if columns.clone().all(|column| services.viewport.line_of(column).is_some()) {
+    if !is_visible(selected_column) || columns.clone().all(is_visible) {
         return None;
     }
 
@@ -247,7 +247,8 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     search::set_rows(model, id, list, max_rows);
     if list.sort.is_none() {
         let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
-        keys.sort_by_cached_key(|key| !model.screen_cache.grants.services.contains_key(key));
+        let service_ids_by_secret = &model.screen_cache.grants.services;
+        keys.sort_by_cached_key(|secret_id| !service_ids_by_secret.contains_key(secret_id));
         list.set_keys(keys, list.total);
     }
     // If the filter has hidden the selected secret, the selection starts again at the top.
@@ -283,8 +284,8 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
 
 /// Returns the row keys of the secrets that no service may read, up to `UNGRANTED_MAX` of them.
 ///
-/// If the granted secrets are shown in groups, the ungranted ones are collapsed behind one summary row. The selected
-/// secret is always listed, and so is any secret for which the user has marked a grant.
+/// If the granted secrets are shown in groups, the ungranted ones are collapsed behind one summary row, whose content
+/// is stored in `list.older_rows`. The selected secret is always listed, and so is any secret with a marked grant.
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
     let ungranted_count = model.secrets.ids.len().saturating_sub(index.services.len());
@@ -318,8 +319,8 @@ pub fn secrets_table(model: &Model) -> Table<'_> {
 /// or are marked to be. Without such a filter it lists nothing, because [`set_rows`] then provides the rows.
 fn secret_rows(model: &Model) -> Vec<Row<'_>> {
     let Some(service_list) = filtered_services(model) else { return Vec::new() };
-    // The list of services is rebuilt after the list of secrets, so its rows may still reflect an older filter. Apply
-    // the current filter here instead of using those rows.
+    // The rows in `service_list` may still reflect an older filter, because that list is rebuilt after this one. So
+    // apply its current filter to all services.
     let table = services_table(model);
     let matching_rows = table.rows().into_iter().filter(|row| service_list.passes(&table.searchable_fields(row)));
     let service_ids: BTreeSet<String> = matching_rows.map(|row| row.key.into_owned()).collect();

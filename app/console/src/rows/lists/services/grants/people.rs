@@ -36,7 +36,7 @@ pub fn with_access_to(model: &Model, secret: &Secret) -> Vec<Person> {
     }
     let mut readers = access::readers(view, secret);
     readers.sort_by_key(|(operator, _)| operator.role() == OperatorRole::Runner);
-    let mut people: Vec<Person> = readers.iter().map(|(operator, way)| operator_person(operator, way)).collect();
+    let mut people: Vec<Person> = readers.iter().map(|(operator, reason)| operator_person(operator, reason)).collect();
     people.push(local_person("local admins", access::describe_implicit_admins(view)));
     for reader in history::readers_during(view, secret, TimeSpan::since(secret.created_at_ms), model.now_ms) {
         if reader.is_former {
@@ -51,14 +51,14 @@ fn local_person(name: &str, reason: &str) -> Person {
     Person { name: name.to_owned(), reason: dim(reason), kind: Kind::Local }
 }
 
-fn operator_person(operator: &Operator, way: &AccessReason<'_>) -> Person {
+fn operator_person(operator: &Operator, reason: &AccessReason<'_>) -> Person {
     let kind = if operator.role() == OperatorRole::Runner { Kind::Runner } else { Kind::Named };
-    Person { name: operator.name.clone(), reason: dim(access_reason(operator, way)), kind }
+    Person { name: operator.name.clone(), reason: dim(access_reason(operator, reason)), kind }
 }
 
 /// Explains why the operator can read a secret.
-fn access_reason(operator: &Operator, way: &AccessReason<'_>) -> String {
-    match way {
+fn access_reason(operator: &Operator, reason: &AccessReason<'_>) -> String {
+    match reason {
         AccessReason::Role(OperatorRole::Admin) => "an admin".to_owned(),
         AccessReason::Role(role) => format!("{}, not limited by a team", role.label()),
         AccessReason::Team(team) => format!("in team {team}, which owns it"),
