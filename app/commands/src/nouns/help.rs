@@ -20,6 +20,7 @@ pub fn help(about: &[String], output: &Output) -> Result<(), Report> {
     {
         return output.text(&(page.lines().join("\n") + "\n"));
     }
+    // Each word selects a subcommand of the one before it. Without any words, this is the top level.
     let command = words.iter().try_fold(&mut parser, |node, word| node.find_subcommand_mut(word));
     match command {
         Some(command) if words.is_empty() => output.text(&command.render_help().to_string()),

@@ -49,6 +49,7 @@ pub async fn without_cluster(
 ) -> Option<Result<(), Report>> {
     Some(match command {
         Noun::Help { about } => help::help(about, output),
+        // Unlike the other `context` commands, an import needs a cluster.
         Noun::Context(Context::Import(_)) => return None,
         Noun::Context(command) => context::run(command, &arguments.selection, output),
         Noun::Backup(Backup::Verify(verify)) if !verify.record => backup::restore::verify(verify, input, output),

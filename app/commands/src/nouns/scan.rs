@@ -46,7 +46,8 @@ pub async fn run(targets: &[String], session: &mut Session) -> Result<(), Report
     if has_no_values(&marks) {
         return Err(Report::failure(NO_VALUES));
     }
-    let (leaks, coverage) = search(&marks, targets, None, session).await?;
+    let staged_files = None;
+    let (leaks, coverage) = search(&marks, targets, staged_files, session).await?;
     let summary = verdict(&leaks, &coverage)?;
     session.output.note(&summary);
     Ok(())
@@ -133,7 +134,9 @@ async fn search(
     staged: Option<Vec<StagedFile>>,
     session: &mut Session,
 ) -> Result<(BTreeSet<Leak>, PassageSearch), Report> {
-    let (sender, passages) = mpsc::channel(2);
+    const QUEUED_BATCHES: usize = 2;
+    // A thread finds the candidates, while this task has the managers confirm them.
+    let (sender, passages) = mpsc::channel(QUEUED_BATCHES);
     let bytes_searched = Arc::new(AtomicU64::new(0));
     let search_thread =
         spawn_search(Marks::new(marks), targets.to_vec(), staged, &session.input, &bytes_searched, sender);
@@ -259,10 +262,10 @@ async fn check_passages(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1:
 fn print_result(
     leaks: &BTreeSet<Leak>,
     coverage: &PassageSearch,
-    marks: &v1::ScanResponse,
+    response: &v1::ScanResponse,
     output: &Output,
 ) -> Result<(), Report> {
-    let v1::ScanResponse { too_plain, not_sensitive, .. } = marks;
+    let v1::ScanResponse { too_plain, not_sensitive, .. } = response;
     if output.is_json() {
         let leaks = leaks.iter().map(|leak| object!(leak => secret, version, state, place: leak.location));
         return output.json(&json!({

@@ -66,6 +66,7 @@ impl Selection {
         for term in terms {
             filter.add(term, time::now_ms()).map_err(|error| Report::usage(sanitize(&error.to_string())))?;
         }
+        // A filter may name a node by its hostname, which we can only match with the list of nodes.
         let nodes = if filter.is_empty() { Vec::new() } else { session.nodes().await? };
         Ok(Self { filter, nodes })
     }

@@ -67,6 +67,7 @@ impl Terms {
         let who = if let [only] = self.who.as_slice() { only.clone() } else { String::new() };
         let object = if let [only] = self.objects.as_slice() { only.clone() } else { String::new() };
         let first_day_ms = self.days_ms.iter().copied().min();
+        // A record has to match both a `day` and a `since` term, so the later start counts.
         let since_ms = [first_day_ms, self.since_ms].into_iter().flatten().max().unwrap_or(0);
         let before_ms = match self.days_ms.iter().max() {
             Some(last_day_ms) => last_day_ms + DAY_MS,

@@ -48,6 +48,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
         BackupFile::check(path)?;
     }
 
+    // A mere plan doesn't prompt for the passphrase. Without a file, it would be typed, as it would be with `-`.
     let is_typed_later = session.is_typed_later(create.passphrase_file.as_deref().unwrap_or("-".as_ref()));
     let passphrase = if is_typed_later { None } else { read_passphrase(create, &session.input)? };
     // The passphrase is added only after the approval, so that the managers' dry run doesn't receive it.

@@ -65,7 +65,8 @@ pub fn run(export: &BackupExport, input: &Input, output: &Output) -> Result<(), 
     let contents = credential::decrypt(&export.credential, &export.file, input, Some(&mut write_value))?;
     directory.is_complete = true;
 
-    let [configs, sources, secrets] = directory.files;
+    // The counts are in the order of `KINDS`.
+    let [configs, sources, secrets] = directory.file_counts;
     let created = time::rfc3339(contents.created_at_ms);
     let files = [count(secrets, "secret"), count(configs, "config"), count(sources, "source")].join(", ");
     let document = json!({
@@ -89,20 +90,21 @@ fn write_error(directory: &str, error: &io::Error) -> Report {
 struct ExportDir {
     path: PathBuf,
     /// The number of files that were written, for each entry of [`KINDS`].
-    files: [usize; KINDS.len()],
+    file_counts: [usize; KINDS.len()],
     is_complete: bool,
 }
 
 impl ExportDir {
     fn create(path: &Path) -> io::Result<Self> {
         DirBuilder::new().mode(0o700).create(path)?;
-        Ok(Self { path: path.to_owned(), files: [0; KINDS.len()], is_complete: false })
+        Ok(Self { path: path.to_owned(), file_counts: [0; KINDS.len()], is_complete: false })
     }
 
     /// Writes one value to a new file in the subdirectory for its kind, and counts the file.
     fn write(&mut self, name: &str, value: &SecretBytes) -> io::Result<()> {
-        let kind = KINDS.iter().position(|(prefix, _)| name.starts_with(prefix)).unwrap_or_default();
-        let (prefix, subdirectory) = KINDS[kind];
+        // One kind always matches, because the prefix of secrets is empty.
+        let kind_index = KINDS.iter().position(|(prefix, _)| name.starts_with(prefix)).unwrap_or_default();
+        let (prefix, subdirectory) = KINDS[kind_index];
         let name = &name[prefix.len()..];
         // We can't trust the names in a backup, since anyone who knows the public key can forge one. Refuse a name that
         // could lead out of the export directory.
@@ -114,7 +116,7 @@ impl ExportDir {
         DirBuilder::new().mode(0o700).recursive(true).create(&directory)?;
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(directory.join(name))?;
         file.write_all(value.expose())?;
-        self.files[kind] += 1;
+        self.file_counts[kind_index] += 1;
         Ok(())
     }
 }

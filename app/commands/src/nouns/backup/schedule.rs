@@ -70,8 +70,9 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
         return print_backup(last, session);
     }
 
-    // This is set after a restore, until an operator confirms that the old cluster is gone.
-    let held_since_ms = session.cluster().await?.outside_held_since_ms;
+    // After a restore, older backups belong to the original cluster, so they are not deleted as surplus. The time is 0
+    // if there was no restore, or once an operator has confirmed that the original cluster is gone.
+    let restored_at_ms = session.cluster().await?.outside_held_since_ms;
     let mut plan = Plan::new("Backup schedule", "set it", "");
     plan.step(PlanAction::Create, "backups", format!("one now, then {}", backups::describe_schedule(&schedule)));
     for warning in removed_recipient_warnings(&monitoring, &schedule) {
@@ -81,7 +82,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     // of the old ones.
     let old_backups_to_keep = schedule.keep.saturating_sub(1);
     let surplus: Vec<String> =
-        backups::surplus(&monitoring.backups, &schedule.folder, old_backups_to_keep, held_since_ms)
+        backups::surplus(&monitoring.backups, &schedule.folder, old_backups_to_keep, restored_at_ms)
             .map(backups::location)
             .collect();
     for location in &surplus {

@@ -233,6 +233,7 @@ fn remove(names: &[String], force: bool, directory: &Path, output: &Output) -> R
 
         let mut plan = Plan::new(format!("Remove the context {name}"), "remove it", name);
         plan.step(PlanAction::Destroy, name, "its address, key and certificate on this machine");
+        // The trial above was the whole check, because no manager is involved.
         plan.is_checked = true;
         if !output.approve(Ask::Never, plan)? {
             continue;

@@ -129,7 +129,8 @@ fn ability_finding(self_test: &SelfTest, ability: Ability, success: &str) -> Fin
     }
 }
 
-/// Explains why the daemon skipped one part of its self-test.
+/// Explains why the daemon skipped one part of its self-test. The daemon gives no reason, so we infer it. If no earlier
+/// part has failed, the skipped part is one that needs root.
 fn why_not_tried(response: &SelfTestResponse, ability: Ability) -> &'static str {
     if has_failed(response, Ability::Files) {
         "the daemon could not write its test file"

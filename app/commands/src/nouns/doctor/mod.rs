@@ -198,6 +198,7 @@ impl MachineInfo {
         const START: &str = "start it with `systemctl start wardroom`";
         let is_member = Path::new(DAEMON_STATE).join(daemon_paths::MEMBERSHIP).exists();
         match UnixStream::connect(&self.socket).map_err(|error| error.kind()) {
+            // Something other than a daemon listens on the socket, such as a demo.
             Ok(_) => Finding::NotChecked("the selected cluster has no daemon".to_owned()),
             Err(io::ErrorKind::PermissionDenied) => Finding::NotChecked(ONLY_ROOT.to_owned()),
             Err(_) if is_member => Finding::problem("this machine is in a cluster, but its daemon is down", START),
@@ -219,7 +220,8 @@ impl MachineInfo {
 
         let has_no_remote_manager = match &self.daemon {
             Ok(info) => status.managers.iter().all(|manager| manager.node_id == info.node_id),
-            // An embedded cluster has no daemon, and all of its managers run on this machine.
+            // An embedded cluster has no daemon, so it doesn't know the daemon's calls. All of its managers run on this
+            // machine.
             Err(error) => {
                 matches!(error, CallError::UnknownCall(_)) || matches!(self.target.kind, EndpointKind::Embedded(_))
             }
@@ -315,7 +317,7 @@ impl MachineInfo {
             let text = format!("{display_path} is still empty; the daemon will make it inaccessible to other users");
             return Finding::NotChecked(text);
         }
-        let mut files = match read_state_file(state_dir) {
+        let mut files = match read_permissions(state_dir) {
             Ok(directory) => vec![directory],
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Finding::NotChecked(format!("{display_path} does not exist yet; the daemon will create it"));
@@ -323,7 +325,7 @@ impl MachineInfo {
             Err(error) => return Finding::NotChecked(format!("cannot read {display_path}: {error}")),
         };
         for name in STATE_FILES {
-            if let Ok(file) = read_state_file(&state_dir.join(name)) {
+            if let Ok(file) = read_permissions(&state_dir.join(name)) {
                 files.push(StateFile { is_public: name == NODE_CERTIFICATE, ..file });
             }
         }
@@ -346,7 +348,7 @@ fn daemon_user(socket: &Path) -> u32 {
 }
 
 /// Reads the owner and the mode of a file that other users must not access.
-fn read_state_file(path: &Path) -> io::Result<StateFile> {
+fn read_permissions(path: &Path) -> io::Result<StateFile> {
     let metadata = fs::metadata(path)?;
     Ok(StateFile {
         path: path.display().to_string(),
@@ -464,6 +466,7 @@ async fn run_self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     let mut answers = call.map_err(self_test_error)?.into_inner();
     let response = answers.message().await.map_err(self_test_error)?.ok_or(SelfTestError::DaemonStopped)?;
 
+    // A daemon that runs as root lets every user read the file. Any other daemon keeps it in a private directory.
     let daemon_user = daemon_user(socket);
     let may_read = geteuid().is_root() || daemon_user == ROOT_UID || daemon_user == geteuid().as_raw();
     let read_here = if may_read { Some(check_test_file(&response.file)) } else { None };

@@ -352,8 +352,9 @@ fn note_absent(env: &str, absent: &BTreeMap<String, Absence>, table: &mut Table,
 
 /// Adds a problem for each name or value that the managers would refuse, so that the import fails before it begins.
 fn check_secrets(env: &str, variables: &[Variable], problems: &mut Problems) {
+    const NAME_LENGTH_MAX: usize = 64;
     for (name, entry) in variables {
-        if !is_valid_name(&format!("{env}.{name}"), 64, "-_.") {
+        if !is_valid_name(&format!("{env}.{name}"), NAME_LENGTH_MAX, "-_.") {
             let text = format!(
                 "{env}. followed by this variable's name is not a valid secret name; use at most 64 letters, digits, \
                  -, _ and ., and start and end with a letter or digit"

@@ -33,6 +33,7 @@ pub async fn run(list: &EnvLs, session: &mut Session) -> Result<(), Report> {
         }
     }
     if list.differing {
+        // Keep the variables that some environment lacks. Values are not compared.
         variables.retain(|_, versions| versions.len() < env_names.len());
     }
     if session.output.is_json() {

@@ -228,6 +228,7 @@ pub fn from_matches(matches: &ArgMatches) -> Result<Arguments, clap::Error> {
     arguments.stale = levels.iter().any(|level| has_flag(level, "stale"));
     arguments.plan = levels.iter().any(|level| has_flag(level, "plan"));
     arguments.yes = levels.iter().any(|level| has_flag(level, "yes"));
+    // `as_format` is the `-f` option of the `inspect` commands, which overrides `--format`.
     if let Some(format) = levels.iter().find_map(|level| level.try_get_one::<Format>("as_format").ok()?) {
         arguments.format = format.clone();
     }

@@ -15,6 +15,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
 
 /// Gives the parser a help template that lists the commands under the titles of [`GROUPS`].
 pub(super) fn with_grouped_commands(parser: clap::Command) -> clap::Command {
+    // In a format string, `{heading}` turns the style on and `{heading:#}` turns it off.
     let heading = parser.get_styles().get_header();
     let literal = parser.get_styles().get_literal();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();

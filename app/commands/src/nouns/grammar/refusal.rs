@@ -255,6 +255,7 @@ fn missing_name_error(shape: &Shape, missing: &str) -> Option<Report> {
     let list = find_command(&format!("{noun} ls"))?;
     // The placeholder for a name starts with the noun, as in `<SERVICE|TASK>`, except for a rotation's `<SECRET|ID>`.
     let is_object_name = missing.starts_with(&format!("<{}", noun.to_uppercase())) || noun == "rotation";
+    // A comma separates several missing arguments, and `=` marks a pair such as a service and its replicas.
     let is_single_name = !missing.contains([',', '=']);
     if !is_object_name || !is_single_name {
         return None;

@@ -28,6 +28,7 @@ const FORMATS: [&str; 3] = ["json", "jsonl", "table"];
 pub fn translate(parser: &clap::Command, arguments: &[OsString]) -> Result<Vec<OsString>, Report> {
     let line = Line::read_all(parser, arguments)?;
     if let Some(foreign_noun) = line.foreign_noun {
+        // The line has no verb that we know, so suggest the most common commands of the equivalent noun.
         let hint = suggest::hint(&line.path, Meaning::See(&["ls", "create", "rotate", "help"]));
         return Err(Report { hint, ..Report::usage(not_found_message("", foreign_noun)) });
     }
@@ -134,6 +135,7 @@ impl<'a> Line<'a> {
         } else if self.node.has_subcommands() {
             self.read_command(&word, argument)
         } else if takes_program(self.node) {
+            // The rest of the line is the command line of another program, so it must stay unchanged.
             Ok(self.stop_at(argument))
         } else {
             self.positionals.push(word);
@@ -177,7 +179,8 @@ impl<'a> Line<'a> {
             }
             // Don't treat another tool's top-level command as a verb that precedes a noun. In `logs backup`, for
             // example, `backup` is the name of a service.
-            if is_verb(word) && !is_foreign_command(word) && !self.is_verb_first && is_object(&next_word) {
+            let has_swapped_already = self.is_verb_first;
+            if is_verb(word) && !is_foreign_command(word) && !has_swapped_already && is_object(&next_word) {
                 return Ok(self.swap_verb_and_noun(word, &next_word));
             }
         }
@@ -260,7 +263,8 @@ impl<'a> Line<'a> {
         let rule = self.find_option_rule(name);
         // Vault's long options have a single dash. We have to recognize them here, because clap would read
         // `-format=json` as `-f ormat=json`.
-        let is_foreign_long_option = name.len() > "-x".len() && rule.is_some();
+        let letter_count = name.len() - "-".len();
+        let is_foreign_long_option = letter_count > 1 && rule.is_some();
 
         if let Some(long) = name.strip_prefix("--") {
             if let Some(option) = self.find_native_option(|option| has_long_name(option, long)) {
@@ -268,9 +272,8 @@ impl<'a> Line<'a> {
             }
         } else if !is_foreign_long_option {
             // Catch a long option with a missing dash, because the parser would read `-name` as `-n ame`.
-            if name.len() > "-xy".len()
-                && self.find_native_option(|option| option.get_long() == Some(&name[1..])).is_some()
-            {
+            // Two letters may well be two short options, so they are left alone.
+            if letter_count > 2 && self.find_native_option(|option| option.get_long() == Some(&name[1..])).is_some() {
                 return Err(Report::usage(not_found_message(&self.path, name)).hint(format!("use -{name}")));
             }
             return self.read_short_options(word, argument);
@@ -357,7 +360,7 @@ impl<'a> Line<'a> {
     }
 
     /// Translates or refuses `typed`, which is another tool's option. `value` is the value that was attached to the
-    /// option, as in `-o=json`.
+    /// option, as in `-o=json`. If the rule does neither, the translation ends and clap gets the whole `argument`.
     fn apply_option_rule(
         &mut self,
         typed: &'static str,

@@ -125,7 +125,7 @@ pub async fn print_operator_access(reference: &str, session: &mut Session) -> Re
     session.output.line(&format!("Can read {} of {}.", readable.len(), count(secrets.len(), "secret")))?;
 
     // If the operator's role alone explains all of its access, every row of the table would give the same reason. Skip
-    // the table in that case.
+    // the table in that case, except for a viewer, who can read only configs.
     let is_all_by_role = readable.iter().all(|(_, reason)| matches!(reason, AccessReason::Role(_)));
     if is_all_by_role && operator.role() != v1::OperatorRole::Viewer {
         return Ok(());

@@ -128,26 +128,26 @@ pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<
         Report::new(Exit::NotFound, format!("there is no record of an operator {name} who has lost access to values"))
             .hint("`wardroom operator ls` lists the operators who still have access")
     })?;
-    let automatic: Vec<String> = exposed_values
+    let replaceable_names: Vec<String> = exposed_values
         .iter()
         .filter(|value| value.replacement().is_some())
         .map(|value| value.secret.name.clone())
         .collect();
-    if arguments.rotate && automatic.is_empty() {
+    if arguments.rotate && replaceable_names.is_empty() {
         session.output.note("none of these values can be rotated automatically");
     }
-    if !arguments.rotate || automatic.is_empty() {
+    if !arguments.rotate || replaceable_names.is_empty() {
         return session.output.rows(&table(name, &exposed_values));
     }
-    rotate(name, &exposed_values, &automatic, session).await
+    rotate(name, &exposed_values, &replaceable_names, session).await
 }
 
-/// Asks for confirmation, and then rotates the secrets named in `automatic`. These are the ones among `exposed_values`
-/// that the managers can replace on their own. `name` is the operator's name.
+/// Asks for confirmation, and then rotates the secrets named in `replaceable_names`. These are the ones among
+/// `exposed_values` that the managers can replace on their own. `name` is the operator's name.
 async fn rotate(
     name: &str,
     exposed_values: &[ExposedValue],
-    automatic: &[String],
+    replaceable_names: &[String],
     session: &mut Session,
 ) -> Result<(), Report> {
     let mut plan = Plan::new(format!("Rotate the values that {name} could read"), "rotate them", name);
@@ -159,7 +159,7 @@ async fn rotate(
     plan.listing = Some(table(name, exposed_values).into());
     if !session.approve_plan(Ask::Always, plan).await? {
         // The user only wanted the plan. We still check that each rotation could run.
-        return batch::for_each(automatic, session, async |session, secret| {
+        return batch::for_each(replaceable_names, session, async |session, secret| {
             // We can leave out the value, because the managers check the secret's source without one.
             let request = v1::RotateSecretRequest { reference: secret.to_owned(), ..Default::default() };
             check_runnable(&session.leader_plan(&request, Kind::Secret, secret).await?)
@@ -167,7 +167,7 @@ async fn rotate(
         .await;
     }
 
-    batch::change(automatic, session, async |session, secret| {
+    batch::change(replaceable_names, session, async |session, secret| {
         // `exposed_values` is sorted by the name of the secret.
         let value = match exposed_values.binary_search_by(|value| natural_order(&value.secret.name, secret)) {
             Ok(index) => exposed_values[index].replacement(),
@@ -178,16 +178,17 @@ async fn rotate(
     })
     .await?;
 
-    session.output.done(format!("{} started", count(automatic.len(), "rotation")));
-    let manual_count = exposed_values.len() - automatic.len();
+    session.output.done(format!("{} started", count(replaceable_names.len(), "rotation")));
+    let manual_count = exposed_values.len() - replaceable_names.len();
     let manual_note = if manual_count == 0 {
         String::new()
     } else {
         format!("; {} must be rotated manually", count(manual_count, "value"))
     };
-    session
-        .output
-        .note(&format!("{} started (see `wardroom rotation ls`){manual_note}", count(automatic.len(), "rotation")));
+    session.output.note(&format!(
+        "{} started (see `wardroom rotation ls`){manual_note}",
+        count(replaceable_names.len(), "rotation")
+    ));
     session.output.warn(&format!(
         "the values that {name} knows are kept for rollback; to destroy them, run `wardroom secret prune --keep 0 NAME`"
     ));

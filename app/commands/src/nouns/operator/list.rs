@@ -41,6 +41,7 @@ fn credentials_text(operator: &v1::Operator, now_ms: i64) -> String {
     if operator.role() == v1::OperatorRole::Runner {
         let limit = match &operator.identity {
             Some(identity) if identity.pins_owner() => format!("for jobs of {}", identity.issuer),
+            // No claim restricts the token to one owner, so a stranger's job at the same CI system could use it.
             Some(identity) => format!("for jobs of any owner at {}; add the runner again", identity.issuer),
             None => time::validity(operator.ends_at_ms, now_ms),
         };

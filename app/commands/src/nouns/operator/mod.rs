@@ -215,7 +215,8 @@ pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), R
             .hint(format!("`wardroom operator update {name} --role ROLE` changes the role")));
     }
 
-    // A renewal is the same request as adding the operator, with the existing settings.
+    // A renewal is the same request as adding the operator, with the existing settings. In that request, the lifetime
+    // is `ttl` for a runner's token and `expiry` for a certificate.
     let is_runner = existing.role() == v1::OperatorRole::Runner;
     let identity = existing.identity.clone().unwrap_or_default();
     let add = OperatorAdd {

@@ -88,7 +88,8 @@ pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
         secrets: super::runner::runner_patterns(add),
         ..Default::default()
     };
-    Access::default().add_difference(&Access::of(&session.view(KINDS).await?, &operator), &mut plan);
+    let no_access = Access::default();
+    no_access.add_difference(&Access::of(&session.view(KINDS).await?, &operator), &mut plan);
     Ok(plan)
 }
 

@@ -43,7 +43,8 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     session.view_requiring("teams and Unix users", &[Kind::Cluster]).await?;
 
     let reference = &update.reference;
-    let role = update.role.unwrap_or_default().into();
+    // An unspecified role keeps the operator's current one.
+    let role = update.role.unwrap_or(v1::OperatorRole::Unspecified).into();
     let message = v1::UpdateOperatorRequest { reference: reference.clone(), team, role };
     if !session.approve(Ask::Never, Calls::of(&message), plans::update(&message, session)).await? {
         return Ok(());

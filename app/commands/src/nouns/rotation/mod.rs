@@ -91,6 +91,7 @@ async fn fetch_rotations(secret: Option<&str>, session: &Session) -> Result<Vec<
 
 /// Finds the rotation with this id or unique id prefix, or the newest rotation of the secret with this name or id.
 async fn find_rotation(reference: &str, session: &Session) -> Result<v1::Rotation, Report> {
+    // These are the rotations of all secrets, with the newest first.
     let mut candidates = fetch_rotations(None, session).await?;
     // The name of a secret has priority over the prefix of a rotation's id.
     if let Some(index) = candidates.iter().position(|rotation| rotation.secret_name.eq_ignore_ascii_case(reference)) {
@@ -121,8 +122,13 @@ pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report
         rotations.retain(|rotation| !inspect::rotation::is_over(rotation));
     }
     let capabilities = session.target.capabilities();
-    let build_table = || table(&rotations, time::now_ms(), capabilities);
-    session.output.list(&rotations, list.quiet, |rotation| &rotation.id, inspect::rotation::document, build_table)
+    session.output.list(
+        &rotations,
+        list.quiet,
+        |rotation| &rotation.id,
+        inspect::rotation::document,
+        || table(&rotations, time::now_ms(), capabilities),
+    )
 }
 
 /// Builds the table of `rotation ls`. A Docker Swarm cannot verify deliveries, so its table counts the tasks that are

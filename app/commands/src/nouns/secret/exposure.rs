@@ -230,6 +230,7 @@ pub(super) fn report_after_erasure(
     // The steps stay null if we can't work them out.
     document["steps"] = Value::Null;
     let Ok(records) = inputs.records else { return Ok(()) };
+    // If all versions were erased (0), the steps are those for the last version.
     let Some(leaked) = LeakedVersion::find(inputs.view, &secret.name, version, records) else { return Ok(()) };
     let exposure = Exposure::analyze(inputs.view, &leaked, records, inputs.now_ms);
     document["steps"] = steps_json(&exposure);

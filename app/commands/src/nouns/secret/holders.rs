@@ -103,9 +103,11 @@ impl SwarmRow {
 fn swarm_rows(file_record: &v1::FileRecord, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
     let state = if copy.revoked { "revoked" } else { "synced" };
     let mut rows = Vec::new();
-    if copy.swarm_id.is_empty() {
+    let is_reported = !copy.swarm_id.is_empty();
+    let is_in_docker_store = !copy.names.is_empty();
+    if !is_reported {
         rows.push(SwarmRow::new(Receipt::SWARM_STORE, "pending", "not reported yet"));
-    } else if !copy.names.is_empty() {
+    } else if is_in_docker_store {
         rows.push(SwarmRow::new(Receipt::SWARM_STORE, state, "not verified"));
     }
     for user in swarm::users([file_record]) {
@@ -128,6 +130,8 @@ fn target(file_record: &v1::FileRecord) -> &str {
     }
 }
 
+/// Returns the text of the STATE column. A copy is `rendered` if it is in files that `render` has written, and `lost`
+/// if no worker will confirm its erasure.
 fn state(file_record: &v1::FileRecord) -> &'static str {
     if copies::is_rendered(file_record) {
         "rendered"
@@ -140,6 +144,7 @@ fn state(file_record: &v1::FileRecord) -> &'static str {
 
 /// Returns the text of the RECEIPT column: what the worker has confirmed about the file, and its message, if any.
 fn receipt(file_record: &v1::FileRecord) -> String {
+    // `copy` is set only if no worker will confirm the erasure. For the files of `render`, that is expected.
     if let Some(copy) = &file_record.copy
         && !copies::is_rendered(file_record)
     {

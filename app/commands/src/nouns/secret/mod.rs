@@ -188,6 +188,7 @@ const FILTERS: &[&str] = &["id", "name", "label", "state"];
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, FILTERS)?;
+    // A secret's state depends on several other kinds of objects, so we read those only to filter by state.
     let states = if filters.has("state") {
         let kinds = [Kind::Secret, Kind::Service, Kind::Rotation, Kind::FileRecord];
         SecretIndex::build(&session.summary(&kinds).await?, time::now_ms())
@@ -208,8 +209,14 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         if printed.is_only_page() {
             secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
         }
-        let build_table = || list_table(&secrets, capabilities, time::now_ms());
-        session.output.page(&mut printed, &secrets, list.quiet, |secret| &secret.id, list_json, build_table)?;
+        session.output.page(
+            &mut printed,
+            &secrets,
+            list.quiet,
+            |secret| &secret.id,
+            list_json,
+            || list_table(&secrets, capabilities, time::now_ms()),
+        )?;
     }
     Ok(())
 }
@@ -366,6 +373,7 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
         }
         Err(report) => return Err(report),
     };
+    // The functions below look the secret up in the view, which we read without any secrets.
     let mut view = session.view(&[Kind::Cluster, Kind::Node]).await?;
     view.secrets.insert(secret.id.clone(), secret.clone());
 

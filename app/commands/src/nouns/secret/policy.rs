@@ -127,12 +127,12 @@ fn limit_text(milliseconds: u64) -> String {
 pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Report> {
     session.check_confirmable()?;
     let mut request = prune_request(prune);
-    let name = match prune.references.as_slice() {
+    let name_to_confirm = match prune.references.as_slice() {
         [reference] => reference.as_str(),
         _ => "all",
     };
     let secrets = if prune.references.is_empty() { "all secrets".to_owned() } else { prune.references.join(", ") };
-    let plan = Plan::new(format!("Destroy old versions of {secrets}"), "prune it", name)
+    let plan = Plan::new(format!("Destroy old versions of {secrets}"), "prune it", name_to_confirm)
         .with_kind(Kind::Secret)
         .caution("a destroyed version cannot be restored");
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
@@ -144,7 +144,7 @@ pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Rep
         [reference] => session.find::<v1::Secret>(reference).await.ok(),
         _ => None,
     };
-    let answer = session.call_about(request, Kind::Secret, name).await?;
+    let answer = session.call_about(request, Kind::Secret, name_to_confirm).await?;
 
     session.output.done(prune_summary(&answer.destroyed, only_secret.as_ref()));
     if session.output.is_json() {
@@ -266,6 +266,7 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
     warnings
 }
 
+/// `secret update`: changes a secret's settings but not its value, and prints any new time limits.
 pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
     check_expiry_supported(update.expires, session).await?;
     check_retire_hook_supported(update.retire_hook.is_some(), session).await?;
@@ -293,6 +294,7 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
         }
     }
     if update.lease.is_some() {
+        // A worker that is down cannot learn of the new lease.
         warn_of_unreachable_holders(&answer.id, session).await?;
     }
     session.output.line_or_json(&update.reference, &json!({ "id": answer.id, "index": answer.index }))

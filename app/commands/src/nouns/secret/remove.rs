@@ -80,6 +80,7 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
     if !remaining_copies.is_empty() {
         plan.warn(format!("its erasure is not confirmed: {}", copies::abbreviated_list(&remaining_copies)));
     }
+    // Containers in a Docker Swarm would keep running with the value, so they block the removal unless it was revoked.
     let mut swarm_users = copies::swarm::users(view.unconfirmed_copies.owned_by(&secret.id));
     if let Some(user) = swarm_users.find(|user| user.service.tasks > 0 && !user.copy.revoked) {
         let service = &user.service.name;
@@ -154,7 +155,8 @@ pub fn remaining_users<'a>(secret: &'a v1::Secret, removed_too: &[v1::Service], 
         .collect()
 }
 
-/// Lists the services whose previous spec uses the secret. They cannot be rolled back once the secret is removed.
+/// Returns the comma-separated names of the services whose previous spec uses the secret. They cannot be rolled back
+/// once the secret is removed.
 fn services_without_rollback(services: &[v1::Service], secret_id: &str) -> String {
     let names: Vec<&str> = services
         .iter()

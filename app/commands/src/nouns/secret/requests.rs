@@ -20,7 +20,9 @@ use crate::time::Expiry;
 pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, Report> {
     let labels = labels::parse(&create.labels)?;
     let schedule = schedule(&RotationSchedule { from: source_path(create), ..create.next.clone() });
-    if schedule.is_some() && create.max_age.is_none() && create.next.from.is_none() {
+    // Only a schedule that follows a source works without a maximum age.
+    let needs_max_age = schedule.is_some() && create.next.from.is_none();
+    if needs_max_age && create.max_age.is_none() {
         return Err(Report::usage("--rotate-generate and --rotate-hook require a maximum age")
             .hint("add one, for example --max-age 90d"));
     }

@@ -113,6 +113,7 @@ async fn predict_leftovers(
     version: u32,
     session: &Session,
 ) -> Result<Option<Report>, Report> {
+    // The evidence is a view of all copies, plus the audit log. We put it back into the session's cache below.
     let mut evidence = session.take_evidence().await?;
     // The view leaves out secrets that have nothing to report, so it may lack this one.
     evidence.view.secrets.insert(secret.id.clone(), secret.clone());
@@ -172,8 +173,9 @@ fn print_result(
         "was_in_swarm": history.was_in_swarm,
     });
     report_after_erasure(inputs, secret, version, &mut document, output)?;
-    if let Some((order, managers)) = &revocation.shredding {
-        document["shred"] = json!({ "order": order, "complete": managers.is_complete(), "managers": managers.json() });
+    if let Some((dek_order, managers)) = &revocation.shredding {
+        document["shred"] =
+            json!({ "order": dek_order, "complete": managers.is_complete(), "managers": managers.json() });
     }
     if output.is_json() {
         return output.json(&document);

@@ -83,6 +83,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     if source_path.is_none() {
         request.value = read_new_value(&arguments.source, &secret, session)?;
     }
+    // A wardroom cluster checks a certificate in the value itself. For a Docker Swarm, we have to do that here.
     let capabilities = session.target.capabilities();
     if let Some(value) = &request.value
         && !capabilities.has_expiry_dates
@@ -113,6 +114,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         let text = format!("{name}: the value in {path} has not changed");
         session.output.done(&text);
         if arguments.erase_old {
+            // Success would suggest that all earlier values are gone, so fail if any of them remains.
             unconfirmed_copies::check_earlier_values(&secret.id, &text, session).await?;
             session.output.note("nothing was erased; if the current value has leaked, change it at its source first");
         }
@@ -211,6 +213,7 @@ async fn wait_and_report(
     let is_done = matches!(verdict.state, State::Done);
     let output = &session.output;
     let mut document = document(answer, rotation, &DeliveryStatus::of_version(&ending.view, &secret.id, rotation.to));
+    // With `--erase-old`, also report where the old value remains.
     let has_old_version = rotation.from > 0;
     let erases_old_version = rotation.erases_old && has_old_version;
     if erases_old_version && rotation.phase() == v1::RotationPhase::Done {

@@ -138,6 +138,7 @@ async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) 
     if !session.target.capabilities().confirms_erasures {
         return;
     }
+    // Configs are not confidential, so their copies need no warning.
     removed.retain(|removal| !removal.secret.name.starts_with(CONFIG));
     let Some(index) = removed.iter().map(|removal| removal.index).max() else { return };
     let detach = false;

@@ -69,6 +69,7 @@ pub async fn resolve(
     let engine = LocalEngine::from_environment();
     match registry::pin_digest(&engine, &run.image, credentials.map(|credentials| credentials.bytes.as_slice())).await {
         Ok(Some(image)) => run.image = image,
+        // The image has a digest already, was built locally, or this machine has no engine to ask the registry.
         Ok(None) => {}
         Err(reason) => {
             let keeps_digest = is_pinned_form_of(current, &run.image);
@@ -189,6 +190,7 @@ fn stored_credentials(auths: &Map<String, Value>, server: &str) -> Option<Value>
     if let Some(token) = entry.identity_token {
         return Some(json!({ "identitytoken": token, "serveraddress": server }));
     }
+    // `auth` is `NAME:PASSWORD` in base64. Like Docker's client, we ignore NUL bytes after the password.
     let decoded = STANDARD.decode(entry.auth?).ok()?;
     let (name, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
     Some(json!({ "username": name, "password": password.trim_end_matches('\0'), "serveraddress": server }))
@@ -221,6 +223,7 @@ fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
 
     let HelperCredentials { username, secret } = serde_json::from_slice(&output.stdout)
         .map_err(|_| helper_error(&program, server, "its response is not valid JSON"))?;
+    // In the helpers' protocol, the user name `<token>` means that the secret is a token instead of a password.
     let credentials = if username.as_deref() == Some("<token>") {
         json!({ "identitytoken": secret, "serveraddress": server })
     } else {

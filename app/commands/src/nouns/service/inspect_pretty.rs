@@ -66,13 +66,13 @@ fn render_page(service: &v1::Service, now_ms: i64) -> String {
     }
     add_placement(&mut page, &spec);
     if spec.restart.is_some() {
-        add_policy(&mut page, "RestartPolicy", &mut spec.clone());
+        add_policy(&mut page, "RestartPolicy", &spec);
     }
     if spec.update.is_some() {
-        add_policy(&mut page, "UpdateConfig", &mut spec.clone());
+        add_policy(&mut page, "UpdateConfig", &spec);
     }
     if spec.rollback.is_some() {
-        add_policy(&mut page, "RollbackConfig", &mut spec.clone());
+        add_policy(&mut page, "RollbackConfig", &spec);
     }
     add_task_settings(&mut page, &spec, &run);
     add_mounts(&mut page, &run);
@@ -118,7 +118,9 @@ fn add_placement(page: &mut Page, spec: &v1::ServiceSpec) {
 }
 
 /// Adds the settings of the restart, update or rollback policy. `heading` is the policy's name in Docker's JSON.
-fn add_policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
+fn add_policy(page: &mut Page, heading: &str, spec: &v1::ServiceSpec) {
+    // `format_values` needs mutable access even to read a setting, so it gets a copy.
+    let mut spec = spec.clone();
     page.heading(heading);
     let settings = SETTINGS.iter().filter(|setting| setting.field.split('/').any(|part| part == heading));
     for setting in settings {
@@ -130,8 +132,9 @@ fn add_policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
             "order" => format!("{} order", heading.trim_end_matches("Config")),
             _ => format!("{}{}", key[..1].to_uppercase(), key[1..].replace('_', " ")),
         };
-        let value = format_values(&setting.form, spec).concat();
-        if value != "0s" {
+        let value = format_values(&setting.form, &mut spec).concat();
+        let is_zero_duration = value == "0s";
+        if !is_zero_duration {
             page.field(&format!(" {name}"), &value);
         }
     }

@@ -114,7 +114,7 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
 struct Prefix<'a> {
     options: &'a ServiceLogs,
     service_id: String,
-    nodes: ClusterView,
+    view: ClusterView,
     /// The width to which the task labels are padded. It is the length of the longest label at the time the command
     /// started.
     width: usize,
@@ -122,8 +122,8 @@ struct Prefix<'a> {
 
 impl<'a> Prefix<'a> {
     async fn new(subject: &ServiceOrTask, options: &'a ServiceLogs, session: &Session) -> Result<Self, Report> {
-        let nodes = session.view(&[Kind::Node]).await?;
-        let mut prefix = Self { options, service_id: subject.service_id.clone(), nodes, width: 0 };
+        let view = session.view(&[Kind::Node]).await?;
+        let mut prefix = Self { options, service_id: subject.service_id.clone(), view, width: 0 };
         let request = v1::ListRequest { service: subject.service_id.clone(), ..Default::default() };
         let tasks = tasks::list_sorted(session, request).await?;
         for task in &tasks {
@@ -140,9 +140,9 @@ impl<'a> Prefix<'a> {
         if self.options.no_resolve {
             format!("{}@{}", self.display_id(task_id), self.display_id(node_id))
         } else if self.options.no_task_ids {
-            format!("{name}@{}", self.nodes.hostname(node_id))
+            format!("{name}@{}", self.view.hostname(node_id))
         } else {
-            format!("{name}.{}@{}", self.display_id(task_id), self.nodes.hostname(node_id))
+            format!("{name}.{}@{}", self.display_id(task_id), self.view.hostname(node_id))
         }
     }
 
@@ -171,12 +171,12 @@ impl<'a> Prefix<'a> {
 /// Describes the exit of a task, such as `web.1 on worker-1 exited: exit code 3`.
 fn exit_message(line: &v1::LogLine, prefix: &Prefix<'_>) -> String {
     let at = if prefix.options.timestamps { format!("{} ", time::rfc3339(line.at_ms)) } else { String::new() };
-    let node = prefix.nodes.hostname(&line.node_id);
+    let node = prefix.view.hostname(&line.node_id);
     let reason = String::from_utf8_lossy(&line.text);
     format!("{at}{} on {node} exited: {reason}", line.task_name)
 }
 
-fn line_json(line: &v1::LogLine, nodes: &ClusterView) -> Value {
+fn line_json(line: &v1::LogLine, view: &ClusterView) -> Value {
     let stream = if line.ended {
         "ended"
     } else if line.error {
@@ -187,7 +187,7 @@ fn line_json(line: &v1::LogLine, nodes: &ClusterView) -> Value {
     json!({
         "task": line.task_name,
         "task_id": line.task_id,
-        "node": nodes.hostname(&line.node_id),
+        "node": view.hostname(&line.node_id),
         "at": time::rfc3339(line.at_ms),
         "stream": stream,
         "text": String::from_utf8_lossy(&line.text),
@@ -198,7 +198,7 @@ fn line_json(line: &v1::LogLine, nodes: &ClusterView) -> Value {
 /// Prints one log line. On the command line, a task's standard error goes to standard error.
 fn print_line(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Result<(), Report> {
     if session.output.is_json() {
-        return session.output.json_line(&line_json(line, &prefix.nodes));
+        return session.output.json_line(&line_json(line, &prefix.view));
     }
     if line.lost {
         session.output.note(&format!("older lines of {} are no longer available", line.task_name));
@@ -264,8 +264,8 @@ mod tests {
     use super::*;
 
     fn prefix(options: &ServiceLogs, width: usize) -> Prefix<'_> {
-        let nodes = crate::fixture::nodes(&[("n", "worker-1")]);
-        Prefix { options, service_id: "s".into(), nodes, width }
+        let view = crate::fixture::nodes(&[("n", "worker-1")]);
+        Prefix { options, service_id: "s".into(), view, width }
     }
 
     fn line() -> v1::LogLine {

@@ -187,6 +187,8 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
 
 /// Builds the spec of the new service, including the variables from `--env-file`, and warns about likely mistakes.
 fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::ServiceSpec, Report> {
+    // `words` is the image and its arguments, and `command` is what follows a leading `--`. Without that `--`, a final
+    // `--plan` was probably meant for us.
     if create.command.is_empty() {
         let hint = "for a plan, put --plan before the image; to pass it on, put -- right after the image";
         trailing_args::check(&create.words, hint)?;
@@ -250,6 +252,7 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
     if !session.nodes().await?.iter().any(|node| node.runs_tasks && node.state() == v1::NodeState::Ready) {
         plan.warn("no node is ready to run tasks");
     }
+    // `find` also matches id prefixes, which don't make the name taken.
     let existing = session.find::<v1::Service>(name).await;
     if existing.is_ok_and(|service| service_name(&service).eq_ignore_ascii_case(name)) {
         plan.refuse(PlanRefusal::NameTaken { name }.to_string());

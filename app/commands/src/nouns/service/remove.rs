@@ -65,7 +65,8 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
         secrets.extend(spec.grants.iter().map(|grant| (&grant.secret_name, &grant.secret_id)));
         let Some(run) = &spec.run else { continue };
         for mount in &run.mounts {
-            if mount.kind() == MountKind::Volume && !mount.source.is_empty() {
+            let is_named_volume = mount.kind() == MountKind::Volume && !mount.source.is_empty();
+            if is_named_volume {
                 volumes.insert((&mount.source, on_hosts.clone()));
             }
         }

@@ -131,7 +131,7 @@ fn collect_leaves(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
                 collect_leaves(field, field_path, parts);
             }
         }
-        // The order of arguments matters, so a command counts as one part.
+        // The order of arguments matters, so a command counts as one part. `Test` is the command of a health check.
         Value::Array(_) if path.ends_with("Command") || path.ends_with("Test") => {
             parts.insert(Leaf { path, json: value.to_string() });
         }

@@ -21,6 +21,7 @@ pub enum Edit {
 impl Edit {
     /// Returns the option name for this kind of edit. For `env`, that is `env`, `env-add` or `env-rm`.
     pub fn name(self, option: &str) -> String {
+        // Some options, such as `host-add`, already have the suffix.
         let name = option.trim_end_matches("-add");
         match self {
             Self::Put => option.to_owned(),
@@ -120,6 +121,7 @@ fn edits(setting: &Setting, is_update: bool) -> &'static [Edit] {
         Form::Mode(_) if is_update => &[],
         // `--secret-rm` is defined in `SpecChanges`, because the command has to look up its secrets first.
         Form::Part(Part::Secrets) if is_update => &[Edit::Add],
+        // These lists need no `-rm` option: `--cap-drop` undoes `--cap-add`, and log options are replaced as a whole.
         Form::ListWithOpposite(..) | Form::LogOptions(_) => &[Edit::Put],
         form if is_update && form.is_list() => &[Edit::Remove, Edit::Add],
         _ => &[Edit::Put],
@@ -177,6 +179,7 @@ fn with_value_parser(argument: Arg, setting: &'static Setting) -> Arg {
         Form::Environment(_) | Form::Part(_) => argument,
         Form::Choice(_, words) => argument.value_parser(PossibleValuesParser::new(choice_names(words))),
         Form::Mode(_) => argument.value_parser(PossibleValuesParser::new(MODES.map(|(word, ..)| word))),
+        // Validate the value by applying it to a throwaway spec, and keep it as text.
         _ => argument.value_parser(move |text: &str| {
             set_value(&setting.form, text, &mut ServiceSpec::default()).map(|()| text.to_owned())
         }),

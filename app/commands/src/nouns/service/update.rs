@@ -82,6 +82,7 @@ pub struct ServiceScale {
     pub sizes: Vec<String>,
 }
 
+/// `service update`: applies the options to the service's spec, and waits for the tasks unless detached.
 pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(), Report> {
     if update.rollback {
         return roll_back_by_update(update, session).await;
@@ -93,15 +94,7 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
 
     let options = &update.changes.image;
     let credentials = image::credentials(options, &update.reference, session).await?;
-    // Resolve `--image` once, before any retries. This spec only carries the image, which is empty without that option.
-    let mut new_run = v1::RunSpec {
-        executor: v1::Executor::Container.into(),
-        image: options.image.clone().unwrap_or_default(),
-        ..v1::RunSpec::default()
-    };
-    if !options.no_resolve_image {
-        image::resolve(&mut new_run, image::NO_FALLBACK, credentials.as_ref(), session).await;
-    }
+    let new_image = new_image(options, credentials.as_ref(), session).await;
 
     // `edit_spec` runs again whenever another client's update forces a retry. We only want to print the notes from its
     // last run, so each run replaces them.
@@ -110,14 +103,20 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
         let changed = update_spec::apply_update(update, spec, &removed_secrets)?;
         notes.replace(changed.notes);
         let mut spec = changed.spec;
-        if !new_run.image.is_empty() {
-            spec.run.get_or_insert_default().image.clone_from(&new_run.image);
+        if let Some(image) = &new_image {
+            spec.run.get_or_insert_default().image.clone_from(image);
         }
         Ok(spec)
     };
-    let make_plan = |service: &v1::Service, edits: &[GrantEdit]| update_plan(update, service_name(service), edits);
     // Box the future, because it holds a session and a spec and would otherwise take up too much stack.
-    let accepted = Box::pin(update_with_retry(session, &update.reference, make_plan, credentials, edit_spec)).await?;
+    let accepted = Box::pin(update_with_retry(
+        session,
+        &update.reference,
+        |service, edits| update_plan(update, service_name(service), edits),
+        credentials,
+        edit_spec,
+    ))
+    .await?;
     for note in notes.take() {
         session.output.note(&note);
     }
@@ -126,6 +125,20 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
     session.output.line_before_end(&update.reference)?;
     let outcome = wait_for_outcome(&change, &update.waiting, &mut ServiceWatch::default(), session).await;
     print_result(document(&change), outcome, session)
+}
+
+/// Returns the image from `--image`, if any. It is pinned to a digest if possible, unless `--no-resolve-image` is set.
+async fn new_image(
+    options: &ImageOptions,
+    credentials: Option<&v1::Confidential>,
+    session: &mut Session,
+) -> Option<String> {
+    let image = options.image.clone().filter(|image| !image.is_empty())?;
+    let mut run = v1::RunSpec { executor: v1::Executor::Container.into(), image, ..v1::RunSpec::default() };
+    if !options.no_resolve_image {
+        image::resolve(&mut run, image::NO_FALLBACK, credentials, session).await;
+    }
+    Some(run.image)
 }
 
 fn update_plan(update: &ServiceUpdate, name: &str, edits: &[GrantEdit]) -> Plan {
@@ -181,10 +194,7 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     let mut scaled = Vec::new();
     let mut errors = Vec::new();
     for (reference, replicas) in sizes {
-        let edit_spec = |spec: &v1::ServiceSpec| with_replicas(spec, replicas);
-        let make_plan = |service: &v1::Service, _: &[GrantEdit]| scale_plan(service, replicas);
-        let credentials = None;
-        match Box::pin(update_with_retry(session, reference, make_plan, credentials, edit_spec)).await {
+        match Box::pin(set_replicas(reference, replicas, session)).await {
             // The change was only planned.
             Ok(None) => {}
             Ok(Some(change)) => {
@@ -204,12 +214,27 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     for change in &scaled {
         let outcome = wait_for_outcome(change, &waiting, &mut watch, session).await;
         documents.push(follow::service::with_outcome(document(change), outcome.as_ref()));
-        batch::collect_error(&mut errors, outcome.unwrap_or(Ok(())))?;
+        if let Some(result) = outcome {
+            batch::collect_error(&mut errors, result)?;
+        }
     }
     if session.output.is_json() && !session.only_plans() {
         session.output.json(&Value::Array(documents))?;
     }
     batch::combine_errors(errors)
+}
+
+/// Scales one service, without waiting for its tasks. Returns `None` if the change was only planned.
+async fn set_replicas(reference: &str, replicas: u32, session: &Session) -> Result<Option<ServiceChange>, Report> {
+    let credentials = None;
+    update_with_retry(
+        session,
+        reference,
+        |service, _| scale_plan(service, replicas),
+        credentials,
+        |spec| with_replicas(spec, replicas),
+    )
+    .await
 }
 
 fn scale_plan(service: &v1::Service, replicas: u32) -> Plan {

@@ -72,6 +72,7 @@ pub fn mariadb_option(file: &str, option: &str) -> Option<Zeroizing<String>> {
             let group = after_bracket.split(']').next().unwrap_or_default().trim_end();
             is_in_client_group = CLIENT_GROUPS.contains(&group);
         } else if is_in_client_group
+            // `;` starts a comment, and `!` a directive such as `!include`, which we don't follow.
             && !line.starts_with([';', '!'])
             && let Some((name, value)) = without_comment(line).split_once('=')
             && name.trim_end() == option

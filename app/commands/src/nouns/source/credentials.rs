@@ -44,6 +44,7 @@ fn check_address(address: &str) -> Result<(), Report> {
 fn check_endpoint(endpoint: &str, kind: Kind) -> Result<(), Report> {
     check_address(endpoint)?;
     let is_url = endpoint.starts_with("https://") || endpoint.starts_with("http://");
+    // Of the kinds that create values, only databases use an endpoint.
     let needs_host = kind.creates_values();
     if needs_host && endpoint.contains('/') {
         return Err(Report::usage(format!("{endpoint} is not a valid host")).hint("use --endpoint HOST:PORT"));
@@ -300,6 +301,7 @@ impl<'a> AwsProfile<'a> {
         if let Some(value) = aws_file_value(&self.credentials_file, name, key) {
             return Some(value);
         }
+        // In the config file, the section is `[profile NAME]`, or just the name as in `[default]`.
         if let Some(value) = aws_file_value(&self.config_file, &format!("profile {name}"), key) {
             return Some(value);
         }

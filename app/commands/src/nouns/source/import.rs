@@ -123,10 +123,11 @@ async fn list_locations(from: &str, session: &Session) -> Result<Vec<String>, Re
     Ok(locations)
 }
 
-/// Has a manager read each entry, and chooses a secret name for each of its values. `prefix` is the path to import.
+/// Has a manager read each entry, and chooses a secret name for each of its values. An entry has either one value, or
+/// one for each of its fields. The names omit `imported_path`, and start with the user's `import.prefix`.
 async fn scan_entries(
     locations: &[String],
-    prefix: &str,
+    imported_path: &str,
     import: &SourceImport,
     existing: &[v1::Secret],
     session: &Session,
@@ -149,9 +150,10 @@ async fn scan_entries(
         };
 
         let has_fields = !entry.fields.is_empty();
-        let path = path_for_name(location, prefix, has_fields);
+        let path = path_for_name(location, imported_path, has_fields);
         if !has_fields {
-            scan.add_secret(secret_name(&import.prefix, path, ""), location, &synced_paths)?;
+            let no_field = "";
+            scan.add_secret(secret_name(&import.prefix, path, no_field), location, &synced_paths)?;
         }
         for field in &entry.fields {
             scan.add_secret(secret_name(&import.prefix, path, field), &format!("{location}#{field}"), &synced_paths)?;

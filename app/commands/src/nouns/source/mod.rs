@@ -60,6 +60,7 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Sources, session: &mut Session) -> Result<(), Report> {
     match command {
+        // On a Docker Swarm, `ls` prints a note and an empty list, while the other commands fail.
         Sources::Ls(arguments) => list(arguments, session).await,
         _ if !session.target.capabilities().has_sources => Err(Session::not_on_docker_swarm("sources")),
         Sources::Add(arguments) => add(arguments, session).await,
@@ -226,6 +227,7 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
             plan.step(PlanAction::Destroy, name, "the credentials stored on the managers");
             plan.step(PlanAction::Keep, address, "the values in the source are not changed");
         }
+        // A source without an address, such as a CA, has nothing outside the cluster that we could list as kept.
         None => plan.step(PlanAction::Destroy, name, "the private key or credentials stored on the managers"),
     }
     let secrets = session.secrets().await?.into_iter();
@@ -407,6 +409,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     }
     let mut sources = all_sources(session).await?;
     sources.retain(|source| filters.matches_object(&source.id, sources::name(source), &source.labels));
+    // After a restore, database sources are suspended until an operator confirms that the old cluster is gone.
     let old_cluster_may_run = session.cluster().await?.outside_held_since_ms > 0;
     let rows: Vec<Row<'_>> = sources
         .iter()

@@ -145,8 +145,8 @@ impl Deployment<'_> {
         for step in steps {
             let mut row = self.describe(step);
             match step {
-                Step::UpdateService { index, id, expected, .. } => {
-                    row.detail = self.summarize_update(*index, id, *expected, session).await?;
+                Step::UpdateService { index, id, expected_version, .. } => {
+                    row.detail = self.summarize_update(*index, id, *expected_version, session).await?;
                 }
                 Step::CompareSecret(index) => {
                     (row.action, row.detail) = match self.comparisons.get(index) {
@@ -175,16 +175,16 @@ impl Deployment<'_> {
     /// case, we return a generic text.
     async fn summarize_update(
         &self,
-        index: usize,
+        service_index: usize,
         id: &str,
-        expected: u64,
+        expected_version: u64,
         session: &Session,
     ) -> Result<String, Report> {
-        let spec = &self.stack.services[index].value;
+        let spec = &self.stack.services[service_index].value;
         if !spec.grants.iter().all(|grant| self.has_current_version(&grant.secret_name)) {
             return Ok("with new secrets".to_owned());
         }
-        let message = v1::UpdateServiceRequest { plan_only: true, ..update_request(spec, id, expected) };
+        let message = v1::UpdateServiceRequest { plan_only: true, ..update_request(spec, id, expected_version) };
         let answer = session.call(message).await?;
         Ok(summary(answer.plan.as_ref()))
     }
@@ -250,8 +250,8 @@ impl Deployment<'_> {
             Step::CompareSecret(index) => self.rotate_secret_if_changed(*index, session).await,
             Step::LabelSecret(index, change) => self.label_secret(*index, change, session).await,
             Step::CreateService(index) => self.create_service(*index, session).await,
-            Step::UpdateService { index, id, expected, before } => {
-                let completed = self.update_service(*index, id, *expected, session).await?;
+            Step::UpdateService { index, id, expected_version, before } => {
+                let completed = self.update_service(*index, id, *expected_version, session).await?;
                 self.completed.push(CompletedStep { previous_update: before.clone(), ..completed });
                 Ok(())
             }
@@ -265,7 +265,8 @@ impl Deployment<'_> {
                 Ok(())
             }
             Step::RemoveService(name) => {
-                remove::remove_service(name, name, session).await?;
+                let reference = name;
+                remove::remove_service(name, reference, session).await?;
                 self.completed.push(CompletedStep::new(CompletedAction::ServiceRemoved, name));
                 Ok(())
             }
@@ -281,15 +282,15 @@ impl Deployment<'_> {
         }
     }
 
-    async fn create_secret(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
-        let definition = &self.stack.secrets[index];
+    async fn create_secret(&mut self, secret_index: usize, session: &mut Session) -> Result<(), Report> {
+        let definition = &self.stack.secrets[secret_index];
         session.output.line_before_end(&format!("Creating secret {}", definition.name))?;
         let mut labels = definition.labels.clone();
         // Record that version 1 has the file's value, as `record_deployed_version` does for later versions.
         labels.insert(DEPLOYED_LABEL.to_owned(), "1".to_owned());
         let message = v1::CreateSecretRequest {
             name: definition.name.clone(),
-            value: self.values[index].take(),
+            value: self.values[secret_index].take(),
             labels,
             template_driver: definition.template_driver.clone(),
             ..Default::default()
@@ -306,12 +307,12 @@ impl Deployment<'_> {
 
     /// Rotates the secret if the stack's file has a new value for it, and records which version has the file's value.
     /// This differs from Docker, which refuses to deploy a stack whose secret has changed.
-    async fn rotate_secret_if_changed(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
-        let name = &self.stack.secrets[index].name;
+    async fn rotate_secret_if_changed(&mut self, secret_index: usize, session: &mut Session) -> Result<(), Report> {
+        let name = &self.stack.secrets[secret_index].name;
         let Some(existing) = self.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(name)) else {
             return Ok(());
         };
-        match self.comparisons.get(&index) {
+        match self.comparisons.get(&secret_index) {
             Some(Comparison::Changed(_)) => {}
             // The current version already has the file's value, but the label doesn't say so yet.
             Some(Comparison::Current) if last_deployed_version(existing) != existing.current => {
@@ -322,7 +323,7 @@ impl Deployment<'_> {
 
         let message = v1::RotateSecretRequest {
             reference: name.clone(),
-            value: self.values[index].take(),
+            value: self.values[secret_index].take(),
             if_changed: true,
             ..Default::default()
         };
@@ -341,8 +342,13 @@ impl Deployment<'_> {
         record_deployed_version(name, response.version, session).await
     }
 
-    async fn label_secret(&mut self, index: usize, change: &LabelChange, session: &mut Session) -> Result<(), Report> {
-        let name = &self.stack.secrets[index].name;
+    async fn label_secret(
+        &mut self,
+        secret_index: usize,
+        change: &LabelChange,
+        session: &mut Session,
+    ) -> Result<(), Report> {
+        let name = &self.stack.secrets[secret_index].name;
         let message = label_request(name, change);
         let response = session.call(message).await.map_err(failed_to("update secret", name))?;
         self.completed.push(CompletedStep {
@@ -353,8 +359,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    async fn create_service(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
-        let spec = &self.stack.services[index].value;
+    async fn create_service(&mut self, service_index: usize, session: &mut Session) -> Result<(), Report> {
+        let spec = &self.stack.services[service_index].value;
         session.output.line_before_end(&format!("Creating service {}", spec.name))?;
         let message = v1::CreateServiceRequest {
             spec: Some(spec.clone()),
@@ -372,16 +378,16 @@ impl Deployment<'_> {
 
     async fn update_service(
         &self,
-        index: usize,
+        service_index: usize,
         id: &str,
-        expected: u64,
+        expected_version: u64,
         session: &mut Session,
     ) -> Result<CompletedStep, Report> {
-        let spec = &self.stack.services[index].value;
+        let spec = &self.stack.services[service_index].value;
         session.output.line_before_end(&format!("Updating service {} (id: {id})", spec.name))?;
         let message = v1::UpdateServiceRequest {
             registry_credentials: self.registry_credentials(spec)?,
-            ..update_request(spec, id, expected)
+            ..update_request(spec, id, expected_version)
         };
         let response = session.call(message).await.map_err(failed_to("update service", &spec.name))?;
         Ok(CompletedStep {
@@ -392,11 +398,11 @@ impl Deployment<'_> {
     }
 }
 
-fn update_request(spec: &v1::ServiceSpec, id: &str, expected: u64) -> v1::UpdateServiceRequest {
+fn update_request(spec: &v1::ServiceSpec, id: &str, expected_version: u64) -> v1::UpdateServiceRequest {
     v1::UpdateServiceRequest {
         reference: id.to_owned(),
         spec: Some(spec.clone()),
-        expected: Some(expected),
+        expected: Some(expected_version),
         ..Default::default()
     }
 }

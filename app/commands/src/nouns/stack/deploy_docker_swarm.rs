@@ -52,6 +52,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     let engine = session.target.engine()?;
     check_networks(&stack, &engine).await?;
     let (versions, mut steps) = swarm_versions::choose(&stack, &values, session).await?;
+    // Docker's client reads the values from the files itself, so we don't keep them in memory.
     drop(values);
     session.output.flush()?;
     if let Some(stdin_copy) = &mut stdin_copy {
@@ -59,6 +60,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     }
 
     if session.needs_plan(Ask::Never)? {
+        // A real deployment checks the files anyway, but a plan has to ask Docker's client to do so.
         if session.only_plans() && client_version >= FIRST_WITH_CONFIG {
             check_files(deploy, &session.output)?;
         }
@@ -89,7 +91,8 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
             .hint("see the output above; completed steps are kept, and the next deployment continues from there"));
     }
 
-    wardroom_docker::record(&engine, "stack.deploy", &deploy.name, "").await;
+    let audit_detail = "";
+    wardroom_docker::record(&engine, "stack.deploy", &deploy.name, audit_detail).await;
     super::report_deployed(&deploy.name, &session.output);
     if session.output.is_json() {
         return session.output.json(&super::listing(&deploy.name, &steps).document);
@@ -195,6 +198,7 @@ fn deploy_command(deploy: &StackDeploy, host: &EngineHost, client_version: u32) 
 fn connection_variables(host: &EngineHost) -> Vec<(&'static str, String)> {
     match host {
         EngineHost::Socket(path) => vec![("DOCKER_HOST", format!("unix://{}", path.display()))],
+        // An inherited `DOCKER_HOST` could override the context, so we clear it.
         EngineHost::Context(name) => vec![("DOCKER_HOST", String::new()), ("DOCKER_CONTEXT", name.clone())],
         EngineHost::Ssh(host) => vec![("DOCKER_HOST", format!("ssh://{host}"))],
         EngineHost::Tcp(address) => {

@@ -32,6 +32,7 @@ impl LoadedFiles {
     /// Converts the merged files into a stack with this name.
     pub fn to_stack(&self, name: &str, problems: &mut Problems) -> Result<Stack, Report> {
         let Some(tree) = &self.tree else {
+            // Either a file could not be parsed, in which case `problems` says why, or no file was given.
             problems.check()?;
             return Err(Report::usage("a compose file is required").hint("add -c FILE"));
         };

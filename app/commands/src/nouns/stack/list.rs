@@ -62,7 +62,8 @@ pub async fn tasks(stack: &str, listing: &TaskListing, session: &mut Session) ->
         let request = v1::ListRequest { service: service.id.clone(), ..Default::default() };
         stack_tasks.extend(tasks::list_sorted(session, request).await?);
     }
-    tasks::print(stack_tasks, listing, !services.is_empty(), session).await
+    let prints_empty_table = !services.is_empty();
+    tasks::print(stack_tasks, listing, prints_empty_table, session).await
 }
 
 /// Returns the services of a stack. Fails if the stack has neither services nor secrets.

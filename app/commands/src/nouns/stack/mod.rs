@@ -155,7 +155,9 @@ pub fn config(config: &StackConfig, input: &Input, output: &Output) -> Result<()
     match files.tree {
         Some(tree) if config.skip_interpolation => output.text(&to_sorted_yaml(&tree)),
         Some(tree) => {
-            output.text(&to_sorted_yaml(&escape_dollars(make_paths_absolute(tree, &files.directory.to_string_lossy()))))
+            let tree = make_paths_absolute(tree, &files.directory.to_string_lossy());
+            // The output may be deployed, which must not replace variables a second time.
+            output.text(&to_sorted_yaml(&escape_dollars(tree)))
         }
         None => Ok(()),
     }
@@ -254,7 +256,8 @@ fn labels(service: &v1::Service) -> BTreeMap<String, String> {
 
 /// Refuses an invalid stack name, with the same message as Docker.
 fn check_name(stack: &str) -> Result<(), Report> {
-    if is_valid_name(stack, 62, "-_") {
+    const LENGTH_MAX: usize = 62;
+    if is_valid_name(stack, LENGTH_MAX, "-_") {
         return Ok(());
     }
     let hint = if std::path::Path::new(stack).is_file() {

@@ -23,7 +23,7 @@ pub enum Step {
         index: usize,
         id: String,
         /// The version of the service that we read. The managers refuse the update if the service has changed since.
-        expected: u64,
+        expected_version: u64,
         /// The service's update status from before this deployment.
         before: Option<v1::UpdateStatus>,
     },
@@ -56,7 +56,8 @@ pub struct ExistingObjects<'a> {
 }
 
 /// Lists the steps that deploy `stack` under `name`. Secrets come first, because services need them, and removals come
-/// last. Anything that can't be deployed is added to `problems`.
+/// last. Anything that can't be deployed is added to `problems`. In `stack`, the spec of each service that already
+/// exists is completed with the settings that it inherits from that service.
 pub fn list_steps(
     stack: &mut Stack,
     name: &str,
@@ -175,7 +176,7 @@ fn service_step(
     Some(Step::UpdateService {
         index,
         id: service.id.clone(),
-        expected: service.version_index,
+        expected_version: service.version_index,
         before: service.update_status.clone(),
     })
 }
@@ -250,6 +251,7 @@ fn prune_steps(stack: &Stack, stack_name: &str, existing: &ExistingObjects<'_>) 
             continue;
         }
         if used_now.contains(name) {
+            // A service needs the secret until its update has finished, so a later `--prune` has to remove it.
             steps.push(Step::KeepSecret(name.to_owned()));
         } else {
             steps.push(Step::RemoveSecret(name.to_owned()));
@@ -266,7 +268,8 @@ fn granted_names(spec: &v1::ServiceSpec) -> impl Iterator<Item = &str> {
 /// container engine knows which networks exist.
 const FIRST_FORMAT_WITH_NETWORKS: u32 = 5;
 
-/// Returns the external networks that the cluster has no record of. The engines of the workers may still have them.
+/// Returns the external networks that the cluster has no record of, and that none of its existing `services` uses. The
+/// engines of the workers may still have them.
 pub fn unknown_networks<'a>(stack: &'a Stack, services: &[v1::Service], cluster: &v1::Cluster) -> BTreeSet<&'a str> {
     if cluster.format < FIRST_FORMAT_WITH_NETWORKS {
         return BTreeSet::new();

@@ -88,7 +88,7 @@ fn changed_services_are_updated_from_their_current_version() {
     let changed = TEXT.replace("image: x", "image: y").replace("file: db", "file: db, labels: {a: b}");
     let (steps, _) = steps_and_problems(&changed, &services, &secrets, false);
     let label = LabelChange { add: BTreeMap::from([("a".into(), "b".into())]), remove: Vec::new() };
-    let update = Step::UpdateService { index: 0, id: "s1".into(), expected: 40, before: None };
+    let update = Step::UpdateService { index: 0, id: "s1".into(), expected_version: 40, before: None };
     assert_eq!(steps, [Step::CompareSecret(1), Step::LabelSecret(1, label), update]);
 }
 

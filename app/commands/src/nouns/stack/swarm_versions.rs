@@ -86,7 +86,8 @@ fn choose_external(
     let is_secret_revoked = secret.current == 0;
     let mut version = match version {
         Some(version) if version.state() != VersionState::Revoked => version,
-        _ => {
+        // The file names a revoked version, or a secret that has no current version.
+        Some(_) | None => {
             let hint = if is_secret_revoked {
                 format!("give it a new value with `wardroom {} rotate {secret_name} FILE`", noun(&secret.name))
             } else {
@@ -114,10 +115,11 @@ fn choose_external(
         ));
         version = current;
     }
+    let is_named_in_file = version.name == name;
     Ok(Choice {
         action: StepAction::Keep,
         detail: format!("version {} ({})", version.number, version.name),
-        version: if version.name == name { None } else { Some(Version { name: version.name.clone(), labels: None }) },
+        version: if is_named_in_file { None } else { Some(Version { name: version.name.clone(), labels: None }) },
     })
 }
 
@@ -169,6 +171,7 @@ async fn choose_by_value(
         Comparison::Replaced(detail) => Choice {
             action: StepAction::Keep,
             detail,
+            // Without labels, Docker's client uses the existing version and ignores the outdated value in the file.
             version: Some(Version { name: current_name.to_owned(), labels: None }),
         },
         Comparison::Changed(next) => Choice {

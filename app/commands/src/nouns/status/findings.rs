@@ -113,7 +113,8 @@ pub fn check(view: &ClusterView, findings: &[ClusterFinding], threshold: Severit
     if names.is_empty() {
         return Ok(());
     }
-    let or_mute = if view.monitoring.is_some() { ", or mute the finding with `wardroom alert mute`" } else { "" };
+    let supports_mutes = view.monitoring.is_some();
+    let or_mute = if supports_mutes { ", or mute the finding with `wardroom alert mute`" } else { "" };
     Err(Report::failure(format!("the cluster needs attention: {}", wardroom_view::copies::abbreviated_list(&names)))
         .hint(format!("run the command shown next to each finding{or_mute}")))
 }

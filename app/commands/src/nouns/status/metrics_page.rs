@@ -77,6 +77,7 @@ fn add_object_counts(page: &mut String, view: &ClusterView) {
     let present = view.file_records.values().filter(|file| file.state() == FileRecordState::Present).count();
     let erasure_pending = view.file_records.values().filter(|file| file.erasure_pending).count();
     let lost_copies = view.unconfirmed_copies.values().filter(|copy| is_lost(copy)).count();
+    // A removed machine that may still have values can never confirm an erasure, so it counts as one lost file.
     let removed_machines =
         copies::suspect_machines(view).filter(|machine| copies::is_machine_removed(view, machine)).count();
     let files = [

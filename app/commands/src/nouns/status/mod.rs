@@ -159,7 +159,8 @@ fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&s
         lines.push(("Rotating:", copies::abbreviated_list(&rotating)));
     }
     let quorum = Quorum::of(view);
-    if quorum.voters > 0 && !quorum.is_met() {
+    let are_managers_known = quorum.voters > 0;
+    if are_managers_known && !quorum.is_met() {
         lines.push(("As of:", format!("index {}; without a quorum, newer changes are unknown", status.index)));
     }
 
@@ -220,12 +221,13 @@ fn summary_json(status: &v1::StatusResponse, view: &ClusterView, client: &Client
 
 pub async fn raft(session: &mut Session) -> Result<(), Report> {
     let status = session.status().await?;
+    // Accept outdated data if need be, so that the command also works without a leader.
     session.stale |= may_be_stale(&status);
-    let nodes = session.view(&[Kind::Node]).await?;
+    let view = session.view(&[Kind::Node]).await?;
     if session.output.is_json() {
-        session.output.json(&status_json(&status, &nodes))?;
+        session.output.json(&status_json(&status, &view))?;
     } else {
-        session.output.table(&raft_table(&status, &nodes))?;
+        session.output.table(&raft_table(&status, &view))?;
     }
     check_leader(&status)
 }
@@ -242,7 +244,8 @@ pub fn check_leader(status: &v1::StatusResponse) -> Result<(), Report> {
     if !status.leader.is_empty() {
         return Ok(());
     }
-    let has_majority = status.managers.len() > status.lost.len();
+    let reachable_managers = status.managers.len();
+    let has_majority = reachable_managers > status.lost.len();
     let hint = if has_majority {
         "enough managers are reachable, so a leader should be elected soon; try again"
     } else {
@@ -255,7 +258,7 @@ pub fn check_leader(status: &v1::StatusResponse) -> Result<(), Report> {
 const RAFT_HEADINGS: &[&str] =
     &["MANAGER", "RAFT ID", "ROLE", "TERM", "LAST", "COMMITTED", "APPLIED", "SNAPSHOT", "FSYNC P50/P99", "DIGEST"];
 
-fn raft_table(status: &v1::StatusResponse, nodes: &ClusterView) -> Table {
+fn raft_table(status: &v1::StatusResponse, view: &ClusterView) -> Table {
     let mut table = Table::new(RAFT_HEADINGS);
     for manager in managers_by_hostname(status) {
         if manager.term == 0 {
@@ -278,7 +281,7 @@ fn raft_table(status: &v1::StatusResponse, nodes: &ClusterView) -> Table {
         ]);
     }
     for lost in &status.lost {
-        table.row([nodes.hostname(&lost.node_id), "", "lost", "", "", "", "", "", "", &lost.reason]);
+        table.row([view.hostname(&lost.node_id), "", "lost", "", "", "", "", "", "", &lost.reason]);
     }
     table
 }
@@ -289,16 +292,16 @@ fn managers_by_hostname(status: &v1::StatusResponse) -> Vec<&v1::ManagerStatus> 
     managers
 }
 
-pub fn status_json(status: &v1::StatusResponse, nodes: &ClusterView) -> Value {
+pub fn status_json(status: &v1::StatusResponse, view: &ClusterView) -> Value {
     json!({
         "index": status.index,
         "answered_by": status.answered_by,
         "leader": status.leader,
-        "leader_hostname": if status.leader.is_empty() { "" } else { nodes.hostname(&status.leader) },
+        "leader_hostname": if status.leader.is_empty() { "" } else { view.hostname(&status.leader) },
         "managers": managers_by_hostname(status).into_iter().map(manager_json).collect::<Value>(),
         "lost": status.lost.iter().map(|lost| json!({
             "node_id": lost.node_id,
-            "hostname": nodes.hostname(&lost.node_id),
+            "hostname": view.hostname(&lost.node_id),
             "reason": lost.reason,
         })).collect::<Value>(),
     })

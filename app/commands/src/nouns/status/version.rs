@@ -6,7 +6,8 @@ use wardroom_report::Report;
 
 use crate::session::Session;
 
-/// `wardroom version`: prints the client's version even if the cluster is unreachable.
+/// `wardroom version`: prints the versions of the client and the connected node. If the cluster is unreachable, the
+/// text form fails after the client's line, while the JSON form succeeds with a null server.
 pub async fn version(session: &mut Session) -> Result<(), Report> {
     let client = env!("CARGO_PKG_VERSION");
     let server = connected_node(session).await.map(|(node, _)| node.version);

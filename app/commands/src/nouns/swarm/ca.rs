@@ -116,7 +116,7 @@ struct Progress {
     /// The hostnames of the nodes that are down. They get new certificates when they reconnect.
     down: Vec<String>,
     /// The number of operators that still have a certificate from an older root.
-    operators: usize,
+    outdated_operators: usize,
 }
 
 impl Progress {
@@ -134,7 +134,8 @@ impl Progress {
             }
         }
         let operators = view.operators.values().filter(|operator| operator.unix_user.is_empty());
-        progress.operators = operators.filter(|operator| !new_issuers.contains(&operator.certificate_issuer)).count();
+        progress.outdated_operators =
+            operators.filter(|operator| !new_issuers.contains(&operator.certificate_issuer)).count();
         progress.waiting.sort();
         progress.down.sort();
         progress
@@ -222,11 +223,11 @@ fn note_old_certificates(progress: &Progress, session: &Session) {
             progress.down.join(", ")
         ));
     }
-    if progress.operators > 0 {
+    if progress.outdated_operators > 0 {
         session.output.note(&format!(
             "operators with a certificate from the old root: {}; the old root stays trusted until these \
              certificates expire or the operators are removed",
-            progress.operators
+            progress.outdated_operators
         ));
     }
 }
@@ -248,7 +249,7 @@ fn print_result(
             "index": response.index,
             "renewed": progress.map(|progress| progress.renewed),
             "down": progress.map(|progress| progress.down.clone()),
-            "operators_left": progress.map(|progress| progress.operators),
+            "operators_left": progress.map(|progress| progress.outdated_operators),
         }));
     }
     if ca.quiet || ca.detach {

@@ -42,6 +42,7 @@ pub async fn run(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
 
 async fn show(session: &mut Session) -> Result<(), Report> {
     let status = session.status().await?;
+    // Without a leader, only reads that accept outdated data succeed.
     session.stale |= status.leader.is_empty();
     let deks = Deks { status: &status, cluster: &session.cluster().await?, view: &session.view(&[Kind::Node]).await? };
     if session.output.is_json() {
@@ -117,6 +118,7 @@ impl Deks<'_> {
         for node in self.managers() {
             match self.source(node) {
                 Source::Manager(keys) => self.add_manager_rows(node, keys, now_ms, &mut table),
+                // The manager didn't answer. Its last report has no record, log and snapshot counts.
                 Source::Cluster(keys) => table.row([
                     node.hostname.as_str(),
                     &keys.dek_epoch.to_string(),
@@ -295,6 +297,7 @@ impl Deks<'_> {
         }
     }
 
+    /// Says how far a manager is with replacing its keys. `pending` means that it has yet to start the newest rotation.
     fn state_text(&self, keys: &v1::KeyStatus) -> String {
         if !keys.trouble.is_empty() {
             return format!("stuck: {}", keys.trouble);

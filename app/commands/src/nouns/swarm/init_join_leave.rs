@@ -136,7 +136,10 @@ async fn listen_port(session: &Session) -> Option<u16> {
 /// Prints the new cluster's unlock key, and activates it, so that the managers require it from now on. If the daemon's
 /// response had no `key`, it is requested first.
 async fn show_unlock_key(key: Option<&v1::Confidential>, session: &mut Session) -> Result<(), Report> {
-    let Some(key) = key else { return unlock_key::show_and_activate_new_key(session).await.map(drop) };
+    let Some(key) = key else {
+        unlock_key::show_and_activate_new_key(session).await?;
+        return Ok(());
+    };
     let printed = session.output.text(&unlock_key::unlock_text(swarm::key_text(key)?));
     printed.map_err(unlock_key::key_not_shown_error)?;
     if let Some(epoch) = swarm::inactive_key_epoch(&session.cluster().await?) {

@@ -156,8 +156,8 @@ pub async fn step_down(to: Option<&str>, session: &mut Session) -> Result<(), Re
     let answer = session.client.call_within(LONG_DEADLINE, message).await;
     let answer = session.explain_result(answer, Kind::Node, reference).await?;
     session.output.accepted(answer.index, Change::Leader { id: answer.leader.clone(), gap_ms: answer.gap_ms });
-    let nodes = session.view(&[Kind::Node]).await?;
-    let leader = nodes.hostname(&answer.leader);
+    let view = session.view(&[Kind::Node]).await?;
+    let leader = view.hostname(&answer.leader);
     let document = json!({
         "leader": leader, "leader_id": answer.leader, "gap_ms": answer.gap_ms, "index": answer.index,
     });

@@ -166,12 +166,12 @@ pub async fn show_and_activate_new_key(session: &mut Session) -> Result<KeyTarge
 /// Prints a note for each manager that the printed key does not unlock.
 async fn note_older_keys(cluster: &v1::Cluster, printed_epoch: u32, session: &mut Session) {
     // Errors are ignored, because this is only a note.
-    let (Some(keys), Ok(nodes)) = (&cluster.keys, session.view(&[Kind::Node]).await) else {
+    let (Some(keys), Ok(view)) = (&cluster.keys, session.view(&[Kind::Node]).await) else {
         return;
     };
     for manager in &keys.managers {
         if let Some(remark) = other_key_remark(manager, printed_epoch) {
-            session.output.note(&format!("{} {remark}", nodes.hostname(&manager.node_id)));
+            session.output.note(&format!("{} {remark}", view.hostname(&manager.node_id)));
         }
     }
 }
@@ -264,6 +264,7 @@ pub struct PrintedKey<'a> {
 }
 
 impl<'a> PrintedKey<'a> {
+    /// Takes the shares from the answer, or the whole key if there are none. Fails if the answer has neither.
     pub fn new(answer: &'a v1::GetUnlockKeyResponse, arguments: &SwarmUnlockKey) -> Result<Self, Report> {
         let is_whole = answer.shares.is_empty();
         let parts = if is_whole { answer.key.as_slice() } else { &answer.shares };
@@ -283,6 +284,7 @@ impl<'a> PrintedKey<'a> {
     /// Returns the key or its numbered shares, with instructions for unlocking a manager with `program`.
     pub fn with_instructions(&self, program: &str) -> Zeroizing<String> {
         let Some(threshold) = self.threshold else {
+            // The key is not split into shares, so it is the only line.
             let when = match self.requested_epoch {
                 Some(epoch) => format!("that needs the unlock key of epoch {epoch}"),
                 None => "after it restarts".to_owned(),

@@ -89,7 +89,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
     if session.output.frontend.follows_changes() {
         return Ok(());
     }
-    let target = match autolock_change {
+    let awaited_keys = match autolock_change {
         None => return Ok(()),
         // JSON output does not contain the key, so the key is not activated yet.
         Some(AutolockChange::On) if session.output.is_json() => {
@@ -104,7 +104,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
     }
     // Waits until every manager has applied the change to its disk.
     let quiet = false;
-    let progress = follow::keys::wait(target, quiet, session).await;
+    let progress = follow::keys::wait(awaited_keys, quiet, session).await;
     follow::keys::check("the setting was changed", &progress, session)
 }
 

@@ -137,6 +137,7 @@ impl Forwarder<'_> {
     /// This only returns an error if the receiver refuses all records.
     async fn send_next(&mut self, session: &mut Session) -> Result<(), Report> {
         let destination = self.destination;
+        // If the previous record was sent but its position couldn't be saved, only the saving is repeated.
         if self.unsaved_position.is_none() {
             if let Attempt::Retry(reason) = self.send_oldest(session).await? {
                 self.retry_later(&reason, session);

@@ -40,7 +40,8 @@ impl Sink {
         }
         if let Some(address) = to.strip_prefix("syslog://") {
             let default_port = if address.contains(':') { "" } else { ":601" };
-            return Ok(Self::Syslog(format!("{address}{default_port}"), None));
+            let connection = None;
+            return Ok(Self::Syslog(format!("{address}{default_port}"), connection));
         }
         if to.starts_with("https://") || to.starts_with("http://") {
             let key = read_optional_file(forward.key_file.as_deref())?;

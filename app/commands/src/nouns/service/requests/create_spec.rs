@@ -27,6 +27,7 @@ pub fn build_spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
 fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
     check_options(create)?;
     let image = create.image.image.clone();
+    // As in Docker, the first of the `words` is the image, unless `--image` names it. `create.command` follows `--`.
     let mut args = create.words.clone();
     let executor = match create.executor {
         Some(executor) => executor,

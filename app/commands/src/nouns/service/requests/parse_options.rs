@@ -51,6 +51,7 @@ fn parse_fields<O>(
         if MOUNT_WITHOUT_EFFECT.contains(&key) {
             continue;
         }
+        // A setting with an empty `option` can't be set on the command line, so an empty key must not match it.
         let Some(setting) = settings.iter().find(|setting| setting.option == key && !key.is_empty()) else {
             let valid_keys: Vec<_> =
                 settings.iter().map(|setting| setting.option).filter(|name| !name.is_empty()).collect();
@@ -298,20 +299,21 @@ fn apply_setting_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1
 /// Parses a secret, config, network, mount or port from `text`, and adds it to the spec. With [`Edit::Add`], a mount or
 /// port replaces an existing one with the same target.
 fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
+    let replaces_existing = edit != Edit::Put;
     let run = spec.run.get_or_insert_default();
     match part {
         Part::Secrets | Part::Configs => add_grant(part, edit, text, spec)?,
         Part::Networks => join_network(run, parse_network(text)?),
         Part::Mounts => {
             let mount = parse_mount(text)?;
-            if edit != Edit::Put {
+            if replaces_existing {
                 run.mounts.retain(|other| other.target != mount.target);
             }
             run.mounts.push(mount);
         }
         Part::Ports => {
             for port in parse_ports(text)? {
-                if edit != Edit::Put {
+                if replaces_existing {
                     run.ports.retain(|other| (other.target, other.protocol) != (port.target, port.protocol));
                 }
                 run.ports.push(port);
@@ -372,7 +374,9 @@ fn remove_named(form: &Form<v1::ServiceSpec>, name: &str, spec: &mut v1::Service
             if remove_value(form, name, spec) {
                 return Ok(());
             }
-            Err(format_unless_default(form, spec).iter().map(|text| variable_name(text).to_owned()).collect())
+            // An element of the form `NAME=value`, such as a label, is listed by its name alone.
+            let elements = format_unless_default(form, spec);
+            Err(elements.iter().map(|element| variable_name(element).to_owned()).collect())
         }
     }
 }

@@ -68,8 +68,8 @@ fn remove_grants(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secre
     Ok(())
 }
 
-/// Checks that the command suits the executor: a process needs one, and the `files` and `swarm` executors must not have
-/// one.
+/// Checks the command that `--args` has just set. A process needs a command that is not empty, and the `files` and
+/// `swarm` executors don't accept `--args` at all.
 fn check_command(run: &v1::RunSpec) -> Result<(), Report> {
     match run.executor() {
         executor @ (Executor::Files | Executor::Swarm) => {
