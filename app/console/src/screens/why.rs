@@ -107,6 +107,7 @@ fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_s
     let inner = canvas.section(area, problem_title(chain, problem), Text::default());
     let mut free_area = canvas.paragraph(inner, chain.text(problem), Tone::Plain);
 
+    // Advice that consists only of the command is left out, because the key hint below shows that command.
     if !problem.advice.is_empty() && problem.advice != problem.command {
         let label = strong("Fix") + " ".into();
         let label_end = canvas.text((free_area.x + MARGIN, free_area.y), content_width(free_area), label);
@@ -128,6 +129,7 @@ fn problem_title(chain: &Chain<'_>, problem: &Link) -> String {
     } else if problem.uses_earlier_version() {
         format!("{} still uses an old value", chain.name)
     } else if problem.step == Step::Read {
+        // Not having read the file yet is no failure, so this step fails only for a task that has ended.
         format!("{}: its program has exited", chain.name)
     } else {
         format!("{} fails at the {} step", chain.name, problem.step.name())
@@ -153,11 +155,28 @@ fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
         good(symbol::GOOD)
     };
     let full_text = chain.text(link);
-    // For a process, the text of the file step has two paths: the one that the task sees, and the one on the host. The
-    // path on the host consists of ids and is hard to read, so leave it to the details.
-    let text = match full_text.split_once(" in the process, ") {
-        Some((path_in_task, _)) if link.step == Step::File => format!("{path_in_task} in the process"),
-        _ => full_text,
-    };
+    let text = if link.step == Step::File { without_host_path(&full_text) } else { full_text };
     marker + dim(format!(" {text}"))
+}
+
+/// Shortens the text of the file step. For a process, that text has two paths: the one that the task sees, and the one
+/// on the host. The path on the host consists of ids and is hard to read, so it is left to the details.
+fn without_host_path(text: &str) -> String {
+    match text.split_once(" in the process, ") {
+        Some((path_in_task, _)) => format!("{path_in_task} in the process"),
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_with_a_comma_is_shown_in_full() {
+        let process = "/run/secrets/a, b in the process, /run/w/t/a, b on the host";
+        assert_eq!(without_host_path(process), "/run/secrets/a, b in the process");
+        let container = "/run/secrets/a, b in the container";
+        assert_eq!(without_host_path(container), container);
+    }
 }
