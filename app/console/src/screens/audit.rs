@@ -37,6 +37,7 @@ const LEVELS_PER_LINE: usize = symbol::LEVELS.len();
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(records) = model.list(ListId::Audit) else { return };
     let table = audit::table(model);
+    // A filter is typed in an overlay. It is incomplete until that closes, so report mistakes only afterwards.
     let note = if let Some(mistake) = Search::new(records.filter.text(), model.now_ms).error
         && model.overlay.is_none()
     {
@@ -63,6 +64,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         list_area = below(list_area, chart_height + axis::HEIGHT + gap);
     }
 
+    // The caller draws the preview of the selected record. If it does not fit beside the list, leave space below.
     if model.size.width < WIDEST && list_area.height > 2 * PREVIEW_HEIGHT {
         list_area.height -= PREVIEW_HEIGHT;
     }
@@ -72,6 +74,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// Returns the note in the audit screen's heading. It says how many records are loaded, and whether the hash chain is
 /// intact, that is, whether each record contains the hash of the one before it.
 fn hash_chain_status(model: &Model) -> Text {
+    // The oldest records may have gaps in their sequence numbers, so they cannot be checked as part of the chain.
     let (older_broken_record, unchained_count) = match &model.older_records {
         OlderRecords::Read(older) => (older.broken_record, older.earlier_change_count),
         _ => (None, 0),

@@ -23,6 +23,7 @@ const MIN_HEIGHT_FOR_FIX: u16 = 14;
 const MIN_HEIGHT_FOR_PASSED_CHECKS: u16 = 6;
 
 pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
+    // Leave space at the bottom, where the caller draws the preview of the selected due date.
     if area.height >= MIN_HEIGHT_FOR_PREVIEW && model.focused_list() == ListId::Due {
         area.height -= PREVIEW_HEIGHT;
     }

@@ -59,7 +59,8 @@ fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Expo
     let mut other_holders = wrap_sentences(&exposure.other_exposure, width);
     // If no service received the value, the user has to be told. An empty list shows its own message, but a list that
     // has rows for people or backups does not, so add a sentence.
-    if exposure.holders.is_empty() && model.selected(ListId::LeakHolders).is_some() {
+    let list_has_rows = model.selected(ListId::LeakHolders).is_some();
+    if exposure.holders.is_empty() && list_has_rows {
         other_holders.insert(0, dim(exposure.no_holders_text()));
     }
     let steps_height = list::height_within(model, ListId::LeakSteps, area) + FIX_LINE_HEIGHT;
@@ -169,10 +170,11 @@ fn open_credential_warning(exposure: &Exposure) -> Text {
 /// Explains why a step is not done yet, and how to do it.
 fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize) -> Vec<Text> {
     let Some(step) = row.step else {
-        let Some(remainder) = &row.remainder else { return Vec::new() };
-        let mut lines = wrap_styled(&remainder.reason, width, Tone::Plain);
+        // A row without a step shows a follow-up job for the operator, such as deleting backups.
+        let Some(job) = &row.remainder else { return Vec::new() };
+        let mut lines = wrap_styled(&job.reason, width, Tone::Plain);
         let restart_count = 0;
-        lines.extend([Text::default(), fix_line(restart_count, &remainder.command)]);
+        lines.extend([Text::default(), fix_line(restart_count, &job.command)]);
         return lines;
     };
 
@@ -221,9 +223,10 @@ fn fix_line(restart_count: usize, command: &str) -> Text {
 fn progress_note(model: &Model, exposure: &Exposure) -> Text {
     let rows = step_rows(model);
     let done_count = rows.iter().filter(|row| row.is_done()).count();
+    let has_disrupted_services = !model.screen_cache.disruptions.is_empty();
     if done_count == rows.len() {
         good(format!("{} {}, {done_count} of {done_count} done", symbol::GOOD, exposure.describe_state()))
-    } else if exposure.is_closed() && model.screen_cache.disruptions.is_empty() {
+    } else if exposure.is_closed() && !has_disrupted_services {
         warning(format!("{} {}", symbol::WARNING, exposure.describe_state()))
     } else {
         warning(format!("{done_count} of {} done", rows.len()))

@@ -281,9 +281,10 @@ fn hint_text(model: &Model, lesson_state: &LessonState) -> String {
     }
     let Some(goal) = lesson_state.lesson.goals.get(lesson_state.goals_reached) else { return String::new() };
     let hint = prose_text(model, &goal.hint);
+    let solution_keys = &goal.show;
     if !hint.trim().is_empty() {
         hint
-    } else if goal.show.is_empty() {
+    } else if solution_keys.is_empty() {
         "You do not need to press anything: the cluster reaches this goal by itself. <F4> restarts the lesson."
             .to_owned()
     } else {

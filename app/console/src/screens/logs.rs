@@ -48,6 +48,7 @@ const LOG_LEVELS: [(&str, Tone); 6] = [
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let ScreenId::Logs { service, task } = model.screen() else { return };
     let name = page_name(model, service, task.as_ref());
+    // The open log stream may instead be one that reads the last output of failed tasks for another screen.
     let logs = match model.logs.as_deref() {
         Some(logs) if matches!(logs.subject, Subject::Screen(_)) => logs,
         _ => {

@@ -181,6 +181,7 @@ fn has_short_lists(area: Rect, model: &Model) -> bool {
         return false;
     }
     let lists = screen.lists().iter().filter_map(|id| model.list(*id));
+    // A list that is grouped by prefix has far fewer rows than its `total`, because a closed group takes one row.
     let row_count: usize = lists.map(|list| if list.prefixes.is_empty() { list.total } else { list.keys.len() }).sum();
     row_count <= usize::from(area.height / 2)
 }

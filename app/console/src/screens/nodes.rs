@@ -76,11 +76,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         draw_removed_notice(canvas, area, "node");
         return;
     };
-    let role = members::role_label(node, "becomes");
+    let word_between_old_and_new_role = "becomes";
+    let role = members::role_label(node, word_between_old_and_new_role);
     let program = Capabilities::of(&model.cluster).server_name;
     let status = status_text(model, node) + dim(format!("   {role}, {program} {}", node.version));
     let area = draw_page_title(canvas, area, "Nodes", &node.hostname, status);
-    if !node.runs_tasks && model.list(ListId::NodeFiles).is_none_or(|files| files.keys.is_empty()) {
+    // A node that runs no tasks may still have records of files from earlier, which must stay visible.
+    let has_files = model.list(ListId::NodeFiles).is_some_and(|files| !files.keys.is_empty());
+    if !node.runs_tasks && !has_files {
         draw_manager(canvas, area, model, node);
         return;
     }

@@ -15,7 +15,7 @@ use super::parts::layout::{
     wrap_width,
 };
 use super::parts::page::{draw_page_title, draw_removed_notice};
-use super::parts::strips::{self, StripStyle, Strips};
+use super::parts::strips::{self, StripStyle, Strips, Urgency};
 use super::parts::{list, swarm};
 use super::{Canvas, logs, secret};
 use crate::model::{ListId, Model};
@@ -215,8 +215,8 @@ pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
 
     let status = lists::services::tasks::rotation_state(rotation);
     let Status { tone, label: phase_label, .. } = status;
-    let only_service = None;
-    let TaskCount { updated, total } = count_tasks(model, rotation, only_service);
+    let all_services = None;
+    let TaskCount { updated, total } = count_tasks(model, rotation, all_services);
     if total == 0 {
         return status.text() + dim(format!(", {}", lists::services::tasks::no_tasks_note(rotation)));
     }
@@ -240,6 +240,7 @@ pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgr
     let Versions { to, from } = effective_versions(rotation);
     let TaskCount { updated, total } = count_tasks(model, rotation, Some(&service.service_id));
     let is_rollback = to < from;
+    let has_passed_monitor_time = service.settled >= service.tasks;
     let mut active_tasks = model.cluster.tasks_of_service(&service.service_id).filter(|task| format::is_active(task));
 
     if total == 0 {
@@ -250,7 +251,7 @@ pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgr
         good(symbol::GOOD) + plain(format!(" back on v{to}"))
     } else if rotation.phase() == RotationPhase::Done {
         good(symbol::GOOD) + plain(format!(" every task got v{to}"))
-    } else if updated == total && service.settled >= service.tasks {
+    } else if updated == total && has_passed_monitor_time {
         good(symbol::GOOD) + plain(format!(" every task has v{to}"))
     } else if updated == total {
         accent(symbol::UNDER_WAY) + plain(" is being monitored")
@@ -279,6 +280,7 @@ pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
         }
         RotationPhase::Done if message.is_empty() => Outcome { text: success_text(model, rotation), tone: Tone::Dim },
         RotationPhase::Done => Outcome { text: message, tone: Tone::Dim },
+        // In all other phases, the rotation is still moving forward.
         _ if message.is_empty() => Outcome { text: failure_policy_text(rotation), tone: Tone::Dim },
         _ => Outcome { text: message, tone: Tone::Plain },
     }
@@ -299,7 +301,8 @@ fn success_text(model: &Model, rotation: &Rotation) -> String {
     let duration_ms = rotation.finished_at_ms.saturating_sub(rotation.started_at_ms).max(MIN_DURATION_MS);
     let finished = format!("The rotation to v{} finished within {}.", rotation.to, time::elapsed(duration_ms));
     let old_version = rotation.from;
-    if old_version == 0 {
+    let is_first_value = old_version == 0;
+    if is_first_value {
         finished
     } else if secrets::is_value_stored(&model.cluster, &rotation.secret_id, old_version) {
         format!("{finished} The managers still store v{old_version}.")
@@ -335,11 +338,10 @@ fn draw_task_strips(
             None => dim(" "),
         },
         urgency: &|task_id| match by_id.get(task_id) {
-            Some((_, TaskProgress::Failed)) => 2,
-            Some((_, TaskProgress::Changing)) => 1,
-            _ => 0,
+            Some((_, TaskProgress::Failed)) => Some(Urgency::High),
+            Some((_, TaskProgress::Changing)) => Some(Urgency::Low),
+            _ => None,
         },
-        max_urgency: 2,
         note: &|task_id| match by_id.get(task_id) {
             Some((task, progress)) => task_note(model, rotation, task, *progress),
             None => Text::default(),

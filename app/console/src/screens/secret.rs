@@ -44,6 +44,7 @@ const MIN_HEIGHT_FOR_BAR_GAP: u16 = 5;
 /// Draws the page of the secret with this id.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(secret) = model.cluster.secrets.get(id) else {
+        // A large cluster's secrets are fetched page by page. `unread_secrets` is set until the last page has arrived.
         let may_be_loading = model.unread_secrets.as_ref().is_some_and(|unread| !unread.removed.contains(id));
         if may_be_loading {
             canvas.lines(area, [dim("loading this secret")]);
@@ -166,9 +167,10 @@ fn draw_history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, s
 fn summary(model: &Model, secret: &Secret) -> Text {
     let mut summary = dim(properties(model, secret).join(", "));
 
-    let mut unfinished = credentials::pending_withdrawals(secret);
-    unfinished.retain(|credential| !credentials::is_current_again(credential));
-    let unretired_versions = secrets::version_names(unfinished.iter().map(|credential| credential.version));
+    // An old credential that the current version uses too has to keep working, so it is no reason for a warning.
+    let mut unretired = credentials::pending_withdrawals(secret);
+    unretired.retain(|credential| !credentials::is_current_again(credential));
+    let unretired_versions = secrets::version_names(unretired.iter().map(|credential| credential.version));
     if !unretired_versions.is_empty() {
         summary = warning(format!("{unretired_versions} not retired yet  ")) + summary;
     }
@@ -291,7 +293,8 @@ fn draw_rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &
 /// not meant to erase it, or if the rotation has ended without erasing it although it is not pinned.
 fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
     let old_version = rotation.from;
-    if !rotation.erases_old || old_version == 0 {
+    let is_first_value = old_version == 0;
+    if !rotation.erases_old || is_first_value {
         return None;
     }
     if !pinned_by(model, &rotation.secret_id, old_version).is_empty() {

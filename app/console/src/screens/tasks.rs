@@ -121,8 +121,8 @@ pub fn draw_activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &st
 
 /// Builds one row of the chart "The last hour": the kind of event, a bar for each minute, and the total number of
 /// events. If the console lacks data for some minutes, the total says how many minutes it covers.
-fn activity_cells(model: &Model, id: &str, event: Event) -> Vec<Text> {
-    let minutes = model.activity.counts_per_minute(id, event);
+fn activity_cells(model: &Model, service_or_node_id: &str, event: Event) -> Vec<Text> {
+    let minutes = model.activity.counts_per_minute(service_or_node_id, event);
     let observed_minutes = minutes.iter().flatten().count();
     let sum: u32 = minutes.iter().flatten().sum();
     let total = if observed_minutes == 0 {

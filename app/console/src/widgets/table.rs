@@ -133,6 +133,7 @@ fn has_headings(columns: &[Column]) -> bool {
 fn cut_to_fit(columns: &[Column], widths: &[u16], gap: u16, space: u16) -> Option<Vec<u16>> {
     let mut widths = widths.to_vec();
     let last = widths.iter().rposition(|width| *width > 0)?;
+    // A number, which is right-aligned, or a time line would be misleading without its end.
     let can_cut_last = !columns[last].is_right_aligned && !columns[last].is_time_line;
     loop {
         let excess = total_width(&widths, gap).saturating_sub(space);
@@ -157,6 +158,7 @@ fn fit(columns: &[Column], desired_widths: &[u16], space: u16) -> Spacing {
     let highest_drop_level = columns.iter().map(|column| column.drop_level).max().unwrap_or(0);
     let min_gap = if has_headings(columns) { NARROW_GAP } else { MIN_GAP };
 
+    // Each round tries the remaining columns, and then drops those of this level. Columns of level 0 are never dropped.
     for drop_level in (0..=highest_drop_level).rev() {
         for gap in (min_gap..=GAP).rev() {
             if total_width(&widths, gap) <= space {
@@ -359,7 +361,7 @@ impl FittedTable<'_> {
                 canvas.text_right_aligned((x, y), width, cell.clone());
             } else {
                 let text_end = canvas.text((x, y), width, self.fit_cell(index, cell, usize::from(width)));
-                // The first cell names the row and is not a step, so no line starts there.
+                // In a linked table, lines connect the cells of a row, except for the first, which names the row.
                 let links_to_next_cell = self.is_linked && kind == RowKind::Data && index > 0 && !is_last_cell;
                 if links_to_next_cell {
                     let rule_columns = text_end.saturating_add(MARGIN)..next_x.saturating_sub(MARGIN);
@@ -416,7 +418,8 @@ fn lookalike_prefix_length(rows: &[Vec<Text>], column_index: usize, cell: &Text,
 
     let mut longest_prefix = 0;
     for other_name in column_cells(rows, column_index).map(Text::to_plain_string) {
-        if other_name == name || other_name.contains(", ") {
+        let is_list_of_names = other_name.contains(", ");
+        if other_name == name || is_list_of_names {
             continue;
         }
         let shared_characters = name.chars().zip(other_name.chars()).take_while(|(a, b)| a == b);

@@ -49,6 +49,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     };
 
     let mut changes_area = draw_chart(canvas, free_area, model, newest_ms);
+    // Leave space at the bottom, where the caller draws the details of the selected backup.
     if model.selected(ListId::Backups).is_some() && changes_area.height >= MIN_CHANGES_HEIGHT + DETAILS_HEIGHT {
         changes_area.height -= DETAILS_HEIGHT;
     }

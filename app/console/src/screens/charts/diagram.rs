@@ -37,8 +37,8 @@ impl ChainBox {
     }
 }
 
-/// Draws the boxes from left to right, with arrows between them. Draws nothing if they do not fit. Returns the area
-/// below.
+/// Draws the boxes from left to right. In each box but the first, an arrow points to every line of text. Draws nothing
+/// if the boxes do not fit. Returns the area below.
 pub fn draw_chain<const N: usize>(canvas: &mut Canvas<'_>, area: Rect, boxes: [ChainBox; N]) -> Rect {
     let count = to_u16(N).max(1);
     let width_for_boxes = content_width(area).saturating_sub(ARROW_WIDTH * (count - 1));

@@ -118,7 +118,9 @@ fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
     let has_activity = area.height >= MIN_SIZE_FOR_ACTIVITY.height && area.width >= MIN_SIZE_FOR_ACTIVITY.width;
     let box_height = if has_activity { area.height - ACTIVITY_HEIGHT } else { area.height };
     let inner = draw_box(canvas, first_lines(area, box_height), model, node);
-    tasks::draw_activity(canvas, below(area, box_height + BLANK_LINE), model, &node.id);
+    if has_activity {
+        tasks::draw_activity(canvas, below(area, box_height + BLANK_LINE), model, &node.id);
+    }
 
     let active_tasks: Vec<&Task> = model.activity.active_tasks(&model.cluster, &node.id).collect();
     let max_erasure_rows = if active_tasks.is_empty() { inner.height } else { inner.height / 2 };

@@ -40,6 +40,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
             gets it as an in-memory file.";
         canvas.paragraph(rows_area, text, Tone::Dim);
     } else if list.sort.is_none() && list.prefixes.is_empty() {
+        // Brackets would add nothing to a list that is already grouped, and another sort order would scatter them.
         draw_prefix_brackets(canvas, rows_area, model, list);
     }
 }

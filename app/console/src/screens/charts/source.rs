@@ -36,6 +36,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
         canvas.paragraph(area, text, Tone::Dim);
         return;
     };
+    // A follower is a secret that gets its values from the source. If there are many, only the first ones are shown.
     let synced_secrets = first_followers(model, source);
     let mut note = next_sync(model, source);
     if note.width() > 0 {
@@ -140,9 +141,9 @@ fn draw_value_paths(
     let versions = secrets.iter().map(|secret| stored_version(model, secret)).collect();
     let readers = secrets.iter().map(|secret| reading_services(model, secret)).collect();
 
-    let total = follower_ids(model, source).len();
-    let managers_title = if visible_count < total {
-        format!("managers {visible_count} of {}", format::number(total))
+    let synced_count = follower_ids(model, source).len();
+    let managers_title = if visible_count < synced_count {
+        format!("managers {visible_count} of {}", format::number(synced_count))
     } else {
         "managers".to_owned()
     };

@@ -83,11 +83,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// has set any, and otherwise sums up how the environments differ.
 fn summary(model: &Model, list: &List) -> Text {
     let list_settings = list::settings_note(list, &lists::table(model, ListId::Variables).columns);
+    let has_unloaded_secrets = model.cluster.left_out.all > 0;
     if model.problems_only {
         list::problems_only_note() + list_settings
     } else if list_settings.width() > 0 {
         list_settings
-    } else if model.cluster.left_out.all > 0 {
+    } else if has_unloaded_secrets {
         dim("loading secrets")
     } else {
         differences_note(&model.screen_cache.environments)
@@ -262,6 +263,7 @@ fn place_columns(
         if x + width > bounds.end {
             break;
         }
+        // Column 0 of the list holds the names of the variables.
         columns.push(Heading { x: x..x + width, column: index + 1 });
         x += width + COLUMN_GAP;
     }
@@ -331,7 +333,8 @@ fn comparison_sentence(model: &Model, row: &Selection<'_>, environment: &str) ->
         }
         return dim(format!("{environment} does not have this variable."));
     };
-    if secret.current == 0 {
+    let has_value = secret.current != 0;
+    if !has_value {
         return bad(symbol::BAD) + plain(" Its value is revoked.");
     }
     match Comparison::of(model, row.key, secret) {

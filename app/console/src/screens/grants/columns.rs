@@ -53,8 +53,8 @@ pub struct Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    /// Lays out the services of `list`, with the first column at `left`. Scrolls the list's viewport to the selected
-    /// service.
+    /// Lays out the services of `list`, with the first column at `left`. Uses the smallest distance between columns at
+    /// which all names fit. If there is none, groups the columns by stack and scrolls to the selected service.
     pub fn new(canvas: &mut Canvas<'_>, area: Rect, left: u16, model: &'a Model, list: &List) -> Self {
         let services: Vec<&Service> = list.keys.iter().filter_map(|id| model.cluster.services.get(id)).collect();
         let selected = services.iter().position(|service| list.selected.as_ref() == Some(&service.id));
@@ -134,6 +134,7 @@ impl<'a> Columns<'a> {
         let view_start = viewport.scroll_to(selected.map(|index| offsets[index]), total_width, view_width);
         let first = offsets.partition_point(|offset| *offset < view_start);
         let end = offsets.partition_point(|offset| *offset < view_start + view_width);
+        // Record which services are visible. They are columns, so they have no screen lines that a click could select.
         viewport.set_lines(Rect::default(), first..end);
 
         let visible = (first..end)
@@ -208,7 +209,8 @@ impl<'a> Columns<'a> {
         let labels = labels::place_as_many_as_fit(names, &label_bounds(self.area), self.levels);
         let stacks_y = self.area.y + self.levels;
         self.draw_labels(canvas, &labels, stacks_y);
-        if self.height() > self.levels {
+        let has_line_for_stacks = self.height() > self.levels;
+        if has_line_for_stacks {
             self.draw_stack_names(canvas, stacks_y, granted_columns);
             self.draw_hidden_counts(canvas, stacks_y);
         }

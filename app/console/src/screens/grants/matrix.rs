@@ -183,6 +183,7 @@ impl<'a> Matrix<'a> {
 
         let services_by_granted_secret = &self.model.screen_cache.grants.services;
         let granted_count = services_by_granted_secret.len();
+        // The ungranted secrets come last, so those that the user has reached are at the end of `keys_so_far`.
         let ungranted_so_far =
             keys_so_far.iter().rev().take_while(|key| *key != OLDER_ROWS_KEY && !is_granted(self.model, key));
         let remaining_count = self.secrets.total.saturating_sub(granted_count + ungranted_so_far.count());
@@ -231,6 +232,7 @@ fn build_rows<'a>(
     for key in keys {
         let mut cells: BTreeMap<usize, CellState> = BTreeMap::new();
         let mut hidden_services = BTreeSet::new();
+        // The heading of an open group has no cells, because its secrets have rows of their own.
         let row_secrets = if secrets.open_folds.contains(key) { Vec::new() } else { secrets_of_row(model, key) };
         for secret in row_secrets {
             for service_id in granted_or_marked_services(model, &secret.id).filter(|id| listed_services.contains(id)) {
@@ -240,6 +242,7 @@ fn build_rows<'a>(
                 };
                 let tasks = tasks_by_column.entry(column).or_insert_with(|| active_tasks(&model.cluster, service_id));
                 let state = CellState::new(model, columns.visible[column].service, tasks, secret);
+                // In the row of a closed group, several secrets share the cell. It shows the most notable state.
                 let cell = cells.entry(column).or_insert(state);
                 *cell = state.max(*cell);
             }
@@ -259,7 +262,7 @@ fn granted_or_marked_services<'a>(model: &'a Model, secret_id: &'a str) -> impl 
 
 /// The name of a row in at most `width` cells. The secrets of a group are indented, and do not repeat its prefix.
 fn row_name(model: &Model, secrets: &List, key: &str, width: usize) -> Text {
-    let index = &model.screen_cache.grants;
+    let grant_index = &model.screen_cache.grants;
     let tone = if secrets.selected.as_deref() == Some(key) {
         Tone::Strong
     } else if is_granted(model, key) {
@@ -275,7 +278,7 @@ fn row_name(model: &Model, secrets: &List, key: &str, width: usize) -> Text {
             + styled(format!("{} not granted", format::number(folded.count)), tone);
     }
     if let Some(prefix) = group_name(key)
-        && let Some(members) = index.groups.get(prefix)
+        && let Some(members) = grant_index.groups.get(prefix)
     {
         let count = dim(format!("* {}", format::number(members.len())));
         let prefix = SafeText::new(prefix).cut(width.saturating_sub(GROUP_INDENT + count.width()));
@@ -283,8 +286,9 @@ fn row_name(model: &Model, secrets: &List, key: &str, width: usize) -> Text {
     }
 
     let Some(secret) = model.cluster.secrets.get(key) else { return Text::default() };
-    if !secrets.folds.is_empty()
-        && let Some(prefix) = index.prefixes.get(key)
+    let is_list_grouped = !secrets.folds.is_empty();
+    if is_list_grouped
+        && let Some(prefix) = grant_index.prefixes.get(key)
         && let Some(short_name) = secret.name.strip_prefix(prefix)
     {
         return plain("  ") + styled(names::shortened(short_name, width.saturating_sub(GROUP_INDENT)), tone);

@@ -62,9 +62,10 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
     let tasks = active_tasks(view, &service.id);
     let version = grants::effective_version(secret, grant);
 
+    let has_value = version != 0;
     let delivery = if is_revoked(secret, version) {
         bad("the value is revoked")
-    } else if version == 0 {
+    } else if !has_value {
         warning("the secret has no value yet")
     } else if tasks.is_empty() {
         dim("no running task")
@@ -78,8 +79,8 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
         Reads::None => warning("no running task has read it"),
         Reads::Unknown => dim("no known reads"),
     };
-    let rotation =
-        if grant.pinned == 0 { service::rotation_effect(service, grant) } else { format!("keeps v{version}") };
+    let is_pinned = grant.pinned != 0;
+    let rotation = if is_pinned { format!("keeps v{version}") } else { service::rotation_effect(service, grant) };
     vec![delivery, reads, dim("on rotation: ") + plain(rotation)]
 }
 

@@ -2,9 +2,6 @@
 //!
 //! The secret is the root, on the left. A vertical line, the trunk, leads from it to one branch for each grant and each
 //! person.
-//!
-//! In this module, a variable named `file` is a slice of readers: all tasks of one service that get the secret under
-//! the same file name.
 
 use std::collections::BTreeSet;
 
@@ -56,7 +53,7 @@ struct Widths {
 /// summary row for each service and file name.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, is_spacious: bool) {
     let readers = readers::find_readers(model, &secret.id);
-    let files: Vec<&[Reader<'_>]> = readers.chunk_by(Reader::has_same_file).collect();
+    let readers_by_file: Vec<&[Reader<'_>]> = readers.chunk_by(Reader::has_same_file).collect();
     let people = people::with_access_to(model, secret);
 
     // A narrow screen has no room for the secret's name and version at the root of the tree, so the version goes into
@@ -68,10 +65,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     }
     let inner = canvas.section(area, format!("Who can read {}", secret.name), note);
 
-    let people = people_branches(&people);
+    let people_branches = people_branches(&people);
     // In the detailed form, each file takes a line per task, but at least two, because its permissions are shown below
     // its name.
-    let detailed_height = files.iter().map(|file| file.len().max(2)).sum::<usize>() + people.len();
+    let detailed_height =
+        readers_by_file.iter().map(|file_readers| file_readers.len().max(2)).sum::<usize>() + people_branches.len();
     let has_spare_line = detailed_height + usize::from(HEADINGS_HEIGHT) < usize::from(inner.height);
     let inner = below(inner, blank_line_if(is_spacious && has_spare_line));
     let height = usize::from(inner.height.saturating_sub(HEADINGS_HEIGHT));
@@ -83,19 +81,19 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     let trunk_width = trunk_x(&root) + CONNECTOR_WIDTH;
     let trunk_heading = format!("{root_heading:<trunk_width$}");
     let file_heading = files_heading(readers.iter().map(|reader| reader.grant));
-    let widths = Widths::new(model, &files, file_heading, area.width.into());
+    let widths = Widths::new(model, &readers_by_file, file_heading, area.width.into());
     let details_fit = detailed_height <= height && trunk_width + widths.total() <= usize::from(area.width);
 
-    let (columns, branches) = if files.is_empty() {
+    let (columns, branches) = if readers_by_file.is_empty() {
         let columns = vec![Column::new(format!("{trunk_heading}WHO")), Column::untitled()];
-        (columns, compact_branches(model, secret, &[], people, height))
+        (columns, compact_branches(model, secret, &[], people_branches, height))
     } else if details_fit {
-        let has_gaps = detailed_height + files.len() <= height;
-        let mut branches = detailed_branches(model, &files, widths, has_gaps);
-        branches.extend(people);
+        let has_gaps = detailed_height + readers_by_file.len() <= height;
+        let mut branches = detailed_branches(model, &readers_by_file, widths, has_gaps);
+        branches.extend(people_branches);
         (detailed_columns(&trunk_heading, widths, file_heading), branches)
     } else {
-        (compact_columns(&trunk_heading), compact_branches(model, secret, &files, people, height))
+        (compact_columns(&trunk_heading), compact_branches(model, secret, &readers_by_file, people_branches, height))
     };
     table::draw(canvas, inner, &columns, &attach_to_trunk(&root, branches));
 
@@ -122,9 +120,10 @@ fn root_label(secret: &Secret) -> Text {
 }
 
 fn current_version(secret: &Secret) -> Text {
+    let has_value = secret.current != 0;
     if is_revoked(secret, secret.current) {
         bad("revoked")
-    } else if secret.current == 0 {
+    } else if !has_value {
         warning("no value")
     } else {
         plain(format!("v{}", secret.current))
@@ -133,20 +132,20 @@ fn current_version(secret: &Secret) -> Text {
 
 impl Widths {
     /// Makes each column as wide as its longest name, within limits that grow with the width of the screen.
-    fn new(model: &Model, files: &[&[Reader<'_>]], file_heading: &str, screen_width: usize) -> Self {
+    fn new(model: &Model, readers_by_file: &[&[Reader<'_>]], file_heading: &str, screen_width: usize) -> Self {
         let min_service_width = "SERVICE".len().max(screen_width / 12);
         let min_file_width = file_heading.len().max(screen_width / 6);
         let max_name_width = screen_width / 5;
         let max_task_width = screen_width / 7;
 
         let mut widths = Self { service: min_service_width, file: min_file_width, task: 0 };
-        for Reader { service, grant, .. } in files.iter().map(|file| file[0]) {
+        for Reader { service, grant, .. } in readers_by_file.iter().map(|file_readers| file_readers[0]) {
             widths.service = widths.service.max(plain(format::service_name(service)).width().min(max_name_width));
             widths.file = widths.file.max(plain(&grant.target).width().min(max_name_width));
         }
         // Measure only the last task of each file. It has the highest replica number, as in `api.10`, and so usually
         // the longest name.
-        for task in files.iter().filter_map(|file| file.last()?.task) {
+        for task in readers_by_file.iter().filter_map(|file_readers| file_readers.last()?.task) {
             let name_width = format::with_hostnames(&model.cluster, &task.name).len() + 1;
             widths.task = widths.task.max(name_width).min(max_task_width);
         }
@@ -169,6 +168,8 @@ impl Widths {
     }
 }
 
+/// The columns of the detailed tree. Tree lines connect the service, the file and the task, so these share the first
+/// column, whose title is padded to look like separate headings.
 fn detailed_columns(trunk_heading: &str, widths: Widths, file_heading: &str) -> Vec<Column> {
     let service_width = widths.service_column();
     let file_width = widths.file_column();
@@ -190,8 +191,8 @@ fn compact_columns(trunk_heading: &str) -> Vec<Column> {
     ]
 }
 
-fn is_service_selected(model: &Model, file: &[Reader<'_>]) -> bool {
-    model.selected(ListId::Matrix) == Some(&file[0].service.id)
+fn is_service_selected(model: &Model, file_readers: &[Reader<'_>]) -> bool {
+    model.selected(ListId::Matrix) == Some(&file_readers[0].service.id)
 }
 
 fn line_tone(is_highlighted: bool) -> Tone {
@@ -200,11 +201,11 @@ fn line_tone(is_highlighted: bool) -> Tone {
 
 /// Builds the branches of the detailed tree: one for each service and file name, with a row for each task. If
 /// `has_gaps` is true, a blank line follows each branch.
-fn detailed_branches(model: &Model, files: &[&[Reader<'_>]], widths: Widths, has_gaps: bool) -> Vec<Branch> {
+fn detailed_branches(model: &Model, readers_by_file: &[&[Reader<'_>]], widths: Widths, has_gaps: bool) -> Vec<Branch> {
     let mut branches = Vec::new();
-    for file in files {
-        let is_selected = is_service_selected(model, file);
-        let mut rows = task_rows(model, file, widths, is_selected);
+    for file_readers in readers_by_file {
+        let is_selected = is_service_selected(model, file_readers);
+        let mut rows = task_rows(model, file_readers, widths, is_selected);
         if has_gaps {
             rows.push(vec![Text::default()]);
         }
@@ -218,23 +219,23 @@ fn detailed_branches(model: &Model, files: &[&[Reader<'_>]], widths: Widths, has
 fn compact_branches(
     model: &Model,
     secret: &Secret,
-    files: &[&[Reader<'_>]],
+    readers_by_file: &[&[Reader<'_>]],
     people: Vec<Branch>,
     height: usize,
 ) -> Vec<Branch> {
-    let total = files.len() + people.len();
+    let total = readers_by_file.len() + people.len();
     let has_more_note = total > height;
     let line_count = if has_more_note { height - 1 } else { height };
     // People get at least a third of the lines, so that a large number of services does not hide them.
-    let lines_for_people = (line_count / 3).max(line_count.saturating_sub(files.len()));
+    let lines_for_people = (line_count / 3).max(line_count.saturating_sub(readers_by_file.len()));
     let visible_people = people.len().min(lines_for_people);
-    let visible_files = files.len().min(line_count - visible_people);
-    let selected_file = files.iter().position(|file| is_service_selected(model, file));
+    let visible_files = readers_by_file.len().min(line_count - visible_people);
+    let selected_file = readers_by_file.iter().position(|file_readers| is_service_selected(model, file_readers));
 
     let mut branches = Vec::new();
-    for file in files.iter().skip(scroll_offset(selected_file, visible_files)).take(visible_files) {
-        let is_selected = is_service_selected(model, file);
-        let rows = vec![compact_row(model, secret, file, is_selected)];
+    for file_readers in readers_by_file.iter().skip(scroll_offset(selected_file, visible_files)).take(visible_files) {
+        let is_selected = is_service_selected(model, file_readers);
+        let rows = vec![compact_row(model, secret, file_readers, is_selected)];
         branches.push(Branch { rows, is_selected, is_dashed: false });
     }
     branches.extend(people.into_iter().take(visible_people));
@@ -293,17 +294,17 @@ fn name_with_rule(name: &str, name_width: usize, name_tone: Tone, rule_tone: Ton
 
 /// Builds the rows of one service's branch, one for each task. The first row also names the service and the file, and
 /// the second shows the file's permissions below the file name.
-fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, is_selected: bool) -> Vec<Vec<Text>> {
-    let permissions = dim(readers::permissions(file[0].grant));
+fn task_rows(model: &Model, file_readers: &[Reader<'_>], widths: Widths, is_selected: bool) -> Vec<Vec<Text>> {
+    let permissions = dim(readers::permissions(file_readers[0].grant));
     let mut rows = Vec::new();
-    for (index, reader) in file.iter().enumerate() {
+    for (index, reader) in file_readers.iter().enumerate() {
         let start = match index {
             0 => service_and_file(reader, widths, is_selected),
             1 => align_with_file_name(permissions.clone(), widths),
             _ => align_with_file_name(Text::default(), widths),
         };
         let is_first = index == 0;
-        let is_last = index + 1 == file.len();
+        let is_last = index + 1 == file_readers.len();
         // Only the first row connects to the file name on its left. Each row leads to its task on the right.
         let (up, down, left, right) = (!is_first, !is_last, is_first, true);
         let fork = symbol::joint(up, down, left, right);
@@ -313,7 +314,7 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, is_selected: bo
         cells[0] = prefix + std::mem::take(&mut cells[0]);
         rows.push(cells);
     }
-    if file.len() == 1 {
+    if file_readers.len() == 1 {
         rows.push(vec![align_with_file_name(permissions, widths)]);
     }
     rows
@@ -344,10 +345,10 @@ fn task_cells(model: &Model, reader: &Reader<'_>, name_width: usize) -> Vec<Text
 }
 
 /// Builds one row that summarizes all tasks of a service that get the secret under the same file name.
-fn compact_row(model: &Model, secret: &Secret, file: &[Reader<'_>], is_selected: bool) -> Vec<Text> {
-    let name = names::shortened(format::service_name(file[0].service), usize::from(model.size.width) / 3);
+fn compact_row(model: &Model, secret: &Secret, file_readers: &[Reader<'_>], is_selected: bool) -> Vec<Text> {
+    let name = names::shortened(format::service_name(file_readers[0].service), usize::from(model.size.width) / 3);
     let mut row = vec![if is_selected { strong(name) } else { plain(name) }];
-    row.extend(reader_summary::cells(model, secret, file));
+    row.extend(reader_summary::cells(model, secret, file_readers));
     row
 }
 

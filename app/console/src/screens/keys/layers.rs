@@ -138,6 +138,7 @@ impl<'a> Picture<'a> {
 
         let mut needed_height = 2 * BORDER * to_u16(self.nested.len()) + CONTENT_HEIGHT;
         if !self.other_disks.is_empty() && !has_side_boxes {
+            // The other disk keys then share a single line.
             needed_height += 1;
         }
 
@@ -291,7 +292,8 @@ impl<'a> Picture<'a> {
         let mut box_area = Rect { x: area.right() - width, width, height, ..area };
         for disk in &self.other_disks {
             let hostname = disk.hostname.as_deref().unwrap_or_default();
-            let inner = self.draw_border(canvas, box_area, disk, hostname, "").inner(Margin::new(MARGIN, 0));
+            let no_note = "";
+            let inner = self.draw_border(canvas, box_area, disk, hostname, no_note).inner(Margin::new(MARGIN, 0));
             let lines = side_box_lines(disk, width.saturating_sub(2 * BOX_INSET));
             if inner.is_empty() {
                 draw_on_bottom_border(canvas, box_area, lines.into_iter().next().unwrap_or_default());
@@ -323,6 +325,7 @@ impl<'a> Picture<'a> {
         let area = below(area, lines_above);
 
         match values::selected_secret(self.model) {
+            // The current version is 0 if the secret has no value.
             Some(secret) if secret.current != 0 => {
                 let is_exposed = self.theft.is_some_and(|theft| stolen::exposes(self.model, theft, secret));
                 let tint = if is_exposed { Tint::Bad } else { Tint::Good };
@@ -385,6 +388,7 @@ fn side_box_lines(disk: &Layer, width: u16) -> Vec<Text> {
         Some(alert) => wrap_styled(&alert.text(), width.into(), alert.tone()),
         None => vec![dim("its own disk key"), dim(&disk.note)],
     };
+    // The nested boxes are not repeated here. Two key symbols in the colours of those boxes stand for them.
     let inner_keys = styled(symbol::KEY, Tone::SecondTask) + " ".into() + styled(symbol::KEY, Tone::FourthTask);
     lines.extend([Text::default(), inner_keys + dim(" same layers")]);
     lines
@@ -449,7 +453,8 @@ fn value_label(secret: &Secret, is_exposed: bool, width: u16) -> Text {
 }
 
 fn no_secret_message(model: &Model) -> &'static str {
-    if model.cluster.left_out.all > 0 {
+    let has_unloaded_secrets = model.cluster.left_out.all > 0;
+    if has_unloaded_secrets {
         "loading secrets"
     } else if model.list(ListId::KeyValues).is_some_and(|list| !list.filter.is_empty()) {
         "no secret matches"

@@ -150,7 +150,8 @@ fn title_note(model: &Model, hidden_count: usize, width: u16) -> Text {
     }
 
     let select_hint = key("tab") + dim(" selects");
-    let can_fix = model.focused_list() == ListId::Memory && !model.is_read_only() && first_fix(model).is_some();
+    let is_focus_on_secrets = model.focused_list() == ListId::Memory;
+    let can_fix = is_focus_on_secrets && !model.is_read_only() && first_fix(model).is_some();
     let long_note = more.clone() + key("f") + dim(" next step  ") + select_hint.clone();
     if can_fix && TITLE_WIDTH + to_u16(long_note.width()) <= width { long_note } else { more + select_hint }
 }
@@ -217,6 +218,7 @@ fn files_check(model: &Model) -> Option<CheckLine> {
     let verified_count = model.states.total_files.verified;
     let verified_label = secrets::verified_label(&model.cluster);
     let text = if verified_count == total {
+        // Copies in a Docker Swarm are in memory too, but are not counted here, so the sentence must not include them.
         let has_swarm = model.cluster.unconfirmed_copies.values().any(|copy| swarm::copy_of(copy).is_some());
         passed(&format!("every file {} is {verified_label}", if has_swarm { "on a worker" } else { "in memory" }))
     } else {

@@ -109,9 +109,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node
     let mut empty_message = dim("no tasks");
 
     // A small card lists only the tasks that have the selected secret or are in an unusual state. But if the focus is
-    // on this worker, all tasks are listed, so that the user can select any of them.
+    // on this worker, all tasks are listed, so that the user can select any of them. An unreachable worker also lists
+    // all of them, because their states are unknown.
     let is_small = !context.is_spacious || tasks.len() > usize::from(tasks_area.height);
-    let needs_all_tasks = context.is_entered(node) || context.is_unreachable(node);
+    let needs_all_tasks = context.has_focus_within(node) || context.is_unreachable(node);
     if let Some(distribution) = &context.distribution
         && is_small
         && !needs_all_tasks
@@ -171,8 +172,8 @@ fn draw_tasks(
     file_lines: FileLines,
 ) {
     let model = context.model;
-    let is_entered = context.is_entered(node);
-    let has_focus = is_entered && model.focused_list() == ListId::MachineTasks;
+    let has_focus_within = context.has_focus_within(node);
+    let has_focus = has_focus_within && model.focused_list() == ListId::MachineTasks;
     let selected_index = match model.selected(ListId::MachineTasks) {
         Some(id) if has_focus => tasks.iter().position(|task| task.id == id),
         _ => None,
@@ -210,7 +211,7 @@ fn draw_tasks(
             task_of_line.push(index);
         }
     }
-    if is_entered && let Some(list) = model.list(ListId::MachineTasks) {
+    if has_focus_within && let Some(list) = model.list(ListId::MachineTasks) {
         canvas.geometry.viewport(ListId::MachineTasks, list).set_lines(area, task_of_line);
     }
 }
@@ -233,7 +234,8 @@ fn detailed_lines(
     requested: FileLines,
 ) -> Option<Vec<Line>> {
     let height = usize::from(area.height);
-    if requested == FileLines::None || area.width < MIN_WIDTH_FOR_FILE_LINES || tasks.len() >= height {
+    let has_space_for_files = area.width >= MIN_WIDTH_FOR_FILE_LINES && tasks.len() < height;
+    if requested == FileLines::None || !has_space_for_files {
         return None;
     }
     for file_lines in [requested, FileLines::OfSelectedSecret] {
@@ -241,8 +243,8 @@ fn detailed_lines(
         for (index, task) in tasks.iter().enumerate() {
             let wants_all_files =
                 file_lines == FileLines::All || (file_lines == FileLines::OfHolders && task.is_highlighted);
-            let all_files_fit = find_task(context, task).is_none_or(|task| task.files.len() < height);
-            if wants_all_files && all_files_fit {
+            let has_too_many_files = find_task(context, task).is_some_and(|task| task.files.len() >= height);
+            if wants_all_files && !has_too_many_files {
                 lines.extend(task_with_selected_files(context, node, task, index, area.width));
                 lines.extend(other_file_lines(context, task, area.width));
             } else if task.is_highlighted {
@@ -518,6 +520,7 @@ fn other_task_status(
     free_width: usize,
 ) -> Text {
     let cluster_task = find_task(context, task);
+    // A worker that is connected should confirm an erasure soon, so warn only if the worker is down.
     if members::is_down(node)
         && let Some(task) = cluster_task
         && secrets::file_records_of_task(&context.model.cluster, task).any(|record| record.erasure_pending)

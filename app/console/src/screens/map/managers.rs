@@ -286,7 +286,8 @@ fn draw_versions(
     }
 
     let current = format!("v{}", secret.current);
-    let current_end = if secret.current == 0 {
+    let is_revoked = secret.current == 0;
+    let current_end = if is_revoked {
         canvas.text((x, y), width, dim("revoked"))
     } else if manager.unreachable_reason.is_some() {
         canvas.text((x, y), width, dim(format!(" {current} ")))
@@ -297,7 +298,7 @@ fn draw_versions(
     let view = &context.model.cluster;
     let mut other_versions: Vec<u32> = secret.versions.iter().rev().map(|version| version.number).collect();
     other_versions.retain(|number| *number != secret.current && secrets::is_value_stored(view, &secret.id, *number));
-    if secret.current == 0 && other_versions.is_empty() {
+    if is_revoked && other_versions.is_empty() {
         return;
     }
     let names = other_versions.iter().map(|number| format!(" v{number}")).collect::<Vec<_>>().concat();

@@ -91,7 +91,7 @@ impl<'a> DrawContext<'a> {
     }
 
     /// If the focus is on a worker or on one of its tasks, returns the id of that worker.
-    fn entered_worker(&self) -> Option<&str> {
+    fn focused_worker(&self) -> Option<&str> {
         match (self.model.focused_list(), machines::selected(self.model)?) {
             (ListId::Machines | ListId::MachineTasks, Machine::Worker(id)) => Some(id),
             _ => None,
@@ -99,8 +99,8 @@ impl<'a> DrawContext<'a> {
     }
 
     /// Whether the focus is on this worker or on one of its tasks.
-    fn is_entered(&self, node: &Node) -> bool {
-        self.entered_worker() == Some(&node.id)
+    fn has_focus_within(&self, node: &Node) -> bool {
+        self.focused_worker() == Some(&node.id)
     }
 
     /// The progress of an animation, or `None` if it is not running.
@@ -182,7 +182,7 @@ fn draw_secrets_and_machines(canvas: &mut Canvas<'_>, area: Rect, context: &Draw
     // With many workers, the map has no room to list their tasks. While such a worker has the focus, a box with its
     // tasks is drawn in place of the list of secrets.
     if !machines.shows_tasks
-        && let Some(id) = context.entered_worker()
+        && let Some(id) = context.focused_worker()
         && let Some(node) = context.model.cluster.nodes.get(id)
     {
         let card_area = Rect { x: left.x + MARGIN, width: content_width(left), ..left };
@@ -210,6 +210,7 @@ fn draw_machines(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>)
     let [workers_area, swarms_area] = split_columns(below(area, upper_height), workers_width);
     let workers = workers::draw(canvas, workers_area, context);
     let swarms_height = swarms::draw(canvas, swarms_area, context, &workers);
+    // After an election, the managers' boxes slide to new positions. Until then, the wires have no place to start.
     if !managers.is_sliding {
         wires::draw(canvas, wires_area, managers.leader_x, &workers.endpoints);
     }

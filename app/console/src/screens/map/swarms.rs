@@ -51,7 +51,7 @@ struct Line {
 /// Returns the Docker Swarms into which secrets are synced, each with the copies of secrets that it has.
 pub fn synced_swarms(view: &ClusterView) -> Vec<SyncedSwarm<'_>> {
     // A new copy has no Swarm id until the syncing task has reported it. Until then, assume that it goes to the same
-    // Swarm as the other copies made by that sync service.
+    // Swarm as the other copies made by that sync service. If there are none, the service's name stands in for the id.
     let reported_copies = swarm_copies(view).filter(|(_, copy)| !copy.swarm_id.is_empty());
     let swarm_id_by_service: BTreeMap<&String, &String> =
         reported_copies.map(|(_, copy)| (&copy.service, &copy.swarm_id)).collect();
@@ -107,6 +107,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, work
         // The arrow starts at the workers, because a Swarm gets its values from a worker and not from the leader.
         let is_synced_from_neighbour = match &workers.rightmost_id {
             Some(node_id) => swarm.is_synced_from(node_id),
+            // All workers share one box, so any running sync task is in that box.
             None => swarm.sync_tasks.values().any(Option::is_some),
         };
         let arrow_y = max_area.y + BORDER;

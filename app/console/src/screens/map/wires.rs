@@ -56,6 +56,8 @@ fn dashes(width: u16) -> Text {
     line(symbol::BROKEN_RULE.to_string().repeat(width.into()))
 }
 
+/// Draws a vertical line down from the leader (the trunk), a horizontal line (the bus), and an arrow from the bus to
+/// each endpoint. If there is no leader, draws a message instead.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, endpoints: &[Endpoint]) {
     if endpoints.is_empty() {
         return;

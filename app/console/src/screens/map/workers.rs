@@ -110,7 +110,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> W
     if workers.is_empty() {
         let text = "There are no workers yet. Press 6, then n, to see how to add one.";
         canvas.paragraph(area, text, Tone::Dim);
-        return WorkersLayout { height: 2, has_cards: true, endpoints: Vec::new(), rightmost_id: None };
+        let message_height = 2;
+        return WorkersLayout { height: message_height, has_cards: true, endpoints: Vec::new(), rightmost_id: None };
     }
     let cards_fit = width_per_box(area.width, to_u16(workers.len()), CELL_GAP) >= MIN_CARD_WIDTH;
     if cards_fit {
@@ -183,7 +184,7 @@ fn draw_in_one_box(
     let grid = choose_grid(grid_area, &workers);
     let rows_per_page = (grid_area.height / grid.cell.height).max(1);
     let page_size = usize::from(grid.cells_per_row) * usize::from(rows_per_page);
-    let selected_index = workers.iter().position(|node| context.is_entered(node)).unwrap_or(0);
+    let selected_index = workers.iter().position(|node| context.has_focus_within(node)).unwrap_or(0);
     let page_start = selected_index - selected_index % page_size;
     let page = page_start..(page_start + page_size).min(workers.len());
     let visible_rows = grid.row_count(workers.len()).min(rows_per_page);
@@ -217,6 +218,7 @@ fn draw_in_one_box(
         });
     }
 
+    // A single connection leads to the box, so it animates one delivery, to a worker on the first page.
     let delivery = workers.iter().take(page_size).find_map(|node| delivery_animation(context, node));
     let endpoint = Endpoint { x: area.x + area.width / 2, has_selected_secret, is_unreachable: false, delivery };
     WorkersLayout { height, has_cards, endpoints: vec![endpoint], rightmost_id: None }
@@ -283,7 +285,7 @@ fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, nod
             canvas.tint(area, tint);
         }
     }
-    if context.is_entered(node) {
+    if context.has_focus_within(node) {
         canvas.select(area);
     }
 }
@@ -296,6 +298,7 @@ fn worker_symbol(context: &DrawContext<'_>, node: &Node, state: Option<FileState
     } else if let Some(state) = state {
         state.symbol()
     } else if context.distribution.is_none() {
+        // No secret is selected, so the symbol only says that the worker is reachable.
         good(symbol::GOOD)
     } else {
         line(symbol::NOTHING)

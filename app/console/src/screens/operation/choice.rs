@@ -96,7 +96,8 @@ impl Options<'_> {
         self.append_options(with_help, matches, width)
     }
 
-    /// Appends the options with these indexes to the line, until one does not fit.
+    /// Appends the options with these indexes to the line, until one does not fit. Skips the empty name, which stands
+    /// for "nothing chosen".
     fn append_options(&self, mut line: Text, indexes: impl Iterator<Item = usize>, width: usize) -> Text {
         for index in indexes.filter(|index| !self.names[*index].is_empty()).take(MAX_LISTED_OPTIONS) {
             let option = dim(format!("{GAP}( ) {}", self.names[index]));

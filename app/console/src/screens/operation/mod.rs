@@ -314,15 +314,16 @@ fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, 
     }
 
     let width = width_from(area, x);
-    let focused_name = page.name_to_confirm();
-    if let Some(name) = focused_name {
-        canvas.select(Rect { x, y, width: name_field_width(page, name).min(width), height: 1 });
-    }
-    canvas.input((x, y), width, &page.confirmation, focused_name.is_some());
-
     let expected_name = page.plan.as_ref().map(CombinedPlan::confirmation_name).unwrap_or_default();
+    let field_width = name_field_width(page, expected_name);
+    let has_focus = page.name_to_confirm().is_some();
+    if has_focus {
+        canvas.select(Rect { x, y, width: field_width.min(width), height: 1 });
+    }
+    canvas.input((x, y), width, &page.confirmation, has_focus);
+
     if !expected_name.starts_with(page.confirmation.text().trim()) {
-        let warning_x = x + (name_field_width(page, expected_name) + MARGIN).min(width);
+        let warning_x = x + (field_width + MARGIN).min(width);
         canvas.text((warning_x, y), width_from(area, warning_x), bad(format!("{} no match", symbol::BAD)));
     }
 }
@@ -381,12 +382,12 @@ fn field_hint(model: &Model, page: &OperationPage, field: &Field, is_focused: bo
 /// does not take a path, or if nothing is known about it.
 fn path_hint(page: &OperationPage, field: &Field, path: &str) -> Option<Text> {
     let must_be_new = *field.path.as_ref()? == PathUse::New;
-    let PathInfo { file, names } = page.path_info(path)?;
+    let PathInfo { file, names: completions } = page.path_info(path)?;
     match file {
         Ok(_) if must_be_new => Some(bad(symbol::BAD) + plain(" already exists")),
         Ok(description) => Some(good(symbol::GOOD) + plain(format!(" {description}"))),
-        Err(_) if names.is_empty() => None,
-        Err(_) => Some(key("tab") + dim(format!(" {}", names.join("  ")))),
+        Err(_) if completions.is_empty() => None,
+        Err(_) => Some(key("tab") + dim(format!(" {}", completions.join("  ")))),
     }
 }
 

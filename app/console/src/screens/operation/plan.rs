@@ -99,6 +99,7 @@ fn input_problem(page: &OperationPage, width: usize) -> Option<Vec<Text>> {
         }
         return Some(lines);
     }
+    // The operation has started and may itself have created the file, so the remaining checks no longer apply.
     if page.running_job.is_some() {
         return None;
     }
@@ -159,6 +160,7 @@ fn change_parts(
             overview.routes.iter().filter(|route| route.change != RouteChange::Unchanged).cloned().collect();
         routes = routes::lines(&changed_routes, width);
     }
+    // The diagram goes first only if it is short and does not push any step out of view.
     if routes.len() <= free_height.min(MAX_LEADING_ROUTES_HEIGHT) {
         parts.extend([routes, steps]);
     } else {
@@ -199,6 +201,7 @@ fn verdict<'a>(page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a
 /// Builds the blocks of lines for a revocation's plan: what it does, and where the value will remain. If the revocation
 /// is blocked, there is only one block, with the reasons.
 fn revocation_parts(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, width: usize) -> Vec<Part> {
+    // A line without a subject is the result of a check, and concerns the whole revocation.
     let checks = overview.text.lines.iter().filter(|line| line.subject.is_empty());
     let (refusals, warnings): (Vec<&PlanLine>, Vec<&PlanLine>) =
         checks.partition(|check| check.level == CheckLevel::Blocked);
@@ -320,6 +323,7 @@ fn loss_heading(page: &OperationPage) -> &'static str {
 fn totals_line(steps: &[&PlanLine], loss_heading: &'static str) -> Option<Text> {
     let mut count_by_verb: BTreeMap<Verb, usize> = BTreeMap::new();
     for step in steps.iter().filter(|step| step.verb != Verb::None) {
+        // A step has `names` only if it stands for several objects, as in `7 services`.
         *count_by_verb.entry(step.verb).or_default() += step.names.len().max(1);
     }
     if count_by_verb.is_empty() {

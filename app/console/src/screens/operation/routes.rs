@@ -33,7 +33,8 @@ struct Columns {
 
 impl Columns {
     /// Chooses column widths that fit into `width`. If space is short, it first shortens the names of services whose
-    /// grants do not change, and then omits the `FILE` column. Returns `None` if that is not enough.
+    /// grants do not change. Then it omits the `FILE` column by giving it the width 0, provided that the column would
+    /// only repeat the secrets' names. Returns `None` if that is not enough.
     fn fit(routes: &[Route], width: usize) -> Option<Self> {
         let secret_label_width = max_width(routes, |route| secret_label(route).width()).max("SECRET".len());
         let secret = secret_label_width + JUNCTION_WIDTH + WIRE_WIDTH;
@@ -69,7 +70,8 @@ fn file_label(route: &Route) -> String {
     if route.pinned == 0 { route.target.clone() } else { format!("{}, pinned to v{}", route.target, route.pinned) }
 }
 
-/// Returns the lines of the diagram of grants. In `routes`, the grants that do not change must come first.
+/// Returns the lines of the diagram of grants. In `routes`, the grants that do not change must come first. If there are
+/// any, all routes must be for the same secret.
 ///
 /// If the diagram does not fit into `width`, the changes are described in words instead. Cutting them is not an option,
 /// because the user must be able to read the affected names in full.
@@ -150,9 +152,11 @@ fn other_columns(route: &Route, columns: &Columns) -> Text {
         RouteChange::Added => (Tone::Strong, accent("  new")),
     };
     let service = styled(names::shortened(&route.service, columns.service - WIRE_WIDTH), name_tone);
-    let file = match columns.file {
-        0 => Text::default(),
-        width => with_wire(styled(file_label(route), name_tone), width, route),
+    let has_file_column = columns.file > 0;
+    let file = if has_file_column {
+        with_wire(styled(file_label(route), name_tone), columns.file, route)
+    } else {
+        Text::default()
     };
 
     let hostnames = route.workers.join(", ");

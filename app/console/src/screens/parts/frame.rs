@@ -111,6 +111,7 @@ fn status_items(model: &Model, is_wide: bool) -> Vec<Text> {
 
 /// How many managers are reachable, and whether they have a quorum and a leader.
 fn manager_status(model: &Model, is_wide: bool) -> Text {
+    // Just after the console has connected, the state of some managers is unknown. That is not shown as a problem.
     let quorum = Quorum::of(&model.cluster);
     let reachable = count_of_total(quorum.reachable, quorum.voters, "manager", is_wide);
     if model.cluster.has_lost_quorum() {
@@ -463,7 +464,8 @@ pub fn draw_input_line(canvas: &mut Canvas<'_>, footer_y: u16, model: &Model) {
 
 /// Draws the suggestions from the bottom up, so that the best match is next to the input line.
 fn draw_suggestions(canvas: &mut Canvas<'_>, area: Rect, command: &Command) {
-    let right = area.width - INPUT_X;
+    let right_margin = INPUT_X;
+    let right = area.width - right_margin;
     let first = scroll_offset(command.selected, area.height.into());
     let suggestions = command.suggestions.iter().enumerate().skip(first);
     for (y, (index, suggestion)) in (area.y..area.bottom()).rev().zip(suggestions) {

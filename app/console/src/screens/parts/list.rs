@@ -52,7 +52,7 @@ pub fn is_focused(model: &Model, id: ListId) -> bool {
 }
 
 /// Returns a note for a list's heading that says how many rows the user has marked, and which filter and sort order are
-/// set. It is empty if none of these apply.
+/// set. It is empty if none of these apply. `columns` is needed only to name the column by which the list is sorted.
 pub fn settings_note(list: &List, columns: &[Column]) -> Text {
     let mut note = marks_note(list);
     if !list.filter.is_empty() {

@@ -42,14 +42,19 @@ pub struct Strips {
     name_width: u16,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Urgency {
+    Low,
+    High,
+}
+
 /// Says how to draw a list as lines of symbols. Each of the functions takes the key of a row.
 pub struct StripStyle<'a> {
     pub title: &'a str,
     pub legend: Text,
     pub symbol: &'a dyn Fn(&str) -> Text,
-    /// How urgently a row needs attention, from 0 for not at all up to `max_urgency`.
-    pub urgency: &'a dyn Fn(&str) -> u8,
-    pub max_urgency: u8,
+    /// How urgently a row needs attention. `None` if it needs none.
+    pub urgency: &'a dyn Fn(&str) -> Option<Urgency>,
     /// Describes a row in words. Each line of symbols is followed by the description of its selected row, or else of
     /// its most urgent row.
     pub note: &'a dyn Fn(&str) -> Text,
@@ -58,8 +63,8 @@ pub struct StripStyle<'a> {
 impl StripStyle<'_> {
     /// The first of the most urgent rows. `None` if no row needs attention.
     fn most_urgent<'k>(&self, keys: &'k [String]) -> Option<&'k String> {
-        for urgency in (1..=self.max_urgency).rev() {
-            if let Some(key) = keys.iter().find(|key| (self.urgency)(key) == urgency) {
+        for urgency in [Urgency::High, Urgency::Low] {
+            if let Some(key) = keys.iter().find(|key| (self.urgency)(key) == Some(urgency)) {
                 return Some(key);
             }
         }
@@ -112,6 +117,7 @@ impl Strips {
 
         let viewport = canvas.geometry.viewport(self.id, list);
         viewport.set_lines(body, first_row_of_line);
+        // The strips have no columns to sort by. Forget those of an earlier frame in which the list was a table.
         viewport.columns.headings.clear();
     }
 }

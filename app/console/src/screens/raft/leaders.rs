@@ -197,6 +197,7 @@ impl<'a> Timeline<'a> {
             None => self.end_x() - 1,
         };
         fill_columns(canvas, first_x..last_x, y, symbol::FULL, tone);
+        // The oldest known term has no cause, and so gets no marker for its election.
         if term.cause.is_some() {
             canvas.text((first_x, y), 1, warning(symbol::KEY));
         }

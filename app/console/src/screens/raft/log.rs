@@ -290,10 +290,11 @@ fn draw_remarks(canvas: &mut Canvas<'_>, area: Rect, window: &Window, remarks: V
 /// label begins.
 fn draw_commit_line(canvas: &mut Canvas<'_>, logs_area: Rect, logs: &Logs<'_>, window: &Window) -> u16 {
     // The line runs through the gap before the first uncommitted entry.
-    let x = window.x(logs.committed + 1) - CELL_GAP;
+    let first_uncommitted = logs.committed + 1;
+    let x = window.x(first_uncommitted) - CELL_GAP;
     let pointer = if logs.committed > *window.indexes.end() {
         symbol::RIGHT
-    } else if logs.committed < window.earlier_count() {
+    } else if first_uncommitted < *window.indexes.start() {
         symbol::LEFT
     } else {
         for y in logs_area.y - ARROW_HEIGHT..logs_area.bottom() {
