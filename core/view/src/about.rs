@@ -29,6 +29,10 @@ pub enum About {
 }
 
 impl About {
+    pub(crate) const ALL_NODES: Self = Self::Nodes("");
+    pub(crate) const ALL_SECRETS: Self = Self::Secrets("");
+    pub(crate) const ALL_SERVICES: Self = Self::Services("");
+
     /// The filter of a list of nodes, secrets or services. Empty for any other subject.
     pub fn filter(&self) -> &'static str {
         match self {

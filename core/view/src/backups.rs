@@ -48,18 +48,18 @@ pub fn describe_schedule(schedule: &BackupSchedule) -> String {
 
 /// The scheduled backups in `directory` that the leader should delete: all but the newest `keep`.
 ///
-/// `held_since_ms` is when this cluster was restored from a backup. Older backups are left out, because they belong to
+/// `restored_at_ms` is when this cluster was restored from a backup. Older backups are left out, because they belong to
 /// the original cluster.
 pub fn surplus<'a>(
     backups: &'a [BackupRecord],
     directory: &'a str,
     keep: u32,
-    held_since_ms: i64,
+    restored_at_ms: i64,
 ) -> impl Iterator<Item = &'a BackupRecord> {
     backups
         .iter()
         .rev()
-        .filter(move |backup| backup.scheduled && backup.at_ms > held_since_ms)
+        .filter(move |backup| backup.scheduled && backup.at_ms > restored_at_ms)
         .filter(move |backup| Path::new(&backup.file).parent() == Some(Path::new(directory)))
         .skip(keep as usize)
 }
@@ -274,8 +274,10 @@ fn find_same_backup<'a>(
         return backups.iter_mut().find(|backup| backup.location == listed_backup.location);
     }
 
-    // The audit record of a manual backup has no location, but is written just before the state is captured.
+    // The audit record of a manual backup has no location, but is written just before the state is captured. So only
+    // the last such record before the backup can match.
     let earlier = backups.iter_mut().filter(|backup| !backup.is_scheduled && backup.index <= listed_backup.index);
     let latest = earlier.max_by_key(|backup| backup.index)?;
-    if latest.location.is_none() && latest.created_by == listed_backup.created_by { Some(latest) } else { None }
+    let is_already_matched = latest.location.is_some();
+    if !is_already_matched && latest.created_by == listed_backup.created_by { Some(latest) } else { None }
 }

@@ -140,6 +140,7 @@ pub fn fix_command(credential: &Credential) -> String {
         return String::new();
     }
 
+    // Either command retries the failed step: setting the same hook again, or revoking the version.
     let name = &credential.secret_name;
     if is_key(credential) && !credential.revoked {
         format!("wardroom secret update --retire-hook {} {name}", credential.hook)
@@ -148,7 +149,8 @@ pub fn fix_command(credential: &Credential) -> String {
     }
 }
 
-/// Tells the user what happens next and what they can do. The text is appended to an error message.
+/// Tells the user how the withdrawal continues and what they can do. The text is appended to an error message that
+/// names the use or the failure which holds it up.
 pub fn next_steps(credential: &Credential) -> String {
     if let Some(usage) = credential.uses.first() {
         return format!("wardroom continues once that has ended; next step: `{}`", usage.command);
@@ -157,6 +159,7 @@ pub fn next_steps(credential: &Credential) -> String {
     match manual_sql(credential) {
         "" => retry.to_owned(),
         sql if still_works(credential) => format!("{retry}; to do it yourself, run: {sql}"),
+        // The account is disabled, but may still have open sessions.
         sql => {
             format!("{retry}; that lasts until it can see that no session is left; to end them yourself, run: {sql}")
         }

@@ -96,7 +96,8 @@ pub fn calendar(view: &ClusterView) -> Calendar {
     calendar_with_dates(view, secrets_with_value.map(|(id, secret)| (id, secret_due_date(secret))))
 }
 
-/// Like [`calendar`], for a caller that has already computed the due dates of the secrets.
+/// Like [`calendar`], for a caller that has already computed the due dates of the secrets. The items that a person must
+/// renew come first, and each group is sorted by time.
 pub fn calendar_with_dates<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a>>) -> Calendar {
     let mut calendar = Calendar::default();
     add_secrets(view, dates, &mut calendar);
@@ -288,6 +289,7 @@ fn node_certificates_expiry(view: &ClusterView) -> Option<DueItem> {
         key: "nodes".to_owned(),
         name: format::count(members::permanent_nodes(view).count(), "node certificate"),
         at_ms,
+        // The renewals have no fixed interval.
         renewal: Renewal::Automatic { every_ms: 0 },
         description: "each node renews its certificate before it expires".to_owned(),
         short_description: Some("each node renews its certificate"),

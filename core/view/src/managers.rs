@@ -93,7 +93,8 @@ fn entries_behind(leader: Option<&ManagerStatus>, node_id: &str, status: Option<
 /// Whether a node is a Raft learner: it is becoming a manager but has no vote yet, even if it already has a manager's
 /// certificate.
 ///
-/// If the node has not sent us its status yet, we assume it is a learner unless the leader lists it as a follower.
+/// If the node has not sent us its status yet, we assume it is a learner unless it is known as a manager: it is listed
+/// as an unreachable one, is the leader, or is one of the leader's followers. Without a leader, we assume it is not.
 pub fn is_learner(view: &ClusterView, node: &Node) -> bool {
     if node.desired_role() != Role::Manager {
         return false;

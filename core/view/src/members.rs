@@ -41,6 +41,8 @@ pub enum RaftStatus {
     Unknown,
 }
 
+/// The node's status among the managers. `Waiting` means that it is becoming a manager, but has not reported that it is
+/// a learner. `Unknown` means that it is a manager which has not sent us its status.
 pub fn raft_status(view: &ClusterView, node: &Node) -> RaftStatus {
     let is_manager = node.role() == Role::Manager;
     if !is_manager && node.desired_role() != Role::Manager {

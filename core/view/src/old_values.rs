@@ -121,7 +121,6 @@ fn first_blocked_version(view: &ClusterView, secret: &Secret, now_ms: i64) -> Op
 }
 
 /// Something that prevents the erasure of a version. Each variant holds the name of a service, node, hook or account.
-/// `Display` writes the condition that removes the obstacle, to complete the sentence "v1 is kept until …".
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     FailingService(String),
@@ -133,6 +132,7 @@ pub enum Obstacle {
 }
 
 impl fmt::Display for Obstacle {
+    /// Writes the condition that removes the obstacle, to complete the sentence "v1 is kept until …".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::FailingService(service) => write!(f, "{service} is running"),
@@ -174,6 +174,7 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
         if credential.version != version || !credentials::still_works(&credential) {
             continue;
         }
+        // An account is an obstacle for as long as it works, and a key only if its retire hook has failed.
         if !credentials::is_key(&credential) {
             obstacles.push(Obstacle::EnabledAccount(credential.accounts.join(" and ")));
         } else if credential.failure.is_some() {

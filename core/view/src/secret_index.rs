@@ -447,6 +447,7 @@ impl SecretIndex {
             Some(entry) => &entry.pending_erasures,
             None => &EMPTY,
         };
+        // Each entry counts a single file. Its `erasure_pending` is 0 while a rotation still needs that file.
         pending_erasures
             .iter()
             .filter(|(_, counts)| counts.erasure_pending > 0)

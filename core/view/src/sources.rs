@@ -42,6 +42,8 @@ pub struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    /// Collects what the managers report about the source that `credentials` belong to. Checks from before the current
+    /// credentials were stored are left out.
     pub fn new(view: &'a ClusterView, credentials: &'a Secret) -> Self {
         let source_name = name(credentials);
         let stored_at_ms = match credentials.current_version() {

@@ -193,10 +193,12 @@ fn current_readers(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> V
 fn readers_before_history(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> Vec<Reader> {
     let complete_since_ms = match history(view) {
         Some(history) => history.complete_since_ms,
+        // Without a history, every former operator is missed.
         None => i64::MAX,
     };
     let mut readers = Vec::new();
     for former in former_operators(view).iter().filter(|former| former.removed_at_ms <= complete_since_ms) {
+        // The start of the access is not recorded, so assume that the operator had it from the beginning.
         if let Some(span) = TimeSpan::from_api(0, former.removed_at_ms).overlap(lifetime)
             && could_read(former, secret)
         {

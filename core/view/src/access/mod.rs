@@ -120,6 +120,7 @@ impl<'a> OperatorAccess<'a> {
     fn with_teams(view: &'a ClusterView, operator: &'a Operator, teams: &'a [Team]) -> Self {
         let team = teams.iter().find(|team| team.name == operator.team);
         let mut grants = Vec::new();
+        // Grants matter only to a member of a team. They are sorted for the binary search in `reason_for`.
         if team.is_some() {
             for service in view.services.values() {
                 grants.extend(

@@ -79,7 +79,7 @@ fn report_expiring_operator(operator: &Operator, now_ms: i64, findings: &mut Fin
             .command(&command);
     }
 
-    // A token that was issued for a day or less is meant to expire.
+    // `ends_at_ms` is when a runner's token expires. A token that was issued for a day or less is meant to expire.
     let is_long_lived = operator.ends_at_ms.saturating_sub(operator.created_at_ms) > DAY_MS;
     if is_long_lived && is_expiring(now_ms, operator.created_at_ms, operator.ends_at_ms) {
         let what = format!("the token of runner {name} {}", describe_expiry(now_ms, operator.ends_at_ms));
@@ -185,7 +185,7 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
         if is_age_known && age_ms > MANAGER_TOKEN_MAX_AGE_MS && never_expires {
             let what = format!("the manager join token is {} old", time::short_duration(age_ms));
             findings
-                .add(Severity::Warning, Check::JoinToken.finding_name("manager"), what, About::Nodes(""))
+                .add(Severity::Warning, Check::JoinToken.finding_name("manager"), what, About::ALL_NODES)
                 .why("rotate it")
                 .command("wardroom swarm join-token --rotate manager");
         }
@@ -197,7 +197,7 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
     {
         let what = format!("the worker join token has been used {} times and has no usage limit", token.uses);
         findings
-            .add(Severity::Notice, Check::JoinToken.finding_name("worker"), what, About::Nodes(""))
+            .add(Severity::Notice, Check::JoinToken.finding_name("worker"), what, About::ALL_NODES)
             .command("wardroom swarm join-token --rotate worker");
     }
 }

@@ -90,31 +90,31 @@ checks! {
         Failure "nodes are down" "node ls" About::Nodes("state=down|left");
     };
     Machine "machine" Wardroom "every node has the permissions that its tasks need" {
-        Failure "nodes cannot deliver secrets" "status" About::Nodes("");
-        Warning "nodes do not have the permissions that tasks need" "status" About::Nodes("");
+        Failure "nodes cannot deliver secrets" "status" About::ALL_NODES;
+        Warning "nodes do not have the permissions that tasks need" "status" About::ALL_NODES;
     };
     Upgrade "upgrade" Wardroom "all nodes run the same release";
     Service "service" Every "every service is running normally" {
         Failure "services have failed" "service ls" About::Services("state=failed|paused|rolled");
-        Warning "services have failed recently" "service ls" About::Services("");
+        Warning "services have failed recently" "service ls" About::ALL_SERVICES;
     };
     Update "update" Every "no service update has failed" {
         Warning "services failed to update" "service ls" About::Services("state=paused|rolled");
     };
     EarlierValue "earlier-value" Every "no service is known to use an earlier value" {
-        Warning "services still use an earlier value" "service ls" About::Services("");
+        Warning "services still use an earlier value" "service ls" About::ALL_SERVICES;
     };
     RotationPaused "rotation-paused" Every "no rotation is paused";
     RotationFailed "rotation-failed" Every "the last rotation of each secret has succeeded" {
         Warning "rotations have failed" "rotation ls" About::Secrets("state=rolled");
     };
     Schedule "schedule" Wardroom "scheduled rotations start on time" {
-        Warning "scheduled rotations did not start" "secret ls" About::Secrets("");
+        Warning "scheduled rotations did not start" "secret ls" About::ALL_SECRETS;
     };
     Retire "retire" Wardroom "old database accounts and keys no longer work" {
-        Failure "revoked values may still work" "status --all" About::Secrets("");
-        Warning "secrets have old values that are not retired" "status --all" About::Secrets("");
-        Notice "secrets have old values that are about to be retired" "status --all" About::Secrets("");
+        Failure "revoked values may still work" "status --all" About::ALL_SECRETS;
+        Warning "secrets have old values that are not retired" "status --all" About::ALL_SECRETS;
+        Notice "secrets have old values that are about to be retired" "status --all" About::ALL_SECRETS;
     };
     OldCluster "old-cluster" Wardroom "nothing is on hold after a restore";
     Source "source" Wardroom "source credentials can be renewed";
@@ -156,10 +156,10 @@ checks! {
     SameValue "same-value" Leader "no two environments share a password or key";
     FormerOperator "former-operator" Leader "no removed operator had access to a current value";
     UnreadGrant "unread-grant" Monitored "no service has left a secret unread for a day" {
-        Advice "services have secrets that they have not read" "status" About::Services("");
+        Advice "services have secrets that they have not read" "status" About::ALL_SERVICES;
     };
     Placement "placement" Wardroom "no shared network keeps all replicas of a service on one machine" {
-        Advice "services are placed by their shared networks" "status --all" About::Services("");
+        Advice "services are placed by their shared networks" "status --all" About::ALL_SERVICES;
     };
     Autolock "autolock" Monitored "autolock protects the managers' disks";
     SingleManager "single-manager" Monitored "there is more than one manager";

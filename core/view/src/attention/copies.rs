@@ -33,7 +33,7 @@ fn report_removed_machines(view: &ClusterView, findings: &mut Findings) {
                 Severity::Warning,
                 Check::UnconfirmedCopies.finding_name(format!("node/{hostname}")),
                 what,
-                About::Nodes(""),
+                About::ALL_NODES,
             )
             .why(format!("no erasure was confirmed for {}; erase that data, or rotate the secrets", machine.location))
             .command(format!("wardroom secret write-off --node {hostname}"));
@@ -51,7 +51,7 @@ fn report_old_templates(view: &ClusterView, findings: &mut Findings) {
     if !locations.is_empty() {
         let what = "templates on workers that run an older release may contain revoked secrets";
         findings
-            .add(Severity::Warning, Check::UnconfirmedCopies.finding_name("upgrade/templates"), what, About::Nodes(""))
+            .add(Severity::Warning, Check::UnconfirmedCopies.finding_name("upgrade/templates"), what, About::ALL_NODES)
             .why(copies::abbreviated_list(&locations))
             .command("wardroom help upgrade");
     }
@@ -66,7 +66,7 @@ fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
 
     let mut secrets = copies_by_secret.into_iter();
     for ((name, id), copies) in secrets.by_ref().take(MAX_SEPARATE_FINDINGS) {
-        let about = if view.secrets.contains_key(id) { About::Secret(id.to_owned()) } else { About::Secrets("") };
+        let about = if view.secrets.contains_key(id) { About::Secret(id.to_owned()) } else { About::ALL_SECRETS };
         let what = format!("the erasure of {name} was never confirmed");
         let command = fix_command(view, id, name, &copies);
         let why = copies::abbreviated_list(&copies::locations(view, copies));
@@ -80,7 +80,7 @@ fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
     if let Some(first_name) = other_names.first() {
         let what = format!("the erasure of {} was never confirmed", format::count(other_names.len(), "more secret"));
         findings
-            .add(Severity::Warning, Check::UnconfirmedCopies, what, About::Secrets(""))
+            .add(Severity::Warning, Check::UnconfirmedCopies, what, About::ALL_SECRETS)
             .why(copies::abbreviated_list(&other_names))
             .command(format!("wardroom secret holders {first_name}"));
     }

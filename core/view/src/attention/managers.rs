@@ -48,7 +48,7 @@ fn report_even_voter_count(voters: usize, findings: &mut Findings) {
     let noun = if voters == 2 { "manager" } else { "managers" };
     let what = format!("{voters} managers tolerate {tolerated_failures}, the same as {} {noun}", voters - 1);
     findings
-        .add(Severity::Notice, Check::EvenManagers, what, About::Nodes(""))
+        .add(Severity::Notice, Check::EvenManagers, what, About::ALL_NODES)
         .why("promote or demote a node to get an odd number of managers")
         .command("wardroom node ls");
 }

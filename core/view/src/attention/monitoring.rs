@@ -43,9 +43,10 @@ fn add_leader_finding(view: &ClusterView, recorded: &v1::Finding, findings: &mut
         Check::FormerOperator => About::Operators,
         Check::ExposedValue | Check::SameValue => match recorded.secret_ids.first() {
             Some(secret_id) if view.secrets.contains_key(secret_id) => About::Secret(secret_id.clone()),
-            _ => About::Secrets(""),
+            _ => About::ALL_SECRETS,
         },
         Check::AuditForwarding => About::Alerts,
+        // The leader's remaining checks look for refused calls and unusual activity in the audit log.
         _ => About::Audit { refused: check == Check::Refusals },
     };
     let severity = match recorded.severity() {
@@ -92,6 +93,7 @@ fn report_missing_backup(view: &ClusterView, monitoring: &Monitoring, now_ms: i6
             if age_ms < MAX_BACKUP_AGE_MS {
                 return;
             }
+            // A demo or a local cluster gets only advice.
             let severity = if super::is_embedded(view) { Severity::Advice } else { Severity::Warning };
             (severity, format!("the last backup is {} old", time::long_duration(age_ms)))
         }

@@ -20,7 +20,7 @@ pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: 
 
     if view.nodes.values().filter(|node| node.role() == Role::Manager).count() == 1 {
         findings
-            .add(Severity::Advice, Check::SingleManager, "there is only one manager", About::Nodes(""))
+            .add(Severity::Advice, Check::SingleManager, "there is only one manager", About::ALL_NODES)
             .why("a cluster with three managers survives the loss of one")
             .command("wardroom help cluster");
     }

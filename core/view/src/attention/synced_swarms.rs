@@ -27,6 +27,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
         report_waiting_rotation(view, rotation, now_ms, findings);
     }
 
+    // Every copy in a Docker Swarm is listed as unconfirmed, because Docker sends no receipts.
     for file_record in view.unconfirmed_copies.values() {
         let Some(copy) = swarm::copy_of(file_record) else { continue };
         let Some(sync_service) = swarm::sync_service_of(view, copy) else { continue };
@@ -83,6 +84,7 @@ fn report_revoked_copy(view: &ClusterView, file_record: &FileRecord, now_ms: i64
     let secret = view.secrets.get(secret_id);
     let revoked_at_ms = match secret.and_then(|secret| secret.version(*version)) {
         Some(revoked_version) => revoked_version.state_since_ms,
+        // The version is no longer listed, so its revocation counts as long ago.
         None => 0,
     };
     // A copy whose erasure nothing can confirm is reported by the check for unconfirmed copies.
@@ -94,7 +96,7 @@ fn report_revoked_copy(view: &ClusterView, file_record: &FileRecord, now_ms: i64
     let problem = swarm::users([file_record]).map(|user| &user.service.problem).find(|problem| !problem.is_empty());
     let about = match secret {
         Some(secret) => About::Secret(secret.id.clone()),
-        None => About::Secrets(""),
+        None => About::ALL_SECRETS,
     };
     findings
         .add(Severity::Failure, Check::Erasure.finding_name(format!("{name}/swarm/v{version}")), what, about)
@@ -139,7 +141,8 @@ fn report_stuck_service(
         .filter(|grant| grant.secret_id == secret.id)
         .map(|grant| grants::effective_version(secret, grant))
         .collect();
-    if granted_versions.is_empty() || granted_versions.contains(&version) {
+    let is_secret_synced = !granted_versions.is_empty();
+    if !is_secret_synced || granted_versions.contains(&version) {
         return;
     }
 

@@ -42,7 +42,7 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
             (Severity::Warning, format!("{} are unavailable until every manager is upgraded", features.join("; ")))
         }
     };
-    findings.add(severity, Check::Upgrade, what, About::Nodes("")).why(why).command("wardroom help upgrade");
+    findings.add(severity, Check::Upgrade, what, About::ALL_NODES).why(why).command("wardroom help upgrade");
 }
 
 /// The features that the newest manager supports, but that the cluster cannot use until all managers do.

@@ -94,7 +94,8 @@ impl ErasureStatus {
     }
 
     /// Adds what remains of version `number`: its stored value, if the managers still have it, and its copies.
-    /// `implied_version` is passed on to [`Self::add_copies`].
+    /// While the value is stored, only the copies that should have been erased count. The locations name their version,
+    /// unless it is `implied_version`.
     fn add_version(&mut self, view: &ClusterView, secret_id: &str, number: u32, implied_version: u32) {
         let copies = if secrets::is_value_stored(view, secret_id, number) {
             self.stored_versions.insert(number);

@@ -279,10 +279,10 @@ pub(crate) mod tests {
 
     /// An unconfirmed copy of `db`, in the task `t` on the node `n`.
     pub(crate) fn unconfirmed_copy(version: u32, rendered_files: &str) -> FileRecord {
-        let place = if rendered_files.is_empty() { "web.1 on the removed node w2" } else { rendered_files };
+        let location = if rendered_files.is_empty() { "web.1 on the removed node w2" } else { rendered_files };
         let copy = UnconfirmedCopy {
             hostname: "w2".into(),
-            location: place.into(),
+            location: location.into(),
             rendered_files: rendered_files.into(),
             swarm: None,
         };
@@ -315,7 +315,7 @@ pub(crate) mod tests {
                 unconfirmed_copies: [("c".to_owned(), unconfirmed_copy(1, files))].into(),
                 ..ClusterView::default()
             };
-            let copies = Copies::find(&view, "s", 0);
+            let copies = Copies::find(&view, "s", ALL_VERSIONS);
             assert_eq!((copies.pending.len(), copies.lost.len()), if is_awaited { (1, 0) } else { (0, 1) });
             assert!(Copies::find(&view, "s", 2).is_empty());
         }

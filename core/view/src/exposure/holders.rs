@@ -107,6 +107,7 @@ struct HolderCollector<'a> {
 
 impl<'a> HolderCollector<'a> {
     fn new(records: &[&'a AuditRecord]) -> Self {
+        // A runner creates a temporary service for its program, and the audit log names it as the actor `runner:NAME`.
         let runner_by_service = records
             .iter()
             .filter(|record| record.action == "service.create")

@@ -333,7 +333,7 @@ fn find_suspect_machines(
     // A machine's write-offs (copies that an admin stopped tracking) are keyed by secret id. For a removed secret we
     // may not know the id, so we look for the write-offs in the audit log instead.
     if secret.id.is_empty() {
-        machines.retain(|machine| !versions.iter().all(|version| has_write_off(records, machine, secret, version)));
+        machines.retain(|machine| versions.iter().any(|version| !has_write_off(records, machine, secret, version)));
     }
     machines
 }

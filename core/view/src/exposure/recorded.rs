@@ -51,6 +51,8 @@ impl<'a> LeakedVersion<'a> {
         } else {
             secret.version(number)?
         };
+        // If the user names no version and none is current, the secret was revoked. The leak then covers all versions,
+        // provided that none is left or that they have accounts or keys to withdraw.
         let are_all_revoked = !secret.versions.iter().any(Version::has_value);
         let has_current_version = secret.current != 0;
         let covers_all_versions = number == UNSPECIFIED_VERSION
@@ -79,6 +81,7 @@ impl<'a> LeakedVersion<'a> {
             credentials::of_removed_secrets(view).filter(|credential| credential.secret_name == secret.name);
         secret.credentials.extend(open_credentials.cloned());
 
+        // If the user names no version, the leak covers the accounts and keys of all of them.
         let covers_all_versions = number == UNSPECIFIED_VERSION && !secret.credentials.is_empty();
         Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, covers_all_versions })
     }

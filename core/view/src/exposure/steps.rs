@@ -194,7 +194,8 @@ fn describe_use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -
 fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let goal = Goal::Unused;
     // If the value is a database account or key, look at the leader's list of its uses first. That list is more
-    // complete than our file records, because it includes programs that might have read the value.
+    // complete than our file records, because it includes programs that might have read the value. A lasting use
+    // is one that a rotation does not end: it expires after some hours, or a person must end it.
     let lasting_use = leak
         .credentials
         .iter()
@@ -217,6 +218,7 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
     let mut step = Step::pending(goal, format!("still used by {}", format::with_hostnames(view, &locations)));
     let task_names = files.iter().map(|file| format::with_hostnames(view, &file.task_name)).collect();
     step.summary = Some(format!("still used by {}", list_or_count(task_names, "running program")));
+    // Suggest a restart only once the replacement is complete. Before that, a program could get the leaked value again.
     if !is_leaked_value_current(secret, leak) && !has_active_rotation(view, secret) {
         step.command = format!("wardroom service update --force {first_service}");
         step.services_to_restart = services.iter().map(|name| (*name).to_owned()).collect();

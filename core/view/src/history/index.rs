@@ -114,6 +114,7 @@ impl AuditIndex {
             previous_record = Some(record);
             last_by_actor.insert(&record.actor, record.sequence);
 
+            // Attribute a successful receipt to the change that caused it. Remember each change for later receipts.
             if let Some(receipt) = record.receipt()
                 && !receipt.has_failed
             {

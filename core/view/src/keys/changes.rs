@@ -132,6 +132,7 @@ pub fn root_rotation(view: &ClusterView) -> KeyChange {
         key: "root".into(),
         description: "new root CA".into(),
         at_ms: started_at_ms,
+        // The actor and the Raft index are known only for a DEK rotation.
         started_by: String::new(),
         index: 0,
         nodes: sort_pending_first(nodes),

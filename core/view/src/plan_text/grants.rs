@@ -111,6 +111,7 @@ fn find_granted_secret<'a>(view: &'a ClusterView, grant: &Grant) -> Option<&'a S
 }
 
 fn build_route(view: &ClusterView, service_name: &str, grant: &Grant, change: RouteChange) -> Route {
+    // A secret that does not exist yet has no current version, which a route expresses as 0.
     let (secret_name, version) = match find_granted_secret(view, grant) {
         Some(secret) => (&secret.name, secret.current),
         None => (&grant.secret_name, 0),
@@ -142,6 +143,7 @@ fn worker_hostnames(view: &ClusterView, service: &Service) -> BTreeSet<String> {
 /// files, which get files, and who gains access.
 pub fn condense(plan: &mut Plan, edits: &[GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     let subjects: BTreeSet<&String> = edits.iter().map(|edit| &edit.step_subject).collect();
+    // A `Keep` step only says what stays as it is. If no other steps remain, the edits are the whole change.
     plan.steps.retain(|step| step.action() == PlanAction::Keep || !subjects.contains(&step.subject));
     let changes_only_files = plan.steps.iter().all(|step| step.action() == PlanAction::Keep);
 

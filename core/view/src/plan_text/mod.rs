@@ -38,6 +38,7 @@ impl PlanText {
             }
             _ => (None, merge_similar_lines(step_lines(plan, view))),
         };
+        // A warning or refusal is about the whole change, so its line has an empty subject.
         let problems = plan.checks.iter().filter(|check| check.level() != CheckLevel::Ok);
         lines.extend(problems.map(|check| PlanLine { level: check.level(), ..PlanLine::sentence("", &check.text) }));
 

@@ -140,6 +140,7 @@ fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &Cl
         .collect();
     let subjects = names.iter().copied().map(StepSubject::Service).collect();
     let removed_steps = remove_steps(plan, PlanAction::Cut, &subjects);
+    // A service is affected only if the plan had a step for it.
     let removed_subjects: BTreeSet<StepSubject<'_>> = removed_steps.iter().map(StepSubject::of).collect();
     names.retain(|name| removed_subjects.contains(&StepSubject::Service(name)));
 

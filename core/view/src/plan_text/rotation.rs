@@ -45,7 +45,8 @@ pub(super) fn describe(
         }
         lines.extend(service_lines(&services));
         lines.extend(merge_similar_lines(pinned_grant_lines(view, secret)));
-        if secret.current > 0 {
+        let has_value_to_replace = secret.current > 0;
+        if has_value_to_replace {
             let text = describe_old_value(plan, view, secret, rotated, erasure_delay.is_some());
             lines.push(PlanLine::sentence(format!("v{}", secret.current), text));
         }
@@ -250,6 +251,7 @@ fn tasks_that_may_restart<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[
     for task in tasks {
         let mut files =
             secrets::file_records_of_task(view, task).filter(|file| has_on_change_auto(grants, &file.target));
+        // Only `Watched` means that the file has certainly not been read.
         if files.any(|file| file.reading() != Reading::Watched) {
             names.push(task.name.as_str());
         }
@@ -345,6 +347,7 @@ fn describe_old_value(
         return "is kept encrypted for a rollback".to_owned();
     }
 
+    // `leaves` lists the hosts that will erase the old value.
     let erasure = match plan.leaves.as_slice() {
         [] => "is erased".to_owned(),
         hostnames if hostnames.len() <= MAX_NAMES => format!("is erased on {}", hostnames.join(", ")),

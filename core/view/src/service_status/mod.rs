@@ -161,7 +161,7 @@ pub fn repeated_failures<'a>(service: &Service, tasks: &[&'a Task], now_ms: i64)
         .copied()
         .filter(|task| task.generation == service.generation && task.state() == TaskState::Failed)
         .filter(|task| now_ms.saturating_sub(task.state_since_ms) < FAILURE_WINDOW_MINUTES * 60_000)
-        .filter(|task| !slot_has_other_values(task, tasks))
+        .filter(|task| !was_replaced_with_other_versions(task, tasks))
         .collect();
     if failed_tasks.len() < MIN_REPEATED_FAILURES {
         return None;
@@ -172,7 +172,7 @@ pub fn repeated_failures<'a>(service: &Service, tasks: &[&'a Task], now_ms: i64)
 
 /// Whether the newest task of the same replica has different secret versions than `failed_task` had. If so, a rotation
 /// or a changed grant may have fixed the cause of the failure.
-fn slot_has_other_values(failed_task: &Task, tasks: &[&Task]) -> bool {
+fn was_replaced_with_other_versions(failed_task: &Task, tasks: &[&Task]) -> bool {
     let slot_tasks = tasks.iter().filter(|task| task.name == failed_task.name);
     let Some(newest) = slot_tasks.max_by_key(|task| task.created_at_ms) else { return false };
     version_ids(newest) != version_ids(failed_task)
@@ -186,7 +186,8 @@ fn version_ids(task: &Task) -> BTreeSet<&str> {
 /// failing while a failed task is being replaced, and while it fails repeatedly.
 pub fn current_failure_reason(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms: i64) -> Option<String> {
     // The outcome of an earlier update says nothing about the tasks, so it is ignored.
-    let status = evaluate(view, service, tasks, service.update_status.as_ref(), now_ms);
+    let ignored_update = service.update_status.as_ref();
+    let status = evaluate(view, service, tasks, ignored_update, now_ms);
     let last_failed_task = match repeated_failures(service, tasks, now_ms) {
         Some((_, task)) => Some(task),
         None if status.failure().is_none() => return None,
@@ -329,6 +330,7 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
         if wait.phase != Phase::Running {
             wait.what = with_task_count(running, total, &wait.what);
         } else if slots.has_empty_slot {
+            // The existing tasks are running, but a replica that has no task yet is less far along.
             wait.phase = Phase::Starting;
             wait.what = with_task_count(running, total, "waiting for the others");
         }

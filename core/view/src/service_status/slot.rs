@@ -139,7 +139,7 @@ impl ServiceContext<'_> {
     fn global_slot_states(&self) -> Vec<SlotState> {
         /// The slot number of every task that was created for a global service.
         const GLOBAL_SLOT: u32 = 0;
-        // The key is the slot number and the node id.
+        // The key is the slot number and the node id. A task with any other slot number is judged separately.
         let mut tasks_by_node: BTreeMap<(u32, &str), Vec<&Task>> = BTreeMap::new();
         for node in eligible_nodes(self.view, self.spec) {
             tasks_by_node.insert((GLOBAL_SLOT, &node.id), Vec::new());
@@ -180,7 +180,8 @@ impl ServiceContext<'_> {
                 previous_failure: None,
             });
         }
-        if ended_by_itself(last_task) && last_task.desired() <= TaskState::Running {
+        let was_asked_to_stop = last_task.desired() > TaskState::Running;
+        if ended_by_itself(last_task) && !was_asked_to_stop {
             return self.ended_task_state(last_task, slot_tasks);
         }
         SlotState::AwaitingTask
@@ -325,6 +326,7 @@ impl ServiceContext<'_> {
             // because commands fetch tasks before file records. Count from now, so that this does not time out.
             Some(record) if record.erasure_pending && record.state() == FileRecordState::Present => self.now_ms,
             Some(record) => record.since_ms,
+            // Without a record, we do not know when the wait began, so it does not time out either.
             None => self.now_ms,
         };
         let cause = match file_record {

@@ -6,7 +6,8 @@ use wardroom_api::v1::{self, RotationPhase, TaskState, VersionState};
 use super::{CheckedGrant, Link, Step, StepResult, Why, swarm, task};
 use crate::{grants, members};
 
-/// Checks each of the service's grants of the secret, and the tasks that should get its file.
+/// Checks each of the service's grants of the secret, and the tasks that should get its file. If `task_id` is given,
+/// only that task is checked.
 pub(super) fn check_service(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
     let service = view.services.get(service_id);
     let spec = service.and_then(|service| service.spec.as_ref());
@@ -185,7 +186,7 @@ fn is_obsolete(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task) -> b
     active_tasks.count() >= spec.replicas as usize
 }
 
-/// Explains why there is no task to check.
+/// Explains why there is no task to check. `task_id` is the task that the user asked about, if any.
 fn no_task_link(view: &ClusterView, spec: &v1::ServiceSpec, service_id: &str, task_id: Option<&str>) -> Link {
     let name = &spec.name;
     if let Some(task_id) = task_id {

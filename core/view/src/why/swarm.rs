@@ -15,6 +15,7 @@ use crate::rotations;
 pub(super) fn check_docker_store(view: &ClusterView, task: &Task, file: &FileRecord) -> Link {
     let version = file.version;
     let sync_service = wardroom_api::service_of(&task.name);
+    // A copy in a Docker Swarm is listed as unconfirmed, with the names under which Docker stores it.
     let docker_names: Vec<String> = view
         .unconfirmed_copies
         .owned_by(&file.secret_id)
@@ -96,6 +97,7 @@ fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rot
 /// Returns `None` if the service has no other synced secret either. We then cannot tell which service in wardroom syncs
 /// its Swarm.
 pub(super) fn explain_missing_secret(view: &ClusterView, name: &str, secret: &Secret) -> Option<Why> {
+    // Find the sync service through any other secret that it has delivered to this Swarm service.
     let sync_spec = swarm::users(view.unconfirmed_copies.values())
         .filter(|user| user.service.name == name)
         .filter_map(|user| swarm::sync_service_of(view, user.copy))

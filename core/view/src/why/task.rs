@@ -57,7 +57,8 @@ fn ended_program_links(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Ta
 /// Checks that the task is on a ready node, and that the leader has assigned `version` of the grant's file to it.
 fn check_assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u32) -> Link {
     let name = &task.name;
-    if task.state() > TaskState::Running {
+    let has_ended = task.state() > TaskState::Running;
+    if has_ended {
         return Link::failed(Step::Assignment, format!("{name} {}", describe_outcome(task)))
             .since(task.state_since_ms)
             .with_command(format!("wardroom service ps --no-trunc {}", wardroom_api::service_of(name)));

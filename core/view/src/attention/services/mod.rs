@@ -43,7 +43,8 @@ fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms:
                 report_failure(service, &status, Check::Update, Severity::Warning, findings);
             }
             // The tasks may run well although the update has stopped, so they are checked again without the update.
-            let status_of_tasks = service_status::evaluate(view, service, tasks, update, now_ms);
+            let ignored_update = update;
+            let status_of_tasks = service_status::evaluate(view, service, tasks, ignored_update, now_ms);
             report_failure(service, &status_of_tasks, Check::Service, Severity::Failure, findings);
         }
         ServiceStatus::Failed(_) => report_failure(service, &status, Check::Service, Severity::Failure, findings),
@@ -51,7 +52,7 @@ fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms:
             report_repeated_failures(service, tasks, now_ms, findings);
             report_missing_files(view, service, tasks, findings);
         }
-        // A waiting service has a failure only while a failed task is being replaced.
+        // A waiting service has a failure while a failed task is being replaced, or if a task fails during an update.
         ServiceStatus::Waiting(_) => report_failure(service, &status, Check::Service, Severity::Warning, findings),
         ServiceStatus::Done => {}
     }

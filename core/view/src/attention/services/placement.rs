@@ -52,6 +52,7 @@ fn accepts_tasks(node: &Node) -> bool {
     node.runs_tasks && !node.runner && node.state() == NodeState::Ready && node.availability() == Availability::Active
 }
 
+/// Checks the placement of each service that has several replicas and shares a network with another service.
 pub(in crate::attention) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     let machines: BTreeSet<&str> = view.nodes.values().filter(|node| accepts_tasks(node)).map(machine_id).collect();
     if machines.len() < 2 || Capabilities::of(view).backend == Backend::DockerSwarm {
@@ -100,6 +101,7 @@ fn worker_created_networks(view: &ClusterView) -> Vec<&str> {
     let mut names = Vec::new();
     for run in view.services.values().filter_map(run_spec) {
         let Some(options) = &run.options else { continue };
+        // `own` holds the definition of a network that the workers create for the service's tasks.
         let stack_networks = options.networks.iter().filter(|network| network.own.is_some());
         names.extend(stack_networks.map(|network| network.name.as_str()));
     }
