@@ -17,21 +17,38 @@ pub struct ProcessUser {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}; {}", self.problem(), self.hint())]
 pub enum UserError {
-    #[error("user '{}' is unknown on this machine; create it, or specify a numeric uid:gid", user.escape_default())]
     UnknownUser { user: String },
-    #[error("group '{}' is unknown on this machine; create it, or specify its numeric id", group.escape_default())]
     UnknownGroup { group: String },
-    /// A user id without an account has no group of its own.
-    #[error(
-        "user {user} is unknown on this machine, so its group is unknown too; specify both, for example {user}:{user}"
-    )]
     NoPrimaryGroup { user: String },
-    #[error(
-        "this worker does not run as root and cannot start a process as {}; start the worker as root, or omit the user",
-        user.escape_default()
-    )]
     NotRoot { user: String },
+}
+
+impl UserError {
+    /// The first part of the message, which says what is wrong.
+    pub fn problem(&self) -> String {
+        match self {
+            Self::UnknownUser { user } => format!("user '{}' is unknown on this machine", user.escape_default()),
+            Self::UnknownGroup { group } => format!("group '{}' is unknown on this machine", group.escape_default()),
+            Self::NoPrimaryGroup { user } => {
+                format!("user {user} is unknown on this machine, so its group is unknown too")
+            }
+            Self::NotRoot { user } => {
+                format!("this worker does not run as root and cannot start a process as {}", user.escape_default())
+            }
+        }
+    }
+
+    /// The second part of the message, which says how to solve the problem.
+    pub fn hint(&self) -> String {
+        match self {
+            Self::UnknownUser { .. } => "create it, or specify a numeric uid:gid".to_owned(),
+            Self::UnknownGroup { .. } => "create it, or specify its numeric id".to_owned(),
+            Self::NoPrimaryGroup { user } => format!("specify both, for example {user}:{user}"),
+            Self::NotRoot { .. } => "start the worker as root, or omit the user".to_owned(),
+        }
+    }
 }
 
 /// Finds the user that a task runs as, and checks that this worker can switch to it. Returns `None` if the
@@ -47,7 +64,8 @@ pub(super) fn find(user: &str, groups: &[String]) -> Result<Option<ProcessUser>,
     Ok(Some(process_user))
 }
 
-/// Finds a user of this machine, written as `user`, `uid`, `user:group` or `uid:gid`.
+/// Finds a user of this machine, written as `user`, `uid`, `user:group` or `uid:gid`. `groups` are the names or ids of
+/// its additional groups.
 pub fn look_up(user: &str, groups: &[String]) -> Result<ProcessUser, UserError> {
     let (name, group) = match user.split_once(':') {
         Some((name, group)) => (name, Some(group)),
@@ -57,6 +75,7 @@ pub fn look_up(user: &str, groups: &[String]) -> Result<ProcessUser, UserError> 
     let gid = match (group, &account) {
         (Some(group), _) => group_id(group)?,
         (None, Some(account)) => account.primary_group_id(),
+        // A user id without an account has no group of its own.
         (None, None) => return Err(UserError::NoPrimaryGroup { user: name.to_owned() }),
     };
     let uid = match &account {

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use uzers::Group;
-use wardroom_agent::executor::user::{UserError, look_up, parse_id};
+use wardroom_agent::executor::user::{look_up, parse_id};
 use wardroom_report::Report;
 
 /// The user that runs the program and owns its secret files.
@@ -27,7 +27,8 @@ pub fn resolve(text: Option<&str>) -> Result<User, Report> {
         return Err(Report::usage("the user name is empty").hint("specify a name, or a numeric uid:gid"));
     }
     let additional_groups = &[];
-    let account = look_up(text, additional_groups).map_err(|error| lookup_error(&error))?;
+    let account =
+        look_up(text, additional_groups).map_err(|error| Report::usage(error.problem()).hint(error.hint()))?;
     let is_root = current.uid == 0;
     if !is_root && (account.uid, account.gid) != (current.uid, current.gid) {
         return Err(Report::usage(format!("only root can run a program as {text}")).hint("remove --user, or use sudo"));
@@ -45,28 +46,9 @@ pub fn resolve(text: Option<&str>) -> Result<User, Report> {
         Some(name) => uzers::get_user_groups(name, account.gid).unwrap_or_default(),
         None => Vec::new(),
     };
+    // Only root switches to the user and its groups. Anyone else already is that user, as checked above.
     let switch_groups = if is_root { Some(groups.iter().map(Group::gid).collect()) } else { None };
     Ok(User { uid: account.uid, gid: account.gid, switch_groups, variables })
-}
-
-/// Converts an error of [`look_up`] to a report with a hint.
-fn lookup_error(error: &UserError) -> Report {
-    match error {
-        UserError::UnknownUser { user } => {
-            Report::usage(format!("user '{}' is unknown on this machine", user.escape_default()))
-                .hint("create it, or specify a numeric uid:gid")
-        }
-        UserError::UnknownGroup { group } => {
-            Report::usage(format!("group '{}' is unknown on this machine", group.escape_default()))
-                .hint("create it, or specify its numeric id")
-        }
-        UserError::NoPrimaryGroup { user } => {
-            Report::usage(format!("user {user} is unknown on this machine, so its group is unknown too"))
-                .hint(format!("specify both, for example {user}:{user}"))
-        }
-        // Only a worker reports this error. `look_up` does not check who is asking.
-        UserError::NotRoot { .. } => Report::usage(error.to_string()),
-    }
 }
 
 /// Returns the owner of a container's secret files: the user in `text` if it is numeric, and otherwise the current
