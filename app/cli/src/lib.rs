@@ -51,6 +51,7 @@ pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a
         let mut session = match target.client() {
             Ok(client) => Session::new(client, target, Input::Standard, output),
             Err(error) => {
+                // This returns `error`, except for `scan --staged`, which is skipped if a local cluster is unavailable.
                 nouns::not_connected(command, &target, error, &output)?;
                 output.flush()?;
                 return Ok(Exit::Ok as u8);

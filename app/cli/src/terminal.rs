@@ -55,7 +55,9 @@ impl Frontend for Terminal {
         io::stderr().is_terminal()
     }
 
+    /// Replaces the progress line with `text`, or clears it if `text` is `None`.
     fn progress(&self, text: Option<&str>) {
+        // `\r` moves to the start of the line, and `ESC [ K` erases the line from there.
         let had_progress = self.has_progress.replace(text.is_some());
         let _ = match text {
             Some(text) => write!(io::stderr(), "\r\u{1b}[K{text}"),
@@ -95,6 +97,7 @@ impl Frontend for Terminal {
         }
 
         if self.only_plans {
+            // If the command is known to fail after making its change, `--plan` fails with the same error.
             return match plan.failure {
                 Some(failure) => Err(failure),
                 None => Ok(false),
@@ -114,7 +117,7 @@ impl Frontend for Terminal {
 
 impl Terminal {
     /// Prints what a change would do. With `--plan`, that is the command's result. Otherwise it precedes the
-    /// confirmation prompt.
+    /// confirmation prompt. If the plan has a `listing`, that table is printed instead of its steps.
     fn print_plan(&self, plan: &Plan, cluster: &ReviewedCluster<'_>, output: &Output) -> Result<(), Report> {
         let text = plan.text(cluster.view, time::now_ms());
         if self.only_plans && output.is_json() {

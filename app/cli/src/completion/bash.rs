@@ -35,10 +35,11 @@ impl EnvCompleter for Bash {
         name == "bash"
     }
 
+    /// Writes the script that makes bash complete the command `name`, by running `program` with `variable` set.
     fn write_registration(
         &self,
         variable: &str,
-        _: &str,
+        _script_identifier: &str,
         name: &str,
         program: &str,
         out: &mut dyn Write,

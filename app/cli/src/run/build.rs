@@ -40,6 +40,7 @@ pub async fn run(build: &Build, provider: SecretProvider<'_>) -> Result<u8, Repo
     let run = Run {
         secrets,
         command: build.command.clone(),
+        // `Some` marks the run as a build, whether or not it has an SSH key.
         builds: Some(ssh_target),
         allow_unsearched: build.allow_unsearched,
         ..Run::default()

@@ -162,6 +162,7 @@ impl RunningCommand {
 }
 
 impl Drop for RunningCommand {
+    /// Sends SIGTERM to the command and its descendants, unless the command has already been waited for.
     fn drop(&mut self) {
         let Some(pid) = self.0.id() else { return };
         let Ok(pid) = i32::try_from(pid) else { return };

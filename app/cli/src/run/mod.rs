@@ -64,6 +64,7 @@ async fn run_with_rendering(
 
     // From here on, signals no longer kill this process, so that the files are always erased.
     let mut signals = Signals::catch()?;
+    // Only if the program reacts to new files can the worker ask whether they work. The default server has no socket.
     let reacts_to_changes = arguments.on_change.is_some() || rendering.watches;
     let outcomes = if reacts_to_changes { OutcomeServer::listen() } else { OutcomeServer::default() };
     let (required, mut secrets) = tokio::select! {
@@ -161,6 +162,7 @@ async fn execute(
         program.start(extra_variable)?.wait(signals).await?
     };
 
+    // A pipe may still share memory pages with the secret files, so let its reader finish before they are erased.
     let secret_paths: Vec<PathBuf> = required.grants.iter().map(|grant| files.path(&grant.target)).collect();
     unread_output::wait_until_read(&[stdout(), stderr()], &secret_paths, signals).await;
     if let Some(image_build) = image_build

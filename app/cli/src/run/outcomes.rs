@@ -38,7 +38,8 @@ impl OutcomeServer {
         Self { listener, ..Self::default() }
     }
 
-    /// Starts a background task that answers the queries of the worker that owns `secrets_dir`.
+    /// Starts a background task that answers the queries of the worker that owns `secrets_dir`. Does nothing if this
+    /// server has no socket.
     pub fn serve(&mut self, secrets_dir: &Path) {
         let Some(listener) = self.listener.take() else { return };
         // The worker owns the secrets directory. If we cannot read the owner, assume root (uid 0).

@@ -139,11 +139,13 @@ async fn request_for_local_worker(
     };
     let required = grants::required_secrets(arguments, user, &secret_names)?;
     if arguments.env_prefix.is_none() {
+        // Tell the user which secret is meant wherever an option names one by a prefix of its id.
         session.note_granted(&required.grants).await;
     }
 
     let node_id = temporary_service::local_node_id(session).await?;
     let mut spec = temporary_service::service_spec(program, required.grants.clone(), node_id.as_deref())?;
+    // List the output files of `render` in a label, so that the managers record them as copies of the secrets.
     if !arguments.renders.is_empty() && session.target.capabilities().keeps_access_history {
         let cluster = session.view(&[Kind::Cluster]).await?.cluster;
         if cluster.is_some_and(|cluster| cluster.format < MONITORING_FORMAT) {

@@ -44,6 +44,7 @@ impl ProgramLaunch {
         let mut command = Command::new(OWN_EXECUTABLE);
         command
             .args(self.helper_request(&stdin).args(program.iter().map(OsString::from)))
+            // The program must not inherit the tokens, with which it could request further secrets.
             .env_remove(provider::TOKEN_VARIABLE)
             .env_remove(provider::TOKEN_FILE_VARIABLE)
             .env_remove(provider::ID_TOKEN_VARIABLE)
@@ -75,6 +76,7 @@ impl ProgramLaunch {
             parent: std::process::id(),
             secrets_dir: self.secrets_dir.clone(),
             mount: self.is_mounted,
+            // The helper starts the program itself, not a health check.
             check: false,
             hide: if self.is_mounted { worker_root.map(Path::to_owned) } else { None },
             user: if switches_user { Some((self.user.uid, self.user.gid)) } else { None },

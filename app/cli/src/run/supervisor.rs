@@ -94,6 +94,7 @@ impl<'a> Supervisor<'a> {
     pub async fn run(mut self, start: impl Fn() -> Result<Child, Report>) -> Result<Termination, Report> {
         self.changes.mark_seen();
         let mut start_result: Result<Child, Report> = Ok(start()?);
+        // The first files are not monitored, because there are no earlier ones to go back to.
         self.report_outcome(Outcome::Accepted);
         loop {
             let failure = match start_result {
@@ -181,9 +182,11 @@ impl<'a> Supervisor<'a> {
                 biased;
                 caught = self.signals.next_any() => {
                     child.forward_signal(caught);
+                    // A signal that was ignored when we started, as under `nohup`, is only forwarded.
                     if !self.signals.ignored.contains(&caught.number) {
                         is_exit_requested |= TERMINATING_SIGNALS.contains(&caught.number);
-                        // The user's signal cancels a restart that is in progress.
+                        // A terminating signal cancels a restart that is in progress. So does SIGHUP, but it allows
+                        // later restarts, because it can also mean "reload".
                         if is_exit_requested || caught.number == SIGHUP {
                             kill_at = None;
                         }
@@ -241,7 +244,8 @@ impl<'a> Supervisor<'a> {
             // Restart it: if it fails again, the new secrets are to blame.
             return NextStep::Restart;
         }
-        if self.monitor_until.is_some() { NextStep::AwaitRollback(status) } else { NextStep::Exit(status) }
+        let has_failed_with_new_files = self.monitor_until.is_some();
+        if has_failed_with_new_files { NextStep::AwaitRollback(status) } else { NextStep::Exit(status) }
     }
 
     /// Whether the program ended on purpose: it succeeded, the user ended it (as with Ctrl-C), or its output pipe was

@@ -37,6 +37,7 @@ pub fn service_spec(program: &str, grants: Vec<v1::Grant>, node_id: Option<&str>
         labels: [("wardroom.run".to_owned(), program.to_owned())].into(),
         run: Some(v1::RunSpec {
             executor: Executor::Files.into(),
+            // The worker watches the process that this variable names, and ends the task when it exits.
             env: vec![format!("{RUN_PID_VARIABLE}={}", process_identity()?)],
             ..v1::RunSpec::default()
         }),

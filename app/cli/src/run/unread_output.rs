@@ -63,6 +63,7 @@ fn peek_pipe(output: BorrowedFd<'_>) -> io::Result<SecretBytes> {
     if !bytes.is_empty() {
         // `output` is the writing end. Opening it through /proc gives a reading end of the same pipe.
         let pipe = File::open(format!("/proc/self/fd/{}", output.as_raw_fd()))?;
+        // `tee` duplicates the data into a second pipe of the same size, from which we can read it.
         let (mut copy_reader, copy_writer) = io::pipe()?;
         fcntl_setpipe_size(&copy_writer, fcntl_getpipe_size(output)?)?;
         if tee(&pipe, &copy_writer, bytes.len(), SpliceFlags::NONBLOCK)? < bytes.len() {

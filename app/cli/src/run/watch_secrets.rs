@@ -62,6 +62,7 @@ impl SecretWatcher {
     pub async fn next(&mut self) {
         while !self.is_pending() {
             let Ok(mut readiness) = self.inotify.readable().await else {
+                // No further change can be noticed, so wait forever.
                 return std::future::pending().await;
             };
             // Discard the events. They only serve to wake this task, which then reads the link again.
@@ -71,6 +72,7 @@ impl SecretWatcher {
             readiness.clear_ready();
         }
 
+        // Pause so that changes in quick succession count as one. The deadline is stored to survive a cancellation.
         let report_at = *self.report_at.get_or_insert_with(|| Instant::now() + DEBOUNCE);
         sleep_until(report_at).await;
         self.mark_seen();

@@ -124,14 +124,14 @@ impl<'a> RenderedCopies<'a> {
         let mut backoff = BACKOFF;
         loop {
             // While copies are outdated, the files must be checked again even if nothing changes in the cluster.
+            // `record_failure` returns a longer pause each time.
             let pause = if self.outdated.is_empty() { IDLE_TIMEOUT } else { backoff.record_failure() };
-            if let Ok(is_updated) = timeout(pause, self.update_outdated(Stage::Running)).await {
-                if is_updated {
-                    backoff.reset();
-                } else {
-                    // The connection is probably lost, so pause before trying again.
-                    sleep(backoff.record_failure()).await;
-                }
+            match timeout(pause, self.update_outdated(Stage::Running)).await {
+                // The list of outdated copies has changed.
+                Ok(true) => backoff.reset(),
+                // The connection is probably lost, so pause before trying again.
+                Ok(false) => sleep(backoff.record_failure()).await,
+                Err(_elapsed) => {}
             }
             self.confirm_erased(Stage::Running).await;
         }

@@ -31,6 +31,7 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: 
             tokio::select! {
                 command_failures = &mut commands => break command_failures,
                 // Keep updating the files, so that a command that hangs cannot keep a revoked value in a file.
+                // The failures of this update are dropped, because the outer loop repeats it.
                 () = changes.next() => {
                     has_newer_files.set(true);
                     files.update();
