@@ -103,6 +103,7 @@ pub fn run(client: Client, options: TuiOptions) -> LocalBoxFuture<'static, Resul
         let executor = EffectExecutor::new(client.clone(), sender.clone(), &model.options);
         let feed = feed::start(client, sender, executor.reconnect_signal());
 
+        // The input is opened again after each use of an editor. `take` gives the early keys only to the first stream.
         let early_input = Cell::new(early_input);
         let event_loop = EventLoop::new(&mut screen, model, inbox, executor, signals);
         let result = event_loop.run(|| input_stream(early_input.take())).await;
@@ -119,11 +120,12 @@ fn input_stream(early_input: EarlyInput) -> impl Stream<Item = Option<Msg>> {
     // Polling an idle `EventStream` is slow, because it yields the CPU several times, and the event loop polls after
     // every message. Wrapping it in `select_all` means that it is polled only after it has signalled an event.
     let terminal_events = stream::select_all([EventStream::new()]);
-    let EarlyInput { keys, mut reply } = early_input;
+    let EarlyInput { keys, mut late_reply } = early_input;
     let later_messages = terminal_events.map(move |event| {
         // Ignore single read errors. If the terminal is gone, the stream ends.
         let event = event.ok()?;
-        if reply.consume(&event) { None } else { events::to_message(event) }
+        let is_part_of_reply = late_reply.consume(&event);
+        if is_part_of_reply { None } else { events::to_message(event) }
     });
     stream::iter(keys).map(|key| Some(Msg::Key(key))).chain(later_messages)
 }

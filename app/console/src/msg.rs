@@ -8,7 +8,7 @@ use wardroom_commands::output::Transcript;
 
 use crate::effect::{EditorError, PathInfo, RequestId};
 use crate::input::Key;
-use crate::input::burst::Keys;
+use crate::input::key_groups::Keys;
 use crate::lesson;
 use crate::operations::Response;
 
@@ -17,7 +17,7 @@ pub enum Msg {
     Key(Key),
     /// Keys that arrived together. They are either a paste on a terminal without bracketed paste, or typed keys that
     /// piled up.
-    Burst(Vec<Key>),
+    RapidKeys(Vec<Key>),
     Paste(Confidential),
     Mouse(Mouse),
     Resize(Size),
@@ -46,7 +46,7 @@ impl From<Keys> for Msg {
     fn from(keys: Keys) -> Self {
         match keys {
             Keys::Single(key) => Self::Key(key),
-            Keys::Burst(keys) => Self::Burst(keys),
+            Keys::Rapid(keys) => Self::RapidKeys(keys),
         }
     }
 }

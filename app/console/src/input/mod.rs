@@ -1,7 +1,7 @@
 //! Handles typed input: keys, lines of text and secret values.
 
-pub mod burst;
 pub mod key;
+pub mod key_groups;
 pub mod line;
 pub mod secret;
 

@@ -21,9 +21,9 @@ pub enum SecretInputError {
     #[error("the paste was empty")]
     EmptyPaste,
     #[error("not an unlock key: a key has only ASCII letters, digits and symbols; the field was cleared")]
-    NotAWord,
+    NotAnUnlockKey,
     #[error("too long for an unlock key; the field was cleared")]
-    WordTooLong,
+    UnlockKeyTooLong,
 }
 
 pub struct SecretInput {
@@ -76,9 +76,9 @@ impl SecretInput {
         self.bytes.zeroize();
     }
 
-    /// Adds pasted text. Terminals send line ends as CR; they are converted back to LF.
+    /// Appends pasted text, or fails without a change. Terminals send line ends as CR; they are converted back to LF.
     pub fn paste(&mut self, text: &str) -> Result<(), SecretInputError> {
-        if text.contains('\u{fffd}') {
+        if text.contains(char::REPLACEMENT_CHARACTER) {
             return Err(SecretInputError::NotText);
         }
 
@@ -111,15 +111,15 @@ impl SecretInput {
     ///
     /// If the text cannot be a key, for example because it has a space in the middle, this fails and leaves the field
     /// empty.
-    pub fn replace_trimmed(&mut self, mut bytes: Vec<u8>) -> Result<(), SecretInputError> {
+    pub fn replace_with_unlock_key(&mut self, mut bytes: Vec<u8>) -> Result<(), SecretInputError> {
         self.clear();
-        let word = bytes.trim_ascii();
-        let result = if word.is_empty() {
+        let key = bytes.trim_ascii();
+        let result = if key.is_empty() {
             Err(SecretInputError::EmptyPaste)
-        } else if !word.iter().all(u8::is_ascii_graphic) {
-            Err(SecretInputError::NotAWord)
+        } else if !key.iter().all(u8::is_ascii_graphic) {
+            Err(SecretInputError::NotAnUnlockKey)
         } else {
-            self.extend(word).map_err(|_too_long| SecretInputError::WordTooLong)
+            self.extend(key).map_err(|_too_long| SecretInputError::UnlockKeyTooLong)
         };
         bytes.zeroize();
         result
@@ -153,25 +153,12 @@ impl SecretInput {
         self.bytes.truncate(length);
     }
 
-    /// Whether the value ends in a line end, a common cause of wrong passwords.
-    pub fn ends_with_newline(&self) -> bool {
-        self.bytes.last() == Some(&b'\n')
-    }
-
-    /// Returns a copy of the value, without its final line end if `strip_newline` is set. The caller must wipe the
-    /// copy.
+    /// Returns a copy of the value. The caller must wipe the copy.
     ///
     /// The input keeps its content, because the command may have to be planned and sent again if the cluster has
     /// changed.
-    pub fn copy(&self, strip_newline: bool) -> Vec<u8> {
-        let mut end = self.bytes.len();
-        if strip_newline && self.ends_with_newline() {
-            end -= 1;
-            if self.bytes[..end].last() == Some(&b'\r') {
-                end -= 1;
-            }
-        }
-        self.bytes[..end].to_vec()
+    pub fn copy(&self) -> Vec<u8> {
+        self.bytes.clone()
     }
 
     /// Returns the text that the screen shows instead of the value: its kind, and its length or number of lines.
@@ -209,7 +196,7 @@ mod tests {
         assert_eq!((input.len(), input.placeholder_text(0).as_str()), (6, "(6 bytes, hidden)"));
         input.erase_last_char();
         input.erase_last_char();
-        assert_eq!(input.copy(false), b"p");
+        assert_eq!(input.copy(), b"p");
         input.erase_last_char();
         input.erase_last_char();
         assert_eq!(input.placeholder_text(0), "");
@@ -219,9 +206,7 @@ mod tests {
     fn a_paste_keeps_its_line_ends() {
         let mut input = SecretInput::default();
         assert_eq!(input.paste("one\rtwo\r\nthree\r"), Ok(()));
-        assert_eq!(input.copy(false), b"one\ntwo\nthree\n");
-        assert!(input.ends_with_newline());
-        assert_eq!(input.copy(true), b"one\ntwo\nthree");
+        assert_eq!(input.copy(), b"one\ntwo\nthree\n");
     }
 
     #[test]
@@ -230,7 +215,7 @@ mod tests {
         input.push('a').expect("there is room");
         assert_eq!(input.paste("b\u{fffd}"), Err(SecretInputError::NotText));
         assert_eq!(input.paste(&"x".repeat(CAPACITY)), Err(SecretInputError::TooLong));
-        assert_eq!(input.copy(false), b"a");
+        assert_eq!(input.copy(), b"a");
         assert_eq!(input.replace(vec![1; CAPACITY + 1]), Err(SecretInputError::TooLong));
         assert!(input.is_empty());
     }
@@ -238,10 +223,10 @@ mod tests {
     #[test]
     fn a_pasted_word_is_taken_without_the_space_around_it() {
         let mut input = SecretInput::with_capacity(16);
-        assert_eq!(input.replace_trimmed(b" \r\nSWMKEY-1-ab \n".to_vec()), Ok(()));
-        assert_eq!(input.copy(false), b"SWMKEY-1-ab");
+        assert_eq!(input.replace_with_unlock_key(b" \r\nSWMKEY-1-ab \n".to_vec()), Ok(()));
+        assert_eq!(input.copy(), b"SWMKEY-1-ab");
         for rubbish in [&b"two words"[..], b"", b"\x1b[2J", "schl\u{fc}ssel".as_bytes(), &[b'x'; 17]] {
-            assert!(input.replace_trimmed(rubbish.to_vec()).is_err());
+            assert!(input.replace_with_unlock_key(rubbish.to_vec()).is_err());
             assert!(input.is_empty());
         }
     }

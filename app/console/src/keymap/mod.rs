@@ -119,8 +119,8 @@ pub fn bindings(overrides: &KeyOverrides, context: Context, read_only: bool) -> 
             continue;
         }
         let keys = triggering_keys(overrides, context, binding);
-        // A list can override a binding that all lists share, by defining one with the same name. The override comes
-        // first in this loop, so the shared binding is the one to drop.
+        // A list can define its own binding with the name of one that all lists share. Its own comes first in this
+        // loop. The shared one is then dropped, unless it has a different action and still has a key that triggers it.
         let is_replaced = result
             .iter()
             .any(|(_, earlier)| earlier.name == binding.name && (keys.is_empty() || earlier.action == binding.action));

@@ -46,15 +46,17 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         return condition(model, row);
     }
 
-    // A fold is a row that stands for all secrets with a common name prefix. It is not a secret itself, so actions that
-    // need a row apply to it only if the user has marked some rows.
+    // A fold is a row that stands for all secrets with a common name prefix. It is not a secret itself, so while it is
+    // selected, an action has a target only if the user has marked some rows.
     let list = model.list(model.focused_list());
     let is_fold = list.is_some_and(|list| list.prefixes.contains_key(row.key));
-    let has_row = list.is_some_and(|list| list.selected.is_some() && !(is_fold && list.marked.is_empty()));
+    let has_selection = list.is_some_and(|list| list.selected.is_some());
+    let has_marks = list.is_some_and(|list| !list.marked.is_empty());
+    let has_target = has_selection && (!is_fold || has_marks);
     match binding.action {
         Action::Open | Action::Mark if is_fold => true,
         Action::Next | Action::Previous => lists::on_current_screen(model).filter(|list| list.is_focusable).count() > 1,
-        Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_row,
+        Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_target,
         Action::Logs => row.service.is_some() && model.focused_list() != ListId::Logs,
         Action::Why => selection::can_explain(model),
         Action::ShowHistory => selection::history_filter(model).is_some(),
@@ -84,10 +86,11 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
             view.monitoring.as_ref().is_some_and(|monitoring| monitoring.backup_schedule.is_some())
         }
         Action::Change(OperationId::RemoveOperator | OperationId::EditOperator) => row.operator.is_some(),
+        // An operator who signs in as a Unix user has no certificate or token to renew.
         Action::Change(OperationId::RenewOperator) => {
             row.operator.is_some_and(|operator| operator.unix_user.is_empty())
         }
-        Action::Change(id) => has_row || id.needs_no_row(),
+        Action::Change(id) => has_target || id.needs_no_row(),
         _ => true,
     }
 }
@@ -165,35 +168,36 @@ fn is_rotation_paused(model: &Model) -> bool {
 
 /// Returns a special key bar label for a key on an operation's page, such as `check again` after a refused plan. `None`
 /// means that the binding's usual label applies.
-fn operation_label(page: &OperationPage, action: Action, is_typing: bool) -> Option<&'static str> {
-    let form = &page.page.form;
-    let asks_for_name = page.name_to_confirm().is_some();
-    let plan_verb = match &page.plan {
-        Some(shown_plan) if page.operation.is_ok() => Some(shown_plan.plan.verb),
+fn operation_label(state: &OperationPage, action: Action, is_typing: bool) -> Option<&'static str> {
+    let form = &state.page.form;
+    let asks_for_name = state.name_to_confirm().is_some();
+    let plan_verb = match &state.plan {
+        Some(page_plan) if state.operation.is_ok() => Some(page_plan.plan.verb),
         _ => None,
     };
     match action {
-        Action::Run | Action::Next if page.running_job.is_some() => Some(NO_LABEL),
+        Action::Run | Action::Next if state.running_job.is_some() => Some(NO_LABEL),
 
         Action::Next if form.fields.is_empty() => Some(NO_LABEL),
         Action::Next if form.focused_path().is_some() => Some("complete"),
 
-        Action::Accept if asks_for_name && page.is_refused() => Some("check again"),
+        Action::Accept if asks_for_name && state.is_refused() => Some("check again"),
         Action::Accept if asks_for_name => Some(plan_verb.unwrap_or("run it")),
         Action::Accept if is_typing => Some("continue"),
 
-        Action::Run if page.is_refused() => Some("check again"),
-        Action::Run if needs_more_input(page) => Some(NO_LABEL),
+        Action::Run if state.is_refused() => Some("check again"),
+        Action::Run if needs_more_input(state) => Some(NO_LABEL),
         Action::Run => Some(plan_verb.unwrap_or(NO_LABEL)),
 
-        Action::Copy if !page.has_command_line() || form.searches_with_letter('c') => Some(NO_LABEL),
+        // On a choice with an option that starts with `c`, that key jumps to the option instead of copying.
+        Action::Copy if !state.has_command_line() || form.searches_with_letter('c') => Some(NO_LABEL),
         _ => None,
     }
 }
 
 /// Whether the user must still correct a passphrase or a path, or enter a value, before the operation can run.
-fn needs_more_input(page: &OperationPage) -> bool {
-    page.page.passphrase_problem().is_some() || page.existing_file_error().is_some() || page.lacks_value()
+fn needs_more_input(state: &OperationPage) -> bool {
+    state.page.passphrase_problem().is_some() || state.existing_file_error().is_some() || state.lacks_value()
 }
 
 /// Returns the label of a key in a prompt, if the kind of prompt changes it. `None` means the usual label.
@@ -231,9 +235,10 @@ fn reveal_label(model: &Model, action: Action) -> Option<&'static str> {
 fn text_page_label(model: &Model, action: Action) -> Option<&'static str> {
     let Some(Overlay::Page(page)) = &model.overlay else { return None };
     let screen_width = usize::from(model.size.width);
+    let margins = 2;
     match action {
         Action::Next | Action::Open if page.links.is_empty() => Some(NO_LABEL),
-        Action::Right if page.lines.iter().all(|line| line.width() + 2 <= screen_width) => Some(NO_LABEL),
+        Action::Right if page.lines.iter().all(|line| line.width() + margins <= screen_width) => Some(NO_LABEL),
         _ => None,
     }
 }

@@ -20,20 +20,22 @@ pub(super) fn is_allowed(model: &Model, binding: &Binding) -> bool {
     if myself.role() == OperatorRole::Admin {
         return true;
     }
-    let rule = match callers(model, binding.action) {
+    let team_rule = match callers(model, binding.action) {
         None => return true,
         Some(Callers::Viewers(rule)) => rule,
         Some(Callers::Operators(rule)) if myself.role() == OperatorRole::Operator => rule,
+        // The call needs a higher role than the user has, or is not meant for people.
         Some(_) => return false,
     };
 
     let Some(team) = access::team_of(&model.cluster, myself) else { return true };
-    let name_to_own = match rule {
+    // A member may act only on the objects that the team owns. The other rules do not depend on the selected row.
+    let object_name = match team_rule {
         TeamRule::OwnSecrets => selection::secret(model).map(|secret| secret.name.as_str()),
         TeamRule::OwnServices => selection::service(model).map(format::service_name),
         TeamRule::AnyRequest | TeamRule::OwnNames | TeamRule::OwnOrShared => None,
     };
-    name_to_own.is_none_or(|name| owns(&team.patterns, name))
+    object_name.is_none_or(|name| owns(&team.patterns, name))
 }
 
 /// Returns which roles may use the action. Returns `None` if anyone may, because the action needs no API call beyond

@@ -24,13 +24,14 @@ pub struct Fact {
     name: String,
     read: Read,
     /// The values that the fact can have. Empty if it can be any name or number.
-    possible: &'static [&'static str],
+    possible_values: &'static [&'static str],
+    /// Other spellings of the fact's values, as pairs of an alias and the real value.
     aliases: &'static [(&'static str, &'static str)],
 }
 
 impl Fact {
     fn can_be(&self, text: &str) -> bool {
-        self.possible.is_empty() || self.possible.contains(&text)
+        self.possible_values.is_empty() || self.possible_values.contains(&text)
     }
 
     /// Converts the text in a condition to a value of this fact, replacing an alias with what it stands for.
@@ -188,7 +189,7 @@ fn parse_value(fact: &Fact, text: &str, values: Values) -> Result<Option<Value>,
         return Ok(Some(Value::Number(number)));
     }
     if values == Values::Possible && !fact.can_be(text) {
-        return Err(expected_one_of(fact.possible, text));
+        return Err(expected_one_of(fact.possible_values, text));
     }
     Ok(Some(fact.resolve_alias(text)))
 }
@@ -229,7 +230,7 @@ fn read_fact(words: &mut Words<'_>) -> Result<Fact, ConditionError> {
     Ok(Fact {
         name: name.to_owned(),
         read,
-        possible: possible_values(kind, property),
+        possible_values: possible_values(kind, property),
         aliases: aliases(kind, property),
     })
 }

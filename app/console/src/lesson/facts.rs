@@ -260,8 +260,8 @@ fn node_file_count(source: &FactSource<'_>, name: &str) -> Value {
 /// Counts the secrets whose value the operator can access in some way.
 fn readable_secret_count(source: &FactSource<'_>, name: &str) -> Value {
     let Some(operator) = find_operator(source, name) else { return number(0) };
-    let reach = wardroom_view::access::OperatorAccess::new(source.view, operator);
-    number(source.view.secrets.values().filter(|secret| reach.reason_for(secret).is_some()).count())
+    let access = wardroom_view::access::OperatorAccess::new(source.view, operator);
+    number(source.view.secrets.values().filter(|secret| access.reason_for(secret).is_some()).count())
 }
 
 /// Returns the leader's hostname, or `none` if there is no leader or no quorum.

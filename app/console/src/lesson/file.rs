@@ -151,6 +151,7 @@ struct Reader<'a> {
 
 /// A range of bytes in the file. A mistake without one is reported at the start of the file.
 type Span = Option<Range<usize>>;
+const START_OF_FILE: Span = None;
 
 impl Reader<'_> {
     /// Records a mistake at the line and column where `span` starts.
@@ -176,15 +177,17 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads the whole lesson. If this records any mistake, the result is incomplete and must not be used.
     fn lesson(&mut self, table: &dyn TableLike) -> Lesson {
         self.report_unknown_keys(table, &LESSON_KEYS);
-        let title = self.required_string(table, "title", None);
+        let title = self.required_string(table, "title", START_OF_FILE);
         let story = self.prose(table, "story");
         if story.0.is_empty() {
-            self.report(None, Cause::NoStory);
+            self.report(START_OF_FILE, Cause::NoStory);
         }
 
-        let mut goals = Vec::new();
+        // An invalid goal is kept as `None`, so that it is not also reported as missing.
+        let mut goals: Vec<Option<Goal>> = Vec::new();
         match table.get("goal") {
             Some(Item::ArrayOfTables(tables)) => {
                 for table in tables {
@@ -195,7 +198,7 @@ impl Reader<'_> {
             None => {}
         }
         if goals.is_empty() {
-            self.report(None, Cause::NoGoal);
+            self.report(START_OF_FILE, Cause::NoGoal);
         }
 
         Lesson {
@@ -364,7 +367,8 @@ impl Reader<'_> {
             parts.push(Part::Text(plain_text.to_owned()));
             let fact_offset = text.len() - after_brace.len();
             let Some((fact, after_fact)) = after_brace.split_once('}') else {
-                self.report_in_string(span.clone(), &text, fact_offset - 1, Cause::OpenBrace);
+                let brace_offset = fact_offset - 1;
+                self.report_in_string(span.clone(), &text, brace_offset, Cause::OpenBrace);
                 unparsed = "";
                 break;
             };

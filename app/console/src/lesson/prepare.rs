@@ -24,7 +24,7 @@ use super::{table, training_suggestion};
 use crate::toml_file;
 
 pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
-/// How long a command may take, and how long it is repeated while the cluster has no quorum.
+/// The time limit for one run of a command, and also for repeating a command while the cluster has no quorum.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The directory for a lesson's files, which is created next to the demo's socket.
@@ -52,10 +52,10 @@ pub enum RequestError {
     NoSocket,
     #[error("cannot write the lesson's files: {0}")]
     WriteFiles(#[source] io::Error),
-    #[error("`wardroom {}`: {source}", words.join(" "))]
-    Command { words: Vec<String>, source: CommandError },
-    #[error("`wardroom {}` was not refused", words.join(" "))]
-    NotRefused { words: Vec<String> },
+    #[error("`wardroom {}`: {source}", args.join(" "))]
+    Command { args: Vec<String>, source: CommandError },
+    #[error("`wardroom {}` was not refused", args.join(" "))]
+    NotRefused { args: Vec<String> },
     #[error(transparent)]
     Status(#[from] CallError),
 }
@@ -120,6 +120,7 @@ pub async fn fill_new_demo(address: &str, files: &DemoFiles, set_clock: impl Fn(
     run_result.and(remove_result)
 }
 
+/// Runs the commands in order. Before each one, calls `set_clock` with how long ago it should appear to have run.
 async fn run_dated_lines(
     address: &str,
     dir: &Path,
@@ -139,7 +140,8 @@ fn remove_sample_files(address: &str) -> Result<(), RequestError> {
     fs::remove_dir_all(dir).map_err(RequestError::WriteFiles)
 }
 
-/// Writes the files, runs the commands in their directory, and returns the cluster's Raft index afterwards.
+/// Replaces the contents of the lesson directory with `files`, each a name and its content, and runs the commands
+/// there. Returns the cluster's Raft index afterwards.
 async fn prepare(client: &Client, files: &[(String, String)], lines: &[CommandLine]) -> Result<u64, RequestError> {
     let dir = files_dir(client.address()).ok_or(RequestError::NoSocket)?;
     replace_dir(&dir, files).map_err(RequestError::WriteFiles)?;
@@ -178,12 +180,13 @@ async fn run_line(address: &str, dir: &Path, line: &CommandLine) -> Result<(), R
     match (line.outcome, result) {
         (Outcome::Any, _) | (Outcome::Success, Ok(_)) => Ok(()),
         (Outcome::Refusal, Err(error)) if error.is_refusal() => Ok(()),
-        (_, Err(source)) => Err(RequestError::Command { words: line.args.clone(), source }),
-        (Outcome::Refusal, Ok(_)) => Err(RequestError::NotRefused { words: line.args.clone() }),
+        (_, Err(source)) => Err(RequestError::Command { args: line.args.clone(), source }),
+        (Outcome::Refusal, Ok(_)) => Err(RequestError::NotRefused { args: line.args.clone() }),
     }
 }
 
-/// Runs a wardroom command on the cluster at this address, and returns its output.
+/// Runs this binary with `args` in `dir`, on the cluster at `address`, and returns its standard output. The user's own
+/// contexts and credentials are not used.
 pub async fn run_command(address: &str, dir: &Path, args: &[String]) -> Result<String, CommandError> {
     let mut command = Command::new(OWN_EXECUTABLE);
     command.args(args).current_dir(dir).stdin(Stdio::null()).kill_on_drop(true);
@@ -194,6 +197,7 @@ pub async fn run_command(address: &str, dir: &Path, args: &[String]) -> Result<S
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
+    // The text is only displayed, within another error, so it needs no prefix. The exit code tells the kind of failure.
     let text = String::from_utf8_lossy(&output.stderr);
     let stderr = text.lines().map(|line| line.trim_start_matches("Error: ")).collect::<Vec<_>>().join("; ");
     Err(CommandError::Failed { status: output.status, stderr })

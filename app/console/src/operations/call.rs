@@ -17,11 +17,11 @@ pub enum Call {
     /// Asks a locked manager what it needs to be unlocked.
     GetLock,
     Unlock(v1::UnlockRequest),
-    /// Finds out whether the cluster is a demo. This calls the API that simulates a node's failure, without naming a
-    /// node. Only a demo accepts that call.
-    Demo,
+    /// Finds out whether the cluster is a demo, by calling the API that simulates faults without naming a node. A demo
+    /// answers "not found", and any other server refuses the call altogether.
+    ProbeDemo,
     /// Finds out whether a daemon serves the local socket. An embedded cluster has no daemon.
-    Daemon,
+    ProbeDaemon,
 }
 
 #[derive(Debug, PartialEq)]
@@ -33,6 +33,6 @@ pub enum Response {
     UnlockKey(v1::GetUnlockKeyResponse),
     UnlockKeyKept,
     Lock(v1::LockStatus),
-    /// A [`Call::Demo`] or [`Call::Daemon`] has succeeded.
+    /// A [`Call::ProbeDemo`] or [`Call::ProbeDaemon`] has succeeded.
     Supported,
 }

@@ -162,6 +162,7 @@ pub fn usage_line(error: &clap::Error) -> String {
 pub fn format_error_line(report: &Report) -> String {
     let lines = report.message.lines().chain(report.hint.as_deref());
     let sentences: Vec<&str> = lines.map(|line| line.trim().trim_end_matches('.')).collect();
+    // A line that ends with a colon introduces the next one, so it gets no semicolon.
     with_config_names(&sentences.join("; ").replace(":; ", ": "))
 }
 

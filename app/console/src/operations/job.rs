@@ -68,6 +68,7 @@ impl Operation {
         let lines_reading_input = lines.iter().filter(|line| line.iter().any(|arg| arg == "-")).count();
         let Parsed { arguments, command, changes } =
             parse_command_line(&mut grammar::parser(), lines[0].iter().map(OsString::from))?;
+        // There is only one hidden field or file, so several secrets would all get its value.
         if lines_reading_input > 1 || (lines.len() > 1 && rotates_from_file(&arguments)) {
             return Err(OperationError::OneValueForSeveral);
         }
@@ -85,7 +86,9 @@ impl Operation {
     /// Whether the command can do a dry run that only computes its plan. If it cannot, running it for a plan would
     /// actually execute it.
     pub fn has_plan(&self) -> bool {
-        self.command.review != Review::None && (self.changes || self.command.changes == Changes::Never)
+        // Some commands change the cluster only with an option, such as `--rotate`. Without it, they make no plan.
+        let lacks_changing_option = !self.changes && self.command.changes != Changes::Never;
+        self.command.review != Review::None && !lacks_changing_option
     }
 
     /// Whether the command only prints information, so that it can run without a page.
@@ -159,6 +162,7 @@ fn reason_to_need_shell(command: &Noun) -> Option<&'static str> {
         Noun::Backup(Backup::Create(create)) if create.file.as_os_str() == "-" => {
             "it writes binary data to standard output"
         }
+        // These rotations are exempt from the rule below, because the console can show the new token or key later.
         Noun::Swarm(Swarm::JoinToken(token)) if token.rotate => return None,
         Noun::Swarm(Swarm::UnlockKey(key)) if key.rotate && key.shares.is_none() => return None,
         Noun::Swarm(Swarm::Unlock(_) | Swarm::UnlockKey(_) | Swarm::JoinToken(_)) => {

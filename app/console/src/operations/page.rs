@@ -21,9 +21,9 @@ use crate::input::SecretInput;
 pub enum ConsoleChange {
     /// Applies the edits that the user has collected in the grant matrix.
     Staged,
-    /// Update a service with the text from the editor.
+    /// Updates a service with the text from the editor.
     Edited(EditedService),
-    /// Give a config the text from the editor.
+    /// Stores the text from the editor as the next version of a config.
     Config(EditedConfig),
 }
 
@@ -54,6 +54,8 @@ pub struct Page {
     pub console_change: Option<ConsoleChange>,
     /// If `None`, the help text of the command is the title.
     title: Option<String>,
+    /// The part of `title` that comes from the cluster or the user, such as a secret's name. Empty if there is none.
+    name_in_title: String,
     /// The hidden field whose content the command reads as its input.
     value: Option<FieldRef<Hidden>>,
     /// Whether a failure of the command probably means that the hidden input is wrong and must be typed again.
@@ -88,6 +90,7 @@ impl Page {
             form,
             console_change: None,
             title: None,
+            name_in_title: String::new(),
             value: None,
             retype_value_on_failure: false,
             passphrase: None,
@@ -135,6 +138,11 @@ impl Page {
         Self { title: Some(title.into()), ..self }
     }
 
+    /// Records that the title already contains `name`, so that [`Self::title`] does not repeat it.
+    pub fn naming(self, name: &str) -> Self {
+        Self { name_in_title: name.to_owned(), ..self }
+    }
+
     /// Sets the hidden field whose content the command reads as its input.
     pub fn with_value(self, value: Option<FieldRef<Hidden>>) -> Self {
         Self { value, ..self }
@@ -166,7 +174,7 @@ impl Page {
 
     /// Returns the first of the page's objects that has been changed or removed since the page was opened.
     pub fn changed_subject(&self, view: &ClusterView) -> Option<&Subject> {
-        self.subjects.iter().find(|subject| subject.is_unchanged(view) != Some(true))
+        self.subjects.iter().find(|subject| subject.is_changed_or_removed(view))
     }
 
     /// Returns a copy of the command's hidden input: a new passphrase, or the value of a secret. `None` if it is empty.
@@ -176,7 +184,7 @@ impl Page {
             None => self.value?,
         };
         let secret = field.secret(&self.form);
-        if secret.is_empty() { None } else { Some(Confidential::new(secret.copy(false))) }
+        if secret.is_empty() { None } else { Some(Confidential::new(secret.copy())) }
     }
 
     /// Pastes text into the focused field.
@@ -220,7 +228,7 @@ impl Page {
     /// The first field of the new passphrase that has to be corrected, and why.
     pub fn wrong_passphrase_field(&self) -> Option<(FieldRef<Hidden>, String)> {
         let PassphraseFields { first, repeated } = self.passphrase()?;
-        let passphrase = Zeroizing::new(first.secret(&self.form).copy(false));
+        let passphrase = Zeroizing::new(first.secret(&self.form).copy());
         if let Err(report) = check_new_passphrase(&passphrase) {
             return Some((first, report.message));
         }
@@ -249,10 +257,11 @@ impl Page {
     pub fn title(&self) -> String {
         let title = match &self.title {
             Some(title) => title.as_str(),
+            // All command lines of a page run the same command, so the first one will do.
             None => command_title(&(self.compose)(&self.form, 0)),
         };
         match self.subjects.as_slice() {
-            [subject] if !title.contains(subject.name()) => format!("{title}: {}", subject.name()),
+            [subject] if !self.name_in_title.contains(subject.name()) => format!("{title}: {}", subject.name()),
             _ => title.to_owned(),
         }
     }

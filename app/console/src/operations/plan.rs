@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::PlanAction;
+use wardroom_api::v1::{Kind, PlanAction};
 use wardroom_commands::output::{Basis, NoteLevel, Plan, Stage, Transcript};
 
 use super::error::format_cluster_error;
@@ -27,10 +27,11 @@ impl CombinedPlan {
         let mut plans = Vec::new();
         let mut notes = Vec::new();
         let mut errors = Vec::new();
-        let mut left_out: BTreeSet<usize> = (transcripts.len()..operation.requests.len()).collect();
+        // The dry run stops early if the cluster is unavailable. The requests after that point have no transcript.
+        let mut skipped_requests: BTreeSet<usize> = (transcripts.len()..operation.requests.len()).collect();
         for (position, transcript) in transcripts.into_iter().enumerate() {
             if transcript.plans.is_empty() && transcript.error.is_some() {
-                left_out.insert(position);
+                skipped_requests.insert(position);
             }
             if let Some(error) = transcript.error {
                 errors.push((position, format_cluster_error(&error, view)));
@@ -39,7 +40,7 @@ impl CombinedPlan {
             plans.extend(transcript.plans);
         }
 
-        let confirmed = match plans.as_slice() {
+        let stage_after_confirmation = match plans.as_slice() {
             [plan] => Stage::Run(Some(plan.basis())),
             _ => Stage::RunAll(plans.iter().map(Plan::basis).map(Basis::without_leader).collect()),
         };
@@ -57,8 +58,9 @@ impl CombinedPlan {
             plan.step(PlanAction::Keep, "the cluster", "stays as it is: there is nothing to change");
         }
 
+        // A request that could not be planned does not block the others. Any other error blocks the whole change.
         for (position, error) in errors {
-            if has_plans && left_out.contains(&position) {
+            if has_plans && skipped_requests.contains(&position) {
                 plan.warn(format!("not changed: {error}"));
             } else {
                 plan.refuse(error);
@@ -70,7 +72,7 @@ impl CombinedPlan {
         }
 
         let versions = VersionChange::from_plan(&plan, view);
-        Self { plan, stage_after_confirmation: confirmed, skipped_requests: left_out, versions }
+        Self { plan, stage_after_confirmation, skipped_requests, versions }
     }
 
     /// Creates a placeholder plan for a command that does not support planning. It only shows the command's help text.
@@ -81,8 +83,12 @@ impl CombinedPlan {
         Self { plan, stage_after_confirmation: Stage::Run(None), skipped_requests: BTreeSet::new(), versions: None }
     }
 
-    /// The name that the user types to confirm the change: the object's name without its `@version`.
+    /// The name that the user types to confirm the change. For a version of a secret, such as `db@2`, that is the
+    /// secret's name. Other names, such as that of the operator `ben@example.com`, are typed in full.
     pub fn confirmation_name(&self) -> &str {
-        self.plan.name.split('@').next().unwrap_or_default()
+        match self.plan.name.split_once('@') {
+            Some((secret_name, _version)) if self.plan.kind == Kind::Secret => secret_name,
+            _ => &self.plan.name,
+        }
     }
 }

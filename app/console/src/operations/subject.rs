@@ -73,9 +73,13 @@ impl Subject {
         }
     }
 
+    pub fn is_changed_or_removed(&self, view: &ClusterView) -> bool {
+        self.has_same_settings(view) != Some(true)
+    }
+
     /// Whether the object still has the same settings in `view` as in this snapshot. Only settings that a form shows
     /// are compared. Returns `None` if the object has been removed.
-    pub fn is_unchanged(&self, view: &ClusterView) -> Option<bool> {
+    fn has_same_settings(&self, view: &ClusterView) -> Option<bool> {
         Some(match self {
             // In a large cluster, the console may not have loaded all secrets yet, so a missing one may still exist.
             Self::Secret(old) if view.left_out.all > 0 && !view.secrets.contains_key(&old.id) => true,

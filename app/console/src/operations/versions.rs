@@ -27,11 +27,15 @@ impl VersionChange {
         let rotated = plan.rotated.as_ref()?;
         let [id] = rotated.secret_ids.as_slice() else { return None };
         let secret = view.secrets.get(id)?;
-        if secret.current == 0 || has_pinned_grant(view, secret) {
+        let has_current_version = secret.current > 0;
+        if !has_current_version || has_pinned_grant(view, secret) {
             return None;
         }
 
-        let has_account = secret.credentials.iter().any(|credential| credential.version == secret.current);
+        // An old value that is withdrawn at another system after the rotation is gone, too.
+        let is_credential = secret.credentials.iter().any(|credential| credential.version == secret.current);
+        let is_withdrawn = secret.retire_hook.is_some() || is_credential;
+        // The hostname of each file with the old value. A host appears once for each of its files.
         let hosts: Vec<&str> = view
             .file_records_of_secret(&secret.id)
             .filter(|file| secrets::may_be_in_memory(file) && file.version == secret.current)
@@ -41,7 +45,7 @@ impl VersionChange {
         Some(Self {
             old: secret.current,
             new: secrets::next_version(view, secret),
-            destroys_old: rotated.erases_old || secret.retire_hook.is_some() || has_account,
+            destroys_old: rotated.erases_old || is_withdrawn,
             files: hosts.len(),
             unreachable_files: hosts.iter().filter(|host| unreachable_hosts.iter().any(|other| other == *host)).count(),
         })

@@ -58,16 +58,17 @@ async fn run_confirmed(
     on_progress: impl Fn(&str) + Clone + 'static,
 ) -> Vec<Transcript> {
     files_read::start_recording();
-    if let Stage::RunAll(confirmed) = &job.stage {
+    if let Stage::RunAll(confirmed_bases) = &job.stage {
         let planning_job = Job { requests: job.requests.clone(), input: job.input.clone(), stage: Stage::Plan };
         let mut plans = Vec::new();
-        for transcript in Box::pin(run_all(planning_job, client, target.clone(), |_: &str| {})).await {
+        let ignore_progress = |_: &str| {};
+        for transcript in Box::pin(run_all(planning_job, client, target.clone(), ignore_progress)).await {
             if transcript.error.as_ref().is_some_and(is_cluster_unavailable) {
                 return vec![transcript];
             }
             plans.extend(transcript.plans);
         }
-        if let Err(error) = Basis::check_all(confirmed, &plans) {
+        if let Err(error) = Basis::check_all(confirmed_bases, &plans) {
             return vec![Transcript { error: Some(error), is_outdated: true, ..Transcript::default() }];
         }
     }
@@ -123,9 +124,11 @@ async fn run_one(request: Request, parser: &mut clap::Command, session: &mut Ses
     }
 }
 
+/// Runs a parsed command line, after copying its output format and its `--stale` option into the session.
 async fn run_line(mut arguments: Arguments, session: &mut Session) -> Result<(), Report> {
     session.output.format = arguments.format.clone();
     session.stale = arguments.stale;
+    // `doctor` makes its own connection, so it has to be told which cluster the console is on.
     if matches!(arguments.command, Some(Noun::Doctor)) {
         arguments.selection = session.target.selection();
     }
@@ -134,6 +137,7 @@ async fn run_line(mut arguments: Arguments, session: &mut Session) -> Result<(),
         Some(Noun::Settings) => settings::show(&settings::load(&endpoint::environment)?, &session.output),
         Some(command) => match nouns::without_cluster(command, &arguments, &session.input, &session.output).await {
             Some(result) => result,
+            // The command needs the cluster.
             None => nouns::on_cluster(command, session).await,
         },
     }

@@ -61,6 +61,7 @@ impl EffectExecutor {
     }
 
     /// Spawns a task, and sends its result to the event loop. The result is dropped if the console has been closed.
+    /// `task` is called with the client, and with a sender for any messages that precede the result.
     fn spawn<F>(&self, task: impl FnOnce(Client, mpsc::Sender<Msg>) -> F) -> AbortHandle
     where
         F: Future<Output = Msg> + Send + 'static,
@@ -88,7 +89,7 @@ impl EffectExecutor {
     /// Executes a lesson's request in the background. Preparing a lesson also changes the working directory to the
     /// lesson's files, and restoring the samples changes it back.
     pub fn run_lesson_request(&mut self, request_id: RequestId, request: lesson::Request) {
-        let directory = match request {
+        let lesson_directory = match request {
             lesson::Request::Prepare { .. } => lesson::files_dir(self.client.address()),
             lesson::Request::Samples { .. } => {
                 self.restore_working_directory();
@@ -96,13 +97,13 @@ impl EffectExecutor {
             }
             lesson::Request::Finish(_) => None,
         };
-        if directory.is_some() && self.directory_before_lesson.is_none() {
+        if lesson_directory.is_some() && self.directory_before_lesson.is_none() {
             self.directory_before_lesson = std::env::current_dir().ok();
         }
 
         self.spawn(|client, _| async move {
             let result = lesson::execute(&client, request).await;
-            if let Some(directory) = directory {
+            if let Some(directory) = lesson_directory {
                 // If this fails, the lesson's commands report which file they cannot find.
                 let _ = std::env::set_current_dir(directory);
             }
@@ -144,11 +145,11 @@ async fn make_call(client: &Client, call: Call) -> Result<Response, CallError> {
         }
         Call::GetLock => client.call(GetLockRequest {}).await.map(Response::Lock),
         Call::Unlock(message) => client.with_own_connection().call(message).await.map(Response::Lock),
-        Call::Demo => {
+        Call::ProbeDemo => {
             let request = FaultRequest { node: String::new(), fault: Fault::Start.into() };
             client.call(request).await.map(|_| Response::Supported)
         }
-        Call::Daemon => client.call(InfoRequest {}).await.map(|_| Response::Supported),
+        Call::ProbeDaemon => client.call(InfoRequest {}).await.map(|_| Response::Supported),
     }
 }
 
@@ -187,6 +188,7 @@ async fn forward_lines(
             }
         }
         if !received.is_empty() && sender.send(Msg::LogLines(request_id, received)).await.is_err() {
+            // The console has been closed.
             return Ok(());
         }
         if let Some(error) = failure {

@@ -12,11 +12,11 @@ use wardroom_view::format;
 use zeroize::Zeroizing;
 
 use super::effects::EffectExecutor;
-use super::events::{Signal, Signals};
+use super::events::{SIGHUP, SIGINT, SIGQUIT, Signal, Signals};
 use super::terminal::Screen;
 use super::{Exit, editor};
 use crate::effect::Effect;
-use crate::input::burst::Bursts;
+use crate::input::key_groups::KeyGrouper;
 use crate::keymap::{self, Context};
 use crate::model::{Dirty, Model, Rebuild};
 use crate::msg::Msg;
@@ -24,8 +24,6 @@ use crate::operations::format_error_line;
 use crate::update::{rebuild_rows, store_geometry, update};
 use crate::widgets::SafeText;
 
-const SIGINT: i32 = 2;
-const SIGQUIT: i32 = 3;
 /// The shortest time between two background frames, which are frames that no key has caused.
 const BACKGROUND_PAUSE: Duration = Duration::from_millis(100);
 /// The most messages that are applied before the loop checks again whether a frame is due.
@@ -52,7 +50,7 @@ pub struct EventLoop<'a, S> {
     last_frame_duration: Duration,
     /// The file name and the text that the editor is about to open.
     pending_edit: Option<(&'static str, Vec<u8>)>,
-    bursts: Bursts,
+    key_grouper: KeyGrouper,
 }
 
 impl<'a, S: Screen> EventLoop<'a, S> {
@@ -72,7 +70,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
             last_frame_at: Instant::now(),
             last_frame_duration: Duration::ZERO,
             pending_edit: None,
-            bursts: Bursts::default(),
+            key_grouper: KeyGrouper::default(),
         }
     }
 
@@ -89,14 +87,14 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     /// A change can take several API calls, which this process makes. Exiting at once, for example because an SSH
     /// session has dropped, would leave it half done.
     async fn finish_changes(&mut self) {
-        let mut changes = self.model.changes_under_way();
-        if changes.is_empty() {
+        let mut running_jobs = self.model.changes_under_way();
+        if running_jobs.is_empty() {
             return;
         }
         self.screen.release();
         // Write errors are ignored, because the terminal may have been closed.
         let _ = writeln!(io::stderr(), "finishing the change in progress; press ctrl-c to stop waiting");
-        while !changes.is_empty() {
+        while !running_jobs.is_empty() {
             let msg = tokio::select! {
                 msg = self.inbox.recv() => msg,
                 signal = self.signals.next() => match signal {
@@ -105,8 +103,8 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 },
             };
             match msg {
-                Some(Msg::JobFinished(request_id, transcripts)) if changes.contains(&request_id) => {
-                    changes.retain(|other| *other != request_id);
+                Some(Msg::JobFinished(request_id, transcripts)) if running_jobs.contains(&request_id) => {
+                    running_jobs.retain(|other| *other != request_id);
                     let _ = writeln!(io::stderr(), "{}", SafeText::new(&summary(&transcripts)).as_str());
                 }
                 Some(_) => {}
@@ -120,6 +118,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         let mut input = open_input();
         loop {
             if let Some((file_name, text)) = self.pending_edit.take() {
+                // Stop reading from the terminal, or we would take the editor's keys.
                 drop(input);
                 if let Some(exit) = self.edit(file_name, &text).await? {
                     return Ok(exit);
@@ -131,7 +130,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 
             let frame_at = self.next_frame();
             let tick_at = self.next_tick();
-            let keys_at = self.bursts.deadline();
+            let keys_at = self.key_grouper.deadline();
             let msg = tokio::select! {
                 biased;
                 signal = self.signals.next() => match signal {
@@ -144,10 +143,11 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 },
                 event = input.next() => match event {
                     Some(msg) => msg,
-                    // The terminal was closed. Exit as if for SIGHUP, which is signal 1.
-                    None => return Ok(Exit::Signal(1)),
+                    // The terminal was closed.
+                    None => return Ok(Exit::Signal(SIGHUP)),
                 },
                 msg = self.inbox.recv() => msg,
+                // These two only wake the loop: it then applies the collected keys, or draws the frame that is due.
                 () = sleep_until(keys_at.unwrap_or_else(Instant::now)), if keys_at.is_some() => None,
                 () = sleep_until(frame_at.unwrap_or_else(Instant::now)), if frame_at.is_some() => None,
                 () = sleep_until(tick_at.unwrap_or_else(Instant::now)), if tick_at.is_some() => Some(Msg::Tick),
@@ -172,8 +172,9 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         input: &mut I,
     ) -> io::Result<Option<Exit>> {
         for _ in 0..MESSAGES_PER_FRAME_MAX {
-            let exit = if let Some(Some(event)) = input.next().now_or_never() {
-                let Some(msg) = event else { continue };
+            let exit = if let Some(waiting_event) = input.next().now_or_never().flatten() {
+                // An event that the console ignores has no message.
+                let Some(msg) = waiting_event else { continue };
                 self.receive(msg)?
             } else if let Some(keys) = self.take_complete_keys() {
                 self.apply(keys)?
@@ -194,13 +195,13 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     fn receive(&mut self, msg: Msg) -> io::Result<Option<Exit>> {
         if let Msg::Key(key) = msg {
             let may_confirm = matches!(keymap::current_context(&self.model), Context::Operation | Context::Reveal);
-            self.bursts.push(key, Instant::now(), may_confirm);
+            self.key_grouper.push(key, Instant::now(), may_confirm);
             return Ok(None);
         }
 
         // Collected keys are applied before a paste or a mouse event, so that the user's input keeps its order.
         if matches!(msg, Msg::Paste(_) | Msg::Mouse(_))
-            && let Some(earlier_keys) = self.bursts.take()
+            && let Some(earlier_keys) = self.key_grouper.take()
             && let Some(exit) = self.apply(Msg::from(earlier_keys))?
         {
             return Ok(Some(exit));
@@ -210,13 +211,13 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 
     /// Returns the collected keys once their deadline has passed and the terminal has no more input waiting.
     fn take_complete_keys(&mut self) -> Option<Msg> {
-        let deadline = self.bursts.deadline()?;
+        let deadline = self.key_grouper.deadline()?;
         let now = Instant::now();
         if self.screen.has_unread_input() {
-            self.bursts.postpone_deadline(now);
+            self.key_grouper.postpone_deadline(now);
             return None;
         }
-        if deadline <= now { self.bursts.take().map(Msg::from) } else { None }
+        if deadline <= now { self.key_grouper.take().map(Msg::from) } else { None }
     }
 
     /// Hands the terminal to the user's editor, and applies the edited text once it exits. Returns `Some` if the
@@ -224,9 +225,9 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     async fn edit(&mut self, file: &str, text: &[u8]) -> io::Result<Option<Exit>> {
         self.screen.release();
         let mut editing = pin!(editor::edit(file, text));
-        let response = loop {
+        let edit_result = loop {
             let msg = tokio::select! {
-                response = &mut editing => break response,
+                result = &mut editing => break result,
                 msg = self.inbox.recv() => msg,
                 signal = self.signals.next() => match signal {
                     Signal::End(number) if number != SIGINT => return Ok(Some(Exit::Signal(number))),
@@ -241,7 +242,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         };
         self.screen.resume()?;
         self.apply(Msg::Resize(self.screen.size()))?;
-        self.apply(Msg::Edited(response))
+        self.apply(Msg::Edited(edit_result))
     }
 
     /// Draws a frame if one is needed: at once after user input, and after a pause for other changes. Also rebuilds the
@@ -265,6 +266,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 
         let started_at = Instant::now();
         rebuild_rows(&mut self.model);
+        // If this frame keeps the old rows, another frame is needed to show the new ones.
         self.model.dirty = if self.model.cluster_changed { Dirty::Background } else { Dirty::No };
         let geometry = self.screen.draw(&self.model)?;
         store_geometry(&mut self.model, geometry);
@@ -327,9 +329,10 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 
 /// Summarizes the result of a job in one line, for a user who has closed the console while the job was running.
 fn summary(transcripts: &[Transcript]) -> String {
-    let done = format::count(transcripts.iter().filter(|transcript| transcript.error.is_none()).count(), "change");
+    let success_count = transcripts.iter().filter(|transcript| transcript.error.is_none()).count();
+    let changes_text = format::count(success_count, "change");
     match transcripts.last().and_then(|last| last.error.as_ref()) {
-        Some(error) => format!("stopped after {done}: {}", format_error_line(error)),
-        None => format!("done: {done}"),
+        Some(error) => format!("stopped after {changes_text}: {}", format_error_line(error)),
+        None => format!("done: {changes_text}"),
     }
 }

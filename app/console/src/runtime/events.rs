@@ -15,6 +15,11 @@ use wardroom_api::v1::Confidential;
 use crate::input::{Code, Key};
 use crate::msg::{Mouse, Msg};
 
+pub const SIGHUP: i32 = 1;
+pub const SIGINT: i32 = 2;
+pub const SIGQUIT: i32 = 3;
+const SIGTERM: i32 = 15;
+
 /// Returns the message for a terminal event, or `None` if the console ignores the event.
 pub fn to_message(event: Event) -> Option<Msg> {
     match event {
@@ -46,6 +51,7 @@ pub enum LateReply {
 impl LateReply {
     /// Returns the initial state, given the input that had arrived when the console stopped waiting.
     pub fn from_early_input(input: &str) -> Self {
+        // The reply starts with ESC `]`, and ends with BEL or with ESC `\`.
         match input.split_once("\x1b]") {
             Some((_, reply)) if reply.contains(['\x07', '\\']) => Self::Over,
             Some(_) => Self::Arriving,
@@ -57,7 +63,8 @@ impl LateReply {
     /// Advances the state, and returns whether the event is part of the reply and must be dropped.
     pub fn consume(&mut self, event: &Event) -> bool {
         let Event::Key(KeyEvent { code, modifiers, .. }) = *event else { return false };
-        let (next, is_part) = match (*self, code) {
+        let (next_state, is_part_of_reply) = match (*self, code) {
+            // The reply ends with ctrl-g, or with a backslash after esc or alt.
             (Self::Arriving, Code::Char('g')) if modifiers.contains(KeyModifiers::CONTROL) => (Self::Over, true),
             (Self::Arriving, Code::Char('\\')) => (Self::Over, true),
             (Self::Arriving, Code::Char(character))
@@ -66,13 +73,15 @@ impl LateReply {
                 (Self::Arriving, true)
             }
             (Self::Arriving, Code::Esc) | (Self::AfterEsc, Code::Char(']')) => (Self::Arriving, true),
+            // Any other key comes from the user, so no more of the reply is expected.
             (Self::Arriving | Self::Over, _) => (Self::Over, false),
+            // The reply starts with alt-`]`, or with esc and `]` as two keys.
             (_, Code::Char(']')) if modifiers.contains(KeyModifiers::ALT) => (Self::Arriving, true),
             (_, Code::Esc) => (Self::AfterEsc, false),
             _ => (Self::Awaited, false),
         };
-        *self = next;
-        is_part
+        *self = next_state;
+        is_part_of_reply
     }
 }
 
@@ -130,10 +139,10 @@ pub struct Signals([(unix::Signal, Signal); 6]);
 impl Signals {
     pub fn listen() -> io::Result<Self> {
         Ok(Self([
-            (unix::signal(SignalKind::terminate())?, Signal::End(15)),
-            (unix::signal(SignalKind::hangup())?, Signal::End(1)),
-            (unix::signal(SignalKind::interrupt())?, Signal::End(2)),
-            (unix::signal(SignalKind::quit())?, Signal::End(3)),
+            (unix::signal(SignalKind::terminate())?, Signal::End(SIGTERM)),
+            (unix::signal(SignalKind::hangup())?, Signal::End(SIGHUP)),
+            (unix::signal(SignalKind::interrupt())?, Signal::End(SIGINT)),
+            (unix::signal(SignalKind::quit())?, Signal::End(SIGQUIT)),
             // tokio has no name for SIGCONT.
             (unix::signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))?, Signal::Continue),
             (unix::signal(SignalKind::window_change())?, Signal::Resized),

@@ -76,12 +76,13 @@ pub fn is_usable() -> bool {
 }
 
 impl TerminalScreen {
-    /// Switches the terminal to full-screen mode. `theme` is called after that, so it can query the background color.
-    pub fn take(theme: impl FnOnce() -> Theme, mouse: bool) -> io::Result<Self> {
+    /// Switches the terminal to full-screen mode, and installs a panic hook that restores it. `choose_theme` is called
+    /// after the switch, so that it can query the background color.
+    pub fn take(choose_theme: impl FnOnce() -> Theme, wants_mouse: bool) -> io::Result<Self> {
         restore_on_panic();
-        WANTS_MOUSE.store(mouse, Ordering::SeqCst);
+        WANTS_MOUSE.store(wants_mouse, Ordering::SeqCst);
         enter_full_screen()?;
-        let theme = theme();
+        let theme = choose_theme();
         let (writer, delay_flush) = FrameWriter::new(io::stdout());
         match Terminal::new(CrosstermBackend::new(writer)) {
             Ok(terminal) => Ok(Self { terminal, delay_flush, theme }),
@@ -194,7 +195,7 @@ fn enter_full_screen() -> io::Result<()> {
 pub struct EarlyInput {
     pub keys: Vec<Key>,
     /// How much of the terminal's reply is still to come.
-    pub reply: LateReply,
+    pub late_reply: LateReply,
 }
 
 /// Returns whether the terminal's background is light, or `None` if the terminal does not report it. Must be called
@@ -219,12 +220,13 @@ pub fn query_light_background(early: &mut EarlyInput) -> Option<bool> {
 
     early.keys = Key::parse_terminal_input(&text);
     if !has_device_attributes(&text) {
-        early.reply = LateReply::from_early_input(&text);
+        early.late_reply = LateReply::from_early_input(&text);
     }
     theme::is_light_reply(&text)
 }
 
-/// Whether the input contains the terminal's complete reply to the query for its device attributes.
+/// Whether the input contains the terminal's complete reply to the query for its device attributes, which starts with
+/// ESC `[?` and ends with `c`.
 fn has_device_attributes(input: &str) -> bool {
     input.split_once("\x1b[?").is_some_and(|(_, reply)| reply.contains('c'))
 }

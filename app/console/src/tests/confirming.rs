@@ -158,7 +158,7 @@ fn a_value_that_is_not_checked_yet_has_no_good_mark() {
 fn a_new_person_can_be_added_to_a_team() {
     let team = Team { name: "shop".into(), patterns: Vec::new() };
     let mut page = operators::member_page(&ClusterView::default(), &team);
-    page.form.move_focus(true);
+    page.form.focus_next();
     page.paste("zoe").unwrap();
     assert_eq!(page.shell_commands(), ["wardroom operator add zoe --role operator --team shop"]);
 }

@@ -252,7 +252,10 @@ fn changes_cluster(effect: &Effect) -> bool {
 }
 
 fn only_reads(call: &Call) -> bool {
-    matches!(call, Call::Status | Call::List(_) | Call::ReadConfig(_) | Call::GetLock | Call::Demo | Call::Daemon)
+    matches!(
+        call,
+        Call::Status | Call::List(_) | Call::ReadConfig(_) | Call::GetLock | Call::ProbeDemo | Call::ProbeDaemon
+    )
 }
 
 pub fn success(outcome: Outcome) -> Transcript {

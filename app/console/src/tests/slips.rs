@@ -16,7 +16,7 @@ const PEM: &str = "-----BEGIN PRIVATE KEY-----\nc4n4ry/yMIIEvQy\ncyIBADy\n-----E
 /// Sends a text as a terminal that does not mark pastes, some time after the last input.
 fn unmarked(play: &mut Play, after_ms: i64, text: &str) {
     play.now_ms += after_ms;
-    play.send(Msg::Burst(Key::parse_terminal_input(text)));
+    play.send(Msg::RapidKeys(Key::parse_terminal_input(text)));
 }
 
 pub(super) fn shell(play: &Play) -> String {

@@ -1,12 +1,13 @@
 //! Executes the action of a key on a screen, such as moving, opening, sorting or copying. An action that changes the
 //! cluster is passed on to `operation`.
 
+use wardroom_api::audit::Outcome;
 use wardroom_commands::advice::quoted;
 use wardroom_commands::nouns::secret::requests::exposed_version;
 use wardroom_view::time::start_of_day;
 
 use super::operation::{self, edit, grants};
-use super::{columns, command, help, logs, navigation, reveal, text_pages};
+use super::{CURRENT_VERSION, columns, command, help, logs, navigation, reveal, text_pages};
 use crate::effect::Effect;
 use crate::input::{Key, LineInput, char_key};
 use crate::keymap::{self, Action, Offer};
@@ -20,10 +21,12 @@ use crate::rows::{Destination, lists, selection};
 
 /// Executes an action on the current screen.
 pub fn perform(model: &mut Model, action: Action) {
+    // This is the focused list, except in the grant matrix, where it is always the list of secrets.
     let list = keymap::movement_list(model);
     // In the log view, scrolling up also pauses the following of new lines, and going to the end resumes it.
     logs::hold_or_follow(model, action);
-    if super::map::handle_movement(model, action) {
+    let has_moved_on_map = super::map::handle_movement(model, action);
+    if has_moved_on_map {
         return;
     }
 
@@ -38,7 +41,7 @@ pub fn perform(model: &mut Model, action: Action) {
             list.step(if action == Action::PageDown { rows } else { -rows });
         }
         Action::Left | Action::Right => move_sideways(model, list, action),
-        Action::Wrap => logs::adjust_view(model, action),
+        Action::Wrap => logs::toggle_wrapping(model),
         Action::NextHit => logs::select_next_hit(model, logs::Direction::Older),
         Action::PreviousHit => logs::select_next_hit(model, logs::Direction::Newer),
         Action::Next => navigation::step_focus(model, 1),
@@ -51,8 +54,15 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Filter => {
             model.overlay = Some(Overlay::Filter(navigation::list_to_filter(model), LineInput::default()));
         }
-        Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder => {
-            sort(model, list, action);
+        Action::SortByName => sort_focused_list(model, Sort::Name),
+        Action::SortByAge => sort_focused_list(model, Sort::Age),
+        Action::SortByColumn => {
+            model.list_mut(list).sort_by_next_column();
+            model.request_rebuild(Rebuild::Rows);
+        }
+        Action::ReverseOrder => {
+            model.list_mut(list).reverse_order();
+            model.request_rebuild(Rebuild::Rows);
         }
         Action::Columns => columns::open(model),
         Action::Fix => start_fix(model),
@@ -88,7 +98,8 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::ShowUnlockKey => reveal::open(model, RevealKind::UnlockKey),
         Action::Change(OperationId::RotateUnlockKey) => open_key_rotation(model),
         Action::Change(id) => operation::open_selected(model, id),
-        Action::Mark | Action::MarkAll => toggle_marks(model, list, action),
+        Action::Mark => toggle_mark(model, list),
+        Action::MarkAll => toggle_all_marks(model, list),
         Action::Edit => edit::open_selected_service(model),
         Action::EditSecret if selection::secret(model).is_some_and(is_config) => edit::open_selected_config(model),
         Action::EditSecret => operation::open_selected(model, OperationId::EditPolicy),
@@ -119,8 +130,7 @@ pub fn perform(model: &mut Model, action: Action) {
 pub fn handle_unbound_key(model: &mut Model, key: Key) {
     let list = model.focused_list();
     if let Some(column) = column_to_sort_by(model, list, key) {
-        model.list_mut(list).toggle_sort(Sort::Column(column));
-        return model.request_rebuild(Rebuild::Rows);
+        return sort_focused_list(model, Sort::Column(column));
     }
 
     // `y` confirms a change, and users sometimes press it twice. Stay quiet about the second press, because the message
@@ -171,41 +181,39 @@ fn toggle_slow_motion(model: &mut Model) {
     }
 }
 
-fn sort(model: &mut Model, list: ListId, action: Action) {
-    let focused = model.focused_list();
-    match action {
-        Action::SortByName => model.list_mut(focused).toggle_sort(Sort::Name),
-        Action::SortByAge => model.list_mut(focused).toggle_sort(Sort::Age),
-        Action::SortByColumn => model.list_mut(list).sort_by_next_column(),
-        _ => model.list_mut(list).reverse_order(),
-    }
+/// Sorts the focused list. A second call with the same `sort` reverses the order, and a third restores the default.
+fn sort_focused_list(model: &mut Model, sort: Sort) {
+    model.list_mut(model.focused_list()).toggle_sort(sort);
     model.request_rebuild(Rebuild::Rows);
 }
 
-/// For `MarkAll`, marks or unmarks all rows. For `Mark`, does so for the selected row and moves down. If that row is a
-/// collapsible group of secrets, all secrets in the group are marked or unmarked.
-fn toggle_marks(model: &mut Model, id: ListId, action: Action) {
+/// Marks or unmarks all rows, including the secrets inside collapsed groups.
+fn toggle_all_marks(model: &mut Model, id: ListId) {
+    let Some(list) = model.list(id) else { return };
+    let has_folds = !list.prefixes.is_empty();
+    if !has_folds {
+        return model.list_mut(id).toggle_all_marks();
+    }
+    let secrets = model.secrets.iter().filter(|(_, entry)| !entry.is_config);
+    let secret_ids = secrets.map(|(id, _)| id.clone()).collect();
+    model.list_mut(id).toggle_marks(secret_ids);
+    model.request_rebuild(Rebuild::Rows);
+}
+
+/// Marks or unmarks the selected row, and moves down. If that row is a collapsible group of secrets, all secrets in the
+/// group are marked or unmarked.
+fn toggle_mark(model: &mut Model, id: ListId) {
     let Some(list) = model.list(id) else { return };
     let has_folds = !list.prefixes.is_empty();
     let selected_key = list.selected.as_deref().unwrap_or_default();
 
-    if action == Action::MarkAll {
-        if has_folds {
-            let secrets = model.secrets.iter().filter(|(_, entry)| !entry.is_config);
-            let secret_ids = secrets.map(|(id, _)| id.clone()).collect();
-            model.list_mut(id).toggle_marks(secret_ids);
-        } else {
-            model.list_mut(id).toggle_all_marks();
-        }
+    if list.prefixes.contains_key(selected_key) {
+        let secret_ids = prefixes::secret_ids_in_fold(model, selected_key).cloned().collect();
+        model.list_mut(id).toggle_marks(secret_ids);
     } else {
-        if list.prefixes.contains_key(selected_key) {
-            let secret_ids = prefixes::secret_ids_in_fold(model, selected_key).cloned().collect();
-            model.list_mut(id).toggle_marks(secret_ids);
-        } else {
-            model.list_mut(id).toggle_mark();
-        }
-        model.list_mut(id).step(1);
+        model.list_mut(id).toggle_mark();
     }
+    model.list_mut(id).step(1);
 
     // Each collapsible group has a copy of the marks inside it, which only a rebuild updates.
     if has_folds {
@@ -221,6 +229,7 @@ fn open_key_rotation(model: &mut Model) {
         return model.show_message(Level::Info, text);
     }
     let row_key = if model.focused_list() == ListId::Keys { model.selected(ListId::Keys) } else { None };
+    // A row's identifier starts with the kind of its key, as in `disk/NODE_ID`.
     let rotation = match row_key.unwrap_or_default().split_once('/') {
         Some(("disk", _)) => OperationId::RotateDiskKeys,
         Some(("secret", _)) => OperationId::RotateSecret,
@@ -257,6 +266,7 @@ fn test_source_or_receiver(model: &mut Model) {
 /// without such a command, opens the row as `enter` would.
 fn start_fix(model: &mut Model) {
     if let Some(command_line) = selection::fix(model) {
+        // A step on the Leak screen may have to restart several services, which takes more than one command line.
         match lists::secrets::leak::restart_page(model) {
             Some(page) => operation::open(model, page),
             None => command::run(model, &command_line),
@@ -306,7 +316,7 @@ fn show_leak(model: &mut Model) {
         Some(secret) if !is_config(secret) => secret,
         _ => return model.show_message(Level::Info, "select the leaked secret, or type :leak to find it by its value"),
     };
-    match exposed_version(secret, selection::current(model).version.unwrap_or(0)) {
+    match exposed_version(secret, selection::current(model).version.unwrap_or(CURRENT_VERSION)) {
         Ok(version) => {
             let screen = ScreenId::Leak { secret: secret.name.clone(), version: version.number, is_result: false };
             navigation::show(model, screen);
@@ -324,13 +334,15 @@ fn select_adjacent_day(model: &mut Model, is_later: bool) {
 
     // The rows are sorted newest first.
     let position = if is_later {
-        let start_of_selected_day = list.keys.partition_point(|key| day_of_row(model, key) > selected_day);
-        let target_day = match list.keys[..start_of_selected_day].last() {
+        let first_row_of_selected_day = list.keys.partition_point(|key| day_of_row(model, key) > selected_day);
+        let rows_of_later_days = &list.keys[..first_row_of_selected_day];
+        let target_day = match rows_of_later_days.last() {
             Some(key) => day_of_row(model, key),
             None => selected_day,
         };
         list.keys.partition_point(|key| day_of_row(model, key) > target_day)
     } else {
+        // The first row below those of the selected day.
         list.keys.partition_point(|key| day_of_row(model, key) >= selected_day)
     };
     model.list_mut(ListId::Audit).select_at(position);
@@ -345,7 +357,7 @@ fn day_of_row(model: &Model, key: &str) -> i64 {
 }
 
 /// Handles the left and right arrow keys. In most lists they scroll the columns. If there is nothing to scroll, they
-/// move the focus to the neighbouring list.
+/// move the focus to the neighbouring list, except that left collapses the enclosing group in the list of secrets.
 fn move_sideways(model: &mut Model, list: ListId, action: Action) {
     let to_right = action == Action::Right;
     let step = if to_right { 1 } else { -1 };
@@ -358,10 +370,11 @@ fn move_sideways(model: &mut Model, list: ListId, action: Action) {
             let environment_count = model.screen_cache.environments.names.len();
             model.list_mut(list).step_cell(step, environment_count);
         }
-        ListId::Logs => logs::adjust_view(model, action),
+        ListId::Logs => logs::scroll_sideways(model, to_right),
         ListId::Audit => select_adjacent_day(model, to_right),
         _ => {
-            if model.list_mut(list).scroll_sideways(to_right) {
+            let has_scrolled = model.list_mut(list).scroll_sideways(to_right);
+            if has_scrolled {
                 return;
             }
             if list == ListId::Secrets && !to_right {
@@ -443,7 +456,8 @@ fn text_to_copy(model: &Model) -> Option<String> {
 fn select_next_refused_call(model: &mut Model) {
     let Some(list) = model.list(ListId::Audit) else { return };
     let mut keys_below = list.keys.iter().skip(list.position().unwrap_or(0) + 1);
-    let refused_key = keys_below.find(|key| model.record_of(key).is_some_and(|record| record.outcome != "ok"));
+    let refused_key =
+        keys_below.find(|key| model.record_of(key).is_some_and(|record| record.outcome != Outcome::Ok.as_str()));
     match refused_key.cloned() {
         Some(key) => model.list_mut(ListId::Audit).select(&key),
         None => model.show_message(Level::Info, "there are no older refused calls"),

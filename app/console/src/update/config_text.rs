@@ -22,6 +22,7 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_millis(10);
 pub fn sync(model: &mut Model) {
     let selected_config = if *model.screen() == ScreenId::Configs { selection::secret(model) } else { None };
     let config = match selected_config {
+        // A config without a current version has no text.
         Some(config) if config.current > 0 => config,
         _ => {
             model.config_text = None;
@@ -38,6 +39,7 @@ pub fn sync(model: &mut Model) {
     let is_forbidden = model
         .current_operator()
         .is_some_and(|myself| OperatorAccess::new(&model.cluster, myself).reason_for(config).is_none());
+    // `data` is `None` until the response arrives.
     let (request_id, data) = if is_forbidden {
         (model.new_request_id(), Some(Err("your team does not own this config".to_owned())))
     } else {

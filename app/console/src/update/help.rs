@@ -1,5 +1,6 @@
 //! Builds the help page from the key bindings.
 
+use super::text_pages::page_width;
 use crate::keymap::{self, Action, Binding, Offer};
 use crate::model::overlay::TextPage;
 use crate::model::{Model, Overlay};
@@ -140,7 +141,7 @@ pub fn open(model: &mut Model) {
     sections.push(("Terms", TERMS.map(Entry::new).into()));
     sections.retain(|(_, entries)| !entries.is_empty());
 
-    let width = usize::from(model.size.width.saturating_sub(2));
+    let width = page_width(model);
     let grid = Grid::new(width, sections.iter().flat_map(|(_, entries)| entries));
     let mut lines = legend(width);
     for (title, entries) in &sections {
@@ -177,6 +178,7 @@ impl Grid {
     fn new<'a>(width: usize, entries: impl Iterator<Item = &'a Entry>) -> Self {
         let column_count = (width / COLUMN_WIDTH_MIN).max(1);
         let widest_term = entries.map(|entry| entry.term.len()).max().unwrap_or(0);
+        // Each column includes the gap after it. The last one needs no gap, so that much more width can be shared.
         Self { column_count, column_width: (width + GAP) / column_count, term_width: widest_term + GAP }
     }
 

@@ -111,10 +111,10 @@ fn built_in_lesson(number: usize) -> Option<OpenedLesson> {
     by_number(number).map(|lesson| OpenedLesson { lesson, number: Some(number) })
 }
 
-/// Handles the function keys that control a lesson or reset a demo. Returns false for any other key.
+/// Handles the function keys that control a lesson or reset a demo, and returns whether `key` was one of them. Any key
+/// stops a running demonstration.
 pub fn handle_key(model: &mut Model, key: Key) -> bool {
     let Some(lesson_state) = &mut model.lesson_state else { return handle_demo_reset_key(model, key) };
-    // If the lesson is pressing keys to demonstrate a goal, any key from the user stops it.
     lesson_state.pending_keys.clear();
 
     match key.code {
@@ -213,7 +213,10 @@ fn open_next_lesson(model: &mut Model) {
     let Some(lesson_state) = &model.lesson_state else { return };
     // A lesson empties the demo, so the user must confirm the first one. If that has happened, do not ask again.
     let is_confirmed = lesson_state.stage != LessonStage::Confirming;
-    let next_number = lesson_state.number.unwrap_or(0) % LESSONS.len() + 1;
+    let next_number = match lesson_state.number {
+        Some(number) if number < LESSONS.len() => number + 1,
+        _ => 1,
+    };
     if let Some(lesson) = built_in_lesson(next_number) {
         set_lesson(model, lesson, LessonStage::Confirming);
         if is_confirmed {
@@ -316,6 +319,7 @@ fn command_line(expected_outcome: Outcome, args: &[&str]) -> CommandLine {
 }
 
 /// Handles the result of a request that has prepared a lesson, reset the demo, or recorded a lesson as finished.
+/// On success, `response` is the cluster's Raft index after the request.
 pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<u64, RequestError>) {
     if model.demo_reset == DemoReset::Running(request_id) {
         model.demo_reset = DemoReset::Idle;
@@ -343,7 +347,8 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<u6
     model.request_frame(Dirty::Now);
 }
 
-/// Advances the lesson to its next stage or goal, if the cluster is ready for that. Must be called after every message.
+/// Advances the lesson to its next stage or goal, if the cluster is ready for that. This includes preparing the lesson
+/// that was opened at startup, and saving that a lesson is finished. Must be called after every message.
 pub fn check_progress(model: &mut Model) {
     let Some(mut lesson_state) = model.lesson_state.take() else { return };
     let should_prepare = lesson_state.stage == LessonStage::Starting && is_cluster_ready(model);
@@ -446,14 +451,14 @@ fn press_demonstration_key(model: &mut Model, key: Key, format: Format) {
 
     match bound_action(model, key) {
         // Normally enter skips the fields that are already filled in. Lessons expect it to go to the very next field.
-        Some(Action::Accept) if model.operation.as_ref().is_some_and(|page| page.page.form.takes_text()) => {
+        Some(Action::Accept) if model.operation.as_ref().is_some_and(|state| state.page.form.takes_text()) => {
             operation::handle_key(model, Some(Action::Next), key);
         }
         // Turn off the guard that ignores a `y` which looks like stray typing. A lesson makes no typing mistakes, and
         // an older one may confirm at a point where the guard would now step in.
         Some(Action::Run) if keymap::current_context(model) == Context::Operation => {
-            if let Some(page) = &mut model.operation {
-                page.last_key = LastKey::Other;
+            if let Some(state) = &mut model.operation {
+                state.last_key = LastKey::Other;
             }
             super::handle_key(model, key);
         }

@@ -46,10 +46,10 @@ pub fn on_locked(model: &mut Model, status: LockStatus) {
 /// Requests the status of the lock, unless another request is running.
 fn request_status(model: &mut Model) {
     let request_id = model.new_request_id();
-    if let Some(locked) = &mut model.lock
-        && locked.pending.is_none()
+    if let Some(screen) = &mut model.lock
+        && screen.pending.is_none()
     {
-        locked.pending = Some(PendingRequest::Status(request_id));
+        screen.pending = Some(PendingRequest::Status(request_id));
         model.effects.push(Effect::Call(request_id, Call::GetLock));
     }
 }
@@ -71,26 +71,26 @@ pub fn on_connected(model: &mut Model) {
 /// Closes the unlock screen when the manager becomes unreachable. If the manager has just been unlocked, the screen
 /// stays until the console has reconnected.
 pub fn on_connection_lost(model: &mut Model) {
-    if model.lock.as_ref().is_some_and(|locked| !locked.is_unlocked) {
+    if model.lock.as_ref().is_some_and(|screen| !screen.is_unlocked) {
         model.lock = None;
     }
 }
 
 /// Wipes the typed key, so that another person at the terminal cannot find it.
 pub fn wipe_input(model: &mut Model) {
-    if let Some(locked) = &mut model.lock {
-        locked.input.clear();
+    if let Some(screen) = &mut model.lock {
+        screen.input.clear();
     }
 }
 
-/// After wrong keys, the manager makes the user wait before the next attempt. This redraws the screen when that wait is
-/// over.
+/// After wrong keys, the manager makes the user wait until `retry_at_ms` before the next attempt. When that wait is
+/// over, this resets the time to 0, which means no wait, and redraws the screen.
 pub fn tick(model: &mut Model) {
-    if let Some(locked) = &mut model.lock
-        && locked.retry_at_ms > 0
-        && model.now_ms >= locked.retry_at_ms
+    if let Some(screen) = &mut model.lock
+        && screen.retry_at_ms > 0
+        && model.now_ms >= screen.retry_at_ms
     {
-        locked.retry_at_ms = 0;
+        screen.retry_at_ms = 0;
         model.request_frame(Dirty::Now);
     }
 }
@@ -100,33 +100,33 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     if action == Some(Action::Accept) {
         return send_key(model);
     }
-    let Some(locked) = &mut model.lock else { return };
-    locked.note = None;
+    let Some(screen) = &mut model.lock else { return };
+    screen.note = None;
     match action {
-        Some(Action::Erase) => locked.input.erase_last_char(),
-        Some(Action::Clear) => locked.input.clear(),
+        Some(Action::Erase) => screen.input.erase_last_char(),
+        Some(Action::Clear) => screen.input.clear(),
         _ => {
             if let Some(character) = key.typed_char() {
-                type_character(locked, character);
+                type_character(screen, character);
             }
         }
     }
 }
 
 /// Appends a character to the typed key, or shows why it cannot be part of a key.
-fn type_character(locked: &mut UnlockScreen, character: char) {
+fn type_character(screen: &mut UnlockScreen, character: char) {
     if !character.is_ascii_graphic() {
-        return locked.set_note(Level::Warn, "an unlock key has only ASCII letters, digits and symbols, and no spaces");
+        return screen.set_note(Level::Warn, "an unlock key has only ASCII letters, digits and symbols, and no spaces");
     }
-    if locked.input.push(character).is_err() {
-        locked.set_note(Level::Warn, "the text is too long for an unlock key");
+    if screen.input.push(character).is_err() {
+        screen.set_note(Level::Warn, "the text is too long for an unlock key");
     }
 }
 
 /// Replaces the typed key with the pasted text.
 pub fn paste(model: &mut Model, text: Vec<u8>) {
-    let Some(locked) = &mut model.lock else { return };
-    locked.note = match locked.input.replace_trimmed(text) {
+    let Some(screen) = &mut model.lock else { return };
+    screen.note = match screen.input.replace_with_unlock_key(text) {
         Ok(()) => None,
         Err(error) => Some((Level::Warn, error.to_string())),
     };
@@ -137,46 +137,46 @@ fn send_key(model: &mut Model) {
     let request_id = model.new_request_id();
     let now_ms = model.now_ms;
     let is_read_only = model.is_read_only();
-    let Some(locked) = &mut model.lock else { return };
-    if locked.is_sending() || locked.is_unlocked {
+    let Some(screen) = &mut model.lock else { return };
+    if screen.is_sending() || screen.is_unlocked {
         return;
     }
     if is_read_only {
-        locked.input.clear();
+        screen.input.clear();
         let text = "this session is read-only: run `wardroom swarm unlock` on this machine, then continue here";
-        return locked.set_note(Level::Warn, text);
+        return screen.set_note(Level::Warn, text);
     }
-    if let Some(reason) = locked.refusal(now_ms) {
+    if let Some(reason) = screen.refusal(now_ms) {
         // If the only problem is that the user must wait, keep the key for the next try. Otherwise wipe it.
-        if now_ms >= locked.retry_at_ms {
-            locked.input.clear();
+        if now_ms >= screen.retry_at_ms {
+            screen.input.clear();
         }
-        return locked.set_note(Level::Warn, reason);
+        return screen.set_note(Level::Warn, reason);
     }
 
-    let key = Confidential::new(locked.input.copy(false));
-    locked.input.clear();
-    locked.note = None;
+    let key = Confidential::new(screen.input.copy());
+    screen.input.clear();
+    screen.note = None;
     // This replaces a pending request for the status, whose response will be ignored.
-    locked.pending = Some(PendingRequest::Unlock(request_id));
+    screen.pending = Some(PendingRequest::Unlock(request_id));
     model.effects.push(Effect::Call(request_id, Call::Unlock(UnlockRequest { key: Some(key) })));
 }
 
 /// Whether the unlock screen waits for the response to this request.
 pub fn awaits(model: &Model, request_id: RequestId) -> bool {
-    let Some(locked) = &model.lock else { return false };
-    matches!(locked.pending, Some(PendingRequest::Status(id) | PendingRequest::Unlock(id)) if id == request_id)
+    let Some(screen) = &model.lock else { return false };
+    matches!(screen.pending, Some(PendingRequest::Status(id) | PendingRequest::Unlock(id)) if id == request_id)
 }
 
 /// Handles the response to an unlock attempt or to a request for the status.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
-    let Some(locked) = &mut model.lock else { return };
-    let was_unlock_attempt = locked.is_sending();
-    locked.pending = None;
+    let Some(screen) = &mut model.lock else { return };
+    let was_unlock_attempt = screen.is_sending();
+    screen.pending = None;
     match response {
         Ok(Response::Lock(status)) => {
             if was_unlock_attempt {
-                describe_accepted_attempt(locked, &status);
+                describe_accepted_attempt(screen, &status);
             }
             apply_status(model, status);
         }
@@ -186,9 +186,9 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
         }
         // A request for the lock's status has failed. That is worth showing only if we have no earlier status, because
         // the event stream tells us anyway when the manager is unlocked.
-        Err(error) if locked.status.is_none() => {
+        Err(error) if screen.status.is_none() => {
             let text = format!("{}; run `wardroom swarm unlock` on its machine", error_text(&error));
-            locked.set_note(Level::Bad, text);
+            screen.set_note(Level::Bad, text);
             model.request_frame(Dirty::Now);
         }
         Ok(_) | Err(_) => {}
@@ -197,8 +197,9 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
 
 /// Tells the user what an accepted key or share has achieved, such as `share accepted: 2 of 3`. `status` is the lock's
 /// status after the attempt.
-fn describe_accepted_attempt(locked: &mut UnlockScreen, status: &LockStatus) {
-    let previously_locked = locked.status.as_ref().map(|previous| previous.managers.len()).unwrap_or_default();
+fn describe_accepted_attempt(screen: &mut UnlockScreen, status: &LockStatus) {
+    // A status lists the managers that are locked.
+    let previously_locked = screen.status.as_ref().map(|previous| previous.managers.len()).unwrap_or_default();
     let still_locked = status.managers.len();
     let text = if !status.locked || still_locked == 0 {
         "unlocked: loading the log".to_owned()
@@ -210,15 +211,15 @@ fn describe_accepted_attempt(locked: &mut UnlockScreen, status: &LockStatus) {
     } else {
         "accepted".to_owned()
     };
-    locked.set_note(Level::Good, text);
+    screen.set_note(Level::Good, text);
 }
 
 /// Stores the status of the lock, and reconnects the watch stream if the manager has just been unlocked.
 fn apply_status(model: &mut Model, status: LockStatus) {
-    let Some(locked) = &mut model.lock else { return };
-    let is_newly_unlocked = !status.locked && !locked.is_unlocked;
-    locked.is_unlocked = !status.locked;
-    let needs_redraw = locked.apply_status(status, model.now_ms);
+    let Some(screen) = &mut model.lock else { return };
+    let is_newly_unlocked = !status.locked && !screen.is_unlocked;
+    screen.is_unlocked = !status.locked;
+    let needs_redraw = screen.apply_status(status, model.now_ms);
     if needs_redraw || is_newly_unlocked {
         model.request_frame(Dirty::Now);
     }
@@ -229,14 +230,14 @@ fn apply_status(model: &mut Model, status: LockStatus) {
 
 /// Shows why an unlock attempt was refused, and requests the status to learn when the next attempt is allowed.
 fn on_attempt_refused(model: &mut Model, error: &CallError) {
-    let Some(locked) = &mut model.lock else { return };
+    let Some(screen) = &mut model.lock else { return };
     if error.kind() == CallKind::Precondition {
         // The manager was unlocked by another client meanwhile.
-        locked.set_note(Level::Good, error_text(error));
-        locked.is_unlocked = true;
+        screen.set_note(Level::Good, error_text(error));
+        screen.is_unlocked = true;
         return model.effects.push(Effect::Reconnect);
     }
-    locked.set_note(Level::Bad, error_text(error));
+    screen.set_note(Level::Bad, error_text(error));
     request_status(model);
 }
 

@@ -32,6 +32,15 @@ pub enum Direction {
     Newer,
 }
 
+/// Where the stream for the Logs screen starts.
+#[derive(Clone, Copy)]
+enum Start {
+    /// With the last `TAIL_LINES` lines of each task.
+    Tail,
+    /// With the first line that is newer than this time.
+    AfterMs(i64),
+}
+
 /// Starts, stops or replaces the log stream, so that it delivers what the current screen needs.
 pub fn sync_stream(model: &mut Model) {
     match (&model.logs, needed_subject(model)) {
@@ -70,7 +79,8 @@ fn recently_failed_tasks(model: &Model) -> Vec<String> {
         ScreenId::Rotation(id) => {
             let Some(rotation) = model.cluster.rotations.get(id) else { return Vec::new() };
             start_ms = start_ms.max(rotation.started_at_ms);
-            if rotation.finished_at_ms > 0 {
+            let has_finished = rotation.finished_at_ms > 0;
+            if has_finished {
                 end_ms = rotation.finished_at_ms;
             }
             rotation.services.iter().map(|service| service.service_id.as_str()).collect()
@@ -107,15 +117,14 @@ fn newest_failure_per_slot<'a>(failed_tasks: impl Iterator<Item = &'a Task>) -> 
 
 fn start_stream(model: &mut Model, subject: Subject) {
     let request_id = model.new_request_id();
-    let request = logs_request(&subject, Some(TAIL_LINES), 0);
+    let request = logs_request(&subject, Start::Tail);
     model.logs = Some(Box::new(Logs::new(subject, request_id)));
     model.request_rebuild(Rebuild::Rows);
     model.effects.push(Effect::ReadLogs(request_id, request));
 }
 
-/// Builds the request for a log stream. For the Logs screen, `tail` limits the past lines per task, and `since_ms`
-/// skips older lines (0 skips none). For failed tasks, both are ignored and we ask for a few last lines.
-fn logs_request(subject: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequest {
+/// Builds the request for a log stream. For failed tasks, `start` is ignored and we ask for a few last lines.
+fn logs_request(subject: &Subject, start: Start) -> LogsRequest {
     let reference = match subject {
         Subject::Failures(task_ids) => {
             return LogsRequest { references: task_ids.clone(), tail: Some(FAILURE_TAIL_LINES), ..Default::default() };
@@ -124,7 +133,11 @@ fn logs_request(subject: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequ
         Subject::Screen(ScreenId::Logs { service, .. }) => service.clone(),
         Subject::Screen(_) => String::new(),
     };
-    LogsRequest { references: vec![reference], follow: true, tail, since_ms, ends: true }
+    let request = LogsRequest { references: vec![reference], follow: true, ends: true, ..Default::default() };
+    match start {
+        Start::Tail => LogsRequest { tail: Some(TAIL_LINES), ..request },
+        Start::AfterMs(time_ms) => LogsRequest { since_ms: time_ms.saturating_add(1), ..request },
+    }
 }
 
 /// Continues an interrupted stream after its last line, once the console is connected again.
@@ -138,8 +151,8 @@ pub fn resume_stream(model: &mut Model) {
     logs.stream = Stream::Open;
     let request = match logs.newest_ms() {
         // No line has arrived yet, so start like a new stream.
-        0 => logs_request(&logs.subject, Some(TAIL_LINES), 0),
-        newest_ms => logs_request(&logs.subject, None, newest_ms.saturating_add(1)),
+        0 => logs_request(&logs.subject, Start::Tail),
+        newest_ms => logs_request(&logs.subject, Start::AfterMs(newest_ms)),
     };
     model.effects.push(Effect::ReadLogs(request_id, request));
 }
@@ -189,19 +202,21 @@ pub fn hold_or_follow(model: &mut Model, action: Action) {
     model.request_rebuild(Rebuild::Rows);
 }
 
-/// Turns the wrapping of long lines on or off, or scrolls them to the right or to the left.
-pub fn adjust_view(model: &mut Model, action: Action) {
+/// Turns the wrapping of long lines on or off, and scrolls back to their start.
+pub fn toggle_wrapping(model: &mut Model) {
     let Some(logs) = &mut model.logs else { return };
-    match action {
-        Action::Wrap => {
-            logs.wraps = !logs.wraps;
-            logs.scrolled_columns = 0;
-        }
-        Action::Right => {
-            logs.wraps = false;
-            logs.scrolled_columns += SCROLL_COLUMNS;
-        }
-        _ => logs.scrolled_columns = logs.scrolled_columns.saturating_sub(SCROLL_COLUMNS),
+    logs.wraps = !logs.wraps;
+    logs.scrolled_columns = 0;
+}
+
+/// Scrolls long lines sideways. Scrolling to the right turns their wrapping off.
+pub fn scroll_sideways(model: &mut Model, to_right: bool) {
+    let Some(logs) = &mut model.logs else { return };
+    if to_right {
+        logs.wraps = false;
+        logs.scrolled_columns += SCROLL_COLUMNS;
+    } else {
+        logs.scrolled_columns = logs.scrolled_columns.saturating_sub(SCROLL_COLUMNS);
     }
 }
 
@@ -232,6 +247,7 @@ pub fn select_next_hit(model: &mut Model, direction: Direction) {
         model.request_rebuild(Rebuild::Rows);
         rebuild_rows(model);
     }
+    // The key of a row is its line number.
     model.list_mut(ListId::Logs).select(&next_hit.to_string());
 }
 

@@ -21,6 +21,7 @@ pub fn handle_movement(model: &mut Model, action: Action) -> bool {
     let is_at_last_task = task_position.is_none_or(|position| position + 1 == task_count);
     let shows_tasks = task_count > 0 && selected_machine(model).is_some_and(|machine| machine.shows_tasks);
 
+    // The secrets (`Memory`) are on the left, the machines to their right, and the problems (`Attention`) below.
     match (model.focused_list(), action) {
         (ListId::Memory, Action::Right) => focus(model, ListId::Machines),
         (ListId::Memory, Action::Left) => {}
@@ -100,7 +101,8 @@ fn lies_in_direction(direction: Action, origin: Rect, other: Rect) -> bool {
         Action::Up => other.y < origin.y,
         Action::Down => other.y > origin.y,
         Action::Left => other.y == origin.y && other.x < origin.x,
-        _ => other.y == origin.y && other.x > origin.x,
+        Action::Right => other.y == origin.y && other.x > origin.x,
+        _ => false,
     }
 }
 

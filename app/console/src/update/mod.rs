@@ -1,7 +1,6 @@
 //! Applies a message to the model, and returns the effects to execute. Each submodule handles one screen or overlay.
 
 mod actions;
-mod burst;
 mod columns;
 mod command;
 mod config_text;
@@ -15,6 +14,7 @@ mod menu;
 mod mouse;
 mod navigation;
 mod operation;
+mod rapid_keys;
 mod rebuild;
 mod reveal;
 mod text_pages;
@@ -40,6 +40,9 @@ const PASTE_WINDOW_MS: i64 = 100;
 /// After each cluster event, an open page checks whether the objects that it applies to have changed. With more objects
 /// than this, that is too slow, and the check waits until the user confirms.
 const SUBJECTS_FOLLOWED_MAX: usize = 100;
+
+/// The version number with which a request asks for the current version of a secret or config.
+const CURRENT_VERSION: u32 = 0;
 
 /// Applies one message at the time `now_ms`, in Unix milliseconds.
 pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
@@ -75,13 +78,13 @@ pub fn store_geometry(model: &mut Model, geometry: Geometry) {
 }
 
 fn dispatch(model: &mut Model, msg: Msg) {
-    model.has_had_input |= matches!(msg, Msg::Key(_) | Msg::Burst(_) | Msg::Mouse(_));
+    model.has_had_input |= matches!(msg, Msg::Key(_) | Msg::RapidKeys(_) | Msg::Mouse(_));
     match msg {
         Msg::Key(key) => handle_user_key(model, key),
-        Msg::Burst(keys) => {
+        Msg::RapidKeys(keys) => {
             if !drop_if_rest_of_paste(model) {
                 model.request_frame(Dirty::Now);
-                burst::handle(model, &keys);
+                rapid_keys::handle(model, &keys);
             }
         }
         Msg::Paste(text) => {
@@ -103,7 +106,7 @@ fn dispatch(model: &mut Model, msg: Msg) {
         }
         Msg::Feed(event) => {
             feed::apply(model, *event);
-            if model.operation.as_ref().is_some_and(|page| page.page.subjects.len() <= SUBJECTS_FOLLOWED_MAX) {
+            if model.operation.as_ref().is_some_and(|state| state.page.subjects.len() <= SUBJECTS_FOLLOWED_MAX) {
                 operation::reload_if_subject_changed(model);
             }
         }
@@ -167,6 +170,7 @@ fn handle_key(model: &mut Model, key: Key) {
     }
 
     dispatch_key(model, key);
+    // This is checked again, because the key may have opened or closed a prompt.
     if !is_letter_for_input_line(model, key) {
         rebuild_rows(model);
     }
@@ -227,20 +231,23 @@ fn can_digit_close_page(model: &Model) -> bool {
     match &model.overlay {
         Some(Overlay::Page(page)) => page.search_input.is_none(),
         // Do not close the page while it shows a new runner's token, because that token cannot be shown again.
-        Some(Overlay::Reveal(reveal)) => reveal.kind != RevealKind::RunnerToken || reveal.until_ms().is_none(),
+        Some(Overlay::Reveal(reveal)) => {
+            let is_revealed = reveal.until_ms().is_some();
+            !(is_revealed && reveal.kind == RevealKind::RunnerToken)
+        }
         Some(Overlay::Columns(_)) => true,
-        Some(_) => false,
+        Some(Overlay::Command(_) | Overlay::Filter(..) | Overlay::Menu(_)) => false,
         None => model.operation.as_deref().is_some_and(is_idle_without_input),
     }
 }
 
 /// Whether closing this operation's page would lose nothing: it has nothing to type into, it carries no edits from the
 /// editor or the grant matrix, and its change is not running.
-fn is_idle_without_input(page: &OperationPage) -> bool {
-    page.page.form.fields.is_empty()
-        && page.page.console_change.is_none()
-        && !page.takes_text()
-        && page.running_job.is_none()
+fn is_idle_without_input(state: &OperationPage) -> bool {
+    state.page.form.fields.is_empty()
+        && state.page.console_change.is_none()
+        && !state.takes_text()
+        && state.running_job.is_none()
 }
 
 fn is_terminal_too_small(model: &Model) -> bool {
@@ -306,6 +313,7 @@ fn perform_global_action(model: &mut Model, action: Action, was_quit_armed: bool
             };
             model.show_message(Level::Info, format!("press ctrl-c again to quit{warning}"));
         }
-        _ => model.effects.push(Effect::Redraw),
+        Action::Redraw => model.effects.push(Effect::Redraw),
+        _ => {}
     }
 }

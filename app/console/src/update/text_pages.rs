@@ -25,7 +25,7 @@ const CONTENTS_TITLE: &str = "manual";
 /// Handles a key on a text page.
 pub fn handle_key(model: &mut Model, action: Option<Action>) {
     if action == Some(Action::Help) {
-        return show_manual(model, "");
+        return show_table_of_contents(model);
     }
     if action == Some(Action::Command) {
         return command::open(model);
@@ -33,7 +33,10 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
     let width = page_width(model);
     let Some(Overlay::Page(page)) = &mut model.overlay else { return };
     match action {
-        Some(Action::NextHit) => page.scroll_to_next_hit(page.top.min(page.max_top()) + 1),
+        Some(Action::NextHit) => {
+            let first_visible_line = page.top.min(page.max_top());
+            page.scroll_to_next_hit(first_visible_line + 1);
+        }
         Some(Action::Next) if !page.links.is_empty() => step_link(page, 1),
         Some(Action::Previous) if !page.links.is_empty() => step_link(page, -1),
         Some(Action::Open) => {
@@ -44,7 +47,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
                 show_manual_section(model, section);
             }
         }
-        Some(Action::Back) if is_manual_page(page) => show_manual(model, ""),
+        Some(Action::Back) if is_manual_page(page) => show_table_of_contents(model),
         Some(Action::Back) => model.overlay = None,
         Some(Action::Filter) => {
             page.search_input = Some(LineInput::default());
@@ -117,23 +120,25 @@ fn show_page(model: &mut Model, title: impl Into<String>, lines: Vec<Text>) {
     model.overlay = Some(Overlay::Page(TextPage::new(title, lines)));
 }
 
-/// The width that the text of a page may use.
-fn page_width(model: &Model) -> usize {
+/// The width that the text of a page may use: that of the screen, without a margin of one column on each side.
+pub fn page_width(model: &Model) -> usize {
     usize::from(model.size.width.saturating_sub(2))
 }
 
-/// Wraps the lines that are too wide for a page. Continuation lines are indented by two more columns.
+/// Wraps the lines that are too wide for a page. Continuation lines are indented further than their first line.
 fn wrap_to_page(model: &Model, text: &str) -> Vec<Text> {
-    let width = page_width(model).max(20);
+    const WIDTH_MIN: usize = 20;
+    let width = page_width(model).max(WIDTH_MIN);
     let mut lines = Vec::new();
     for line in text.lines() {
         if plain(line).width() <= width {
             lines.push(plain(line));
             continue;
         }
-        let margin = line.len() - line.trim_start().len();
-        for (index, part) in wrap(line, width.saturating_sub(margin + 2)).into_iter().enumerate() {
-            let indent = if index == 0 { margin } else { margin + 2 };
+        let first_indent = line.len() - line.trim_start().len();
+        let continuation_indent = first_indent + 2;
+        for (index, part) in wrap(line, width.saturating_sub(continuation_indent)).into_iter().enumerate() {
+            let indent = if index == 0 { first_indent } else { continuation_indent };
             lines.push(plain(format!("{}{part}", " ".repeat(indent))));
         }
     }
@@ -151,6 +156,7 @@ fn show_manual_section(model: &mut Model, section: Section) {
 
 /// Returns the lines that list the manual's pages by group, each with a link and a summary.
 fn table_of_contents() -> Vec<Vec<(String, Style)>> {
+    const NAME_WIDTH: usize = 12;
     let mut lines = Vec::new();
     for (kind, pages) in manual::groups() {
         lines.push(vec![(kind.heading().to_owned(), Style::Strong)]);
@@ -159,7 +165,7 @@ fn table_of_contents() -> Vec<Vec<(String, Style)>> {
                 Some(section) => Style::Link(section),
                 None => Style::Plain,
             };
-            let padding = " ".repeat(12_usize.saturating_sub(page.name.len()));
+            let padding = " ".repeat(NAME_WIDTH.saturating_sub(page.name.len()));
             lines.push(vec![
                 ("  ".to_owned(), Style::Plain),
                 (page.name.to_owned(), name_style),
@@ -172,11 +178,14 @@ fn table_of_contents() -> Vec<Vec<(String, Style)>> {
 
 /// Shows the page of the manual with this name, or the table of contents if there is no such page.
 pub fn show_manual(model: &mut Model, name: &str) {
-    let page = match manual::page(name) {
-        Some(page) => manual_text_page(name, page.styled_lines(page_width(model))),
-        // The first link is selected, so that enter opens it at once.
-        None => TextPage { selected_link: Some(0), ..manual_text_page(CONTENTS_TITLE, table_of_contents()) },
-    };
+    let Some(manual_page) = manual::page(name) else { return show_table_of_contents(model) };
+    let page = manual_text_page(name, manual_page.styled_lines(page_width(model)));
+    model.overlay = Some(Overlay::Page(page));
+}
+
+/// Shows the manual's table of contents. Its first link is selected, so that enter opens it at once.
+pub fn show_table_of_contents(model: &mut Model) {
+    let page = TextPage { selected_link: Some(0), ..manual_text_page(CONTENTS_TITLE, table_of_contents()) };
     model.overlay = Some(Overlay::Page(page));
 }
 

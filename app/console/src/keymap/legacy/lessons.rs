@@ -53,6 +53,7 @@ const ROUTES: &[(&str, &[&str])] = &[
 const NEW_TEAM: &[&str] = &[":", "team create", "enter"];
 const NEW_STACK: &[&str] = &[":", "stack deploy", "enter"];
 
+/// If the lesson is in the old file format, replaces the keys of its goals with the current ones.
 pub fn translate(lesson: &mut Lesson) {
     if lesson.format == Format::First {
         lesson.goals.iter_mut().for_each(translate_goal);
@@ -133,6 +134,7 @@ fn translate_actions(mut steps: &[String]) -> Vec<String> {
                 translated.extend_from_slice(&steps[..3]);
                 steps = after_filter;
             }
+            // The dot opened the menu, and the digit chose one of its entries.
             (".", [digit, after_digit @ ..]) if digit.parse::<usize>().is_ok() => {
                 let keys = focused_list.and_then(|list| keys_for_old_menu_entry(list, digit));
                 translated.push(keys.unwrap_or_else(|| step.clone()));
@@ -160,13 +162,15 @@ fn keys_for_old_key(list: ListId, key_name: &str) -> Option<String> {
 
 fn keys_for_old_menu_entry(list: ListId, digit: &str) -> Option<String> {
     // No cluster is at hand, so assume that the menu's conditional entries were not offered.
-    let old_action = menu_entry(list, Key::from_name(digit)?, |_| false)?;
+    let is_offered = |_| false;
+    let old_action = menu_entry(list, Key::from_name(digit)?, is_offered)?;
     keys_for_action(list, old_action)
 }
 
 /// Returns the default key of an action. If it has none, returns the key that opens the menu and the entry's label.
 fn keys_for_action(list: ListId, action: Action) -> Option<String> {
-    let list_bindings = bindings(&KeyOverrides::new(), Context::List(list), false);
+    let is_read_only = false;
+    let list_bindings = bindings(&KeyOverrides::new(), Context::List(list), is_read_only);
     let (keys, binding) = list_bindings.into_iter().find(|(_, binding)| binding.action == action)?;
     Some(match keys.first() {
         Some(key) => key.name(),

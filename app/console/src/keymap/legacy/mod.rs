@@ -55,7 +55,7 @@ const MEANINGS: &[(char, &[ListId], Action)] = &[
 /// Returns what the key did in this list in earlier versions. `None` if the key needs no translation.
 pub fn action(list: ListId, key: Key) -> Option<Action> {
     for (letter, lists, action) in MEANINGS {
-        let applies_to_list = lists.is_empty() || lists.contains(&list);
+        let applies_to_list = *lists == EVERY_LIST || lists.contains(&list);
         if key.typed_char() == Some(*letter) && applies_to_list {
             return Some(*action);
         }

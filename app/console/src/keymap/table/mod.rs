@@ -21,12 +21,12 @@ pub const PAGES: [Context; 7] = [
 pub fn own(context: Context) -> &'static [Binding] {
     match context {
         Context::List(list) => lists::description(list).actions,
-        Context::Operation => pages::CHANGE,
+        Context::Operation => pages::OPERATION,
         Context::Text => pages::TEXT,
         Context::Menu => pages::MENU,
         Context::Columns => pages::COLUMNS,
-        Context::Reveal => pages::SHOWN,
-        Context::Prompt => pages::LINE,
+        Context::Reveal => pages::REVEAL,
+        Context::Prompt => pages::PROMPT,
         Context::Lock => pages::LOCK,
     }
 }

@@ -4,7 +4,7 @@ use crate::input::{Code, char_key, ctrl, key};
 use crate::rows::binding::{Action, Binding, ENTER, ESC};
 
 /// The keys of the page on which the user fills in a form and confirms a change to the cluster.
-pub static CHANGE: &[Binding] = &[
+pub static OPERATION: &[Binding] = &[
     Binding::new("run", &[char_key('y')], Action::Run).bar("run it").help("run the command after reviewing its plan"),
     Binding::new("next", &[key(Code::Tab), key(Code::Down)], Action::Next)
         .bar("next field")
@@ -63,7 +63,7 @@ pub static COLUMNS: &[Binding] = &[
 ];
 
 /// The keys of the page that reveals a join token or an unlock key.
-pub static SHOWN: &[Binding] = &[
+pub static REVEAL: &[Binding] = &[
     Binding::new("run", &[char_key('y')], Action::Run)
         .bar("show it")
         .help("show the token or key, or confirm a new unlock key"),
@@ -77,7 +77,7 @@ pub static SHOWN: &[Binding] = &[
 ];
 
 /// The keys of the one-line prompt for a command, a filter or a search.
-pub static LINE: &[Binding] = &[
+pub static PROMPT: &[Binding] = &[
     Binding::new("accept", ENTER, Action::Accept).bar("run").help("run the command, or keep the filter"),
     Binding::new("next", &[key(Code::Tab)], Action::Next).bar("complete").help("complete the word"),
     Binding::new("back", ESC, Action::Back).bar("close").help("close the prompt and clear the filter"),

@@ -64,6 +64,7 @@ pub fn operation(edited: &EditedService, view: &ClusterView) -> Result<Operation
 /// Parses a stack file that must define only the service `before`, and returns the new spec of that service.
 fn parse_spec(text: &[u8], before: &ServiceSpec) -> Result<ServiceSpec, EditError> {
     let mut problems = Problems::default();
+    // The text belongs to no stack and no directory, so it cannot refer to variables or other files.
     let context = DeployContext {
         stack: "",
         directory: "",

@@ -13,13 +13,13 @@ use crate::operations::page::args;
 const LABEL: &str = "What happens";
 
 /// A fault that the page offers: its argument for `demo fault`, and a description of its effect.
-type FaultOption = (&'static str, &'static str);
+type OfferedFault = (&'static str, &'static str);
 
-const STOP: FaultOption = ("stop", "its process exits");
-const FREEZE: FaultOption = ("freeze", "it hangs, and its connections stay open");
-const CUT: FaultOption = ("cut", "it loses its network");
-const FILL_DISK: FaultOption = ("fill-disk", "its disk is full");
-const START: FaultOption = ("start", "clears any fault (thaw, join, free-disk)");
+const STOP: OfferedFault = ("stop", "its process exits");
+const FREEZE: OfferedFault = ("freeze", "it hangs, and its connections stay open");
+const CUT: OfferedFault = ("cut", "it loses its network");
+const FILL_DISK: OfferedFault = ("fill-disk", "its disk is full");
+const START: OfferedFault = ("start", "clears any fault (thaw, join, free-disk)");
 
 /// A node's status, which decides the faults that the page offers for it. All unreachable nodes are alike, because the
 /// cluster cannot tell whether one was stopped, frozen or cut off.
@@ -45,7 +45,7 @@ impl NodeStatus {
 
     /// Returns the faults to offer for a node with this status. `START`, which clears faults, is always included,
     /// because the cluster may not have noticed a fault yet.
-    fn fault_options(self) -> &'static [FaultOption] {
+    fn fault_options(self) -> &'static [OfferedFault] {
         match self {
             Self::Manager => &[STOP, FREEZE, CUT, FILL_DISK, START],
             Self::Worker => &[STOP, FREEZE, CUT, START],
@@ -66,7 +66,7 @@ pub fn page(view: &ClusterView, selected: Option<&Node>) -> Page {
         form.add(choice(LABEL, options).only_with_any(&node, &names))
     });
     // The focus starts on the fault, because the user has already selected the node in the list.
-    form.move_focus(true);
+    form.focus_next();
 
     Page::new(form, move |form| {
         let fault = match fault_fields.iter().find(|field| field.is_visible(form)) {
@@ -84,7 +84,8 @@ pub fn legacy_page(view: &ClusterView, selected: Option<&Node>) -> Page {
     let (default_fault, _) = if is_unreachable { START } else { STOP };
 
     let mut form = Form::default();
-    let fault = form.add(choice(LABEL, FAULTS.map(|option| (option.word, option.effect))).choose(&default_fault));
+    let arguments_and_effects = FAULTS.map(|option| (option.word, option.effect));
+    let fault = form.add(choice(LABEL, arguments_and_effects).choose(&default_fault));
     let node = form.add(node_field(view, node));
     Page::new(form, move |form| fault_line(fault.chosen(form), node.chosen_if_any(form)))
 }

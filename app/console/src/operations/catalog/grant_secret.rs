@@ -21,6 +21,8 @@ const ON_ROTATION: [(OnChange, &str); 4] = [
 ];
 
 const DEFAULT_MODE: u32 = 0o444;
+/// The value of [`Grant::pinned`] for a grant that follows the secret's current version.
+const NOT_PINNED: u32 = 0;
 
 /// The fields that describe the file in which tasks receive the secret.
 struct FileFields {
@@ -44,7 +46,7 @@ impl FileFields {
     }
 
     /// Formats the fields as the argument of `--secret-add`, such as `source=db,mode=0400`, leaving out default
-    /// settings. `pinned` is the secret version that the grant is fixed to, or 0 to follow the current version.
+    /// settings. `pinned` is the secret version that the grant is fixed to, or `NOT_PINNED`.
     fn to_option_value(&self, form: &Form, secret: &str, pinned: u32) -> String {
         let mut settings = Vec::new();
         let target = self.target.text(form);
@@ -66,10 +68,10 @@ impl FileFields {
             other => settings.push(format!("on-change={}", other.label())),
         }
 
-        if settings.is_empty() && pinned == 0 {
+        if settings.is_empty() && pinned == NOT_PINNED {
             return secret.to_owned();
         }
-        let version = if pinned == 0 { String::new() } else { format!("@{pinned}") };
+        let version = if pinned == NOT_PINNED { String::new() } else { format!("@{pinned}") };
         settings.insert(0, format!("source={secret}{version}"));
         settings.join(",")
     }
@@ -97,6 +99,8 @@ pub fn legacy_page(selected: &Selected<'_>) -> Result<Page, PageError> {
     build_page(selected, Preselection::ProposePair)
 }
 
+/// Builds the grant page. If the preselected service already has a grant of the preselected secret, the form starts
+/// with that grant's settings, and the command replaces it.
 fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Page, PageError> {
     let view = selected.view;
     let is_secret_fixed = selected.secret.is_some() && preselection == Preselection::SelectedRow;
@@ -111,6 +115,7 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
         return Err(PageError::NothingToGrant);
     };
 
+    // The names to preselect. An empty name means that the user has to choose.
     let mut secret = selected.secret.map(|secret| secret.name.as_str()).unwrap_or_default();
     let mut service = selected.service.map(service_name).unwrap_or_default();
     if preselection == Preselection::ProposePair {
@@ -145,7 +150,7 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
             None => &initial_secret,
         };
         let mut line = args(["service", "update"]);
-        let mut pinned = 0;
+        let mut pinned = NOT_PINNED;
         // The form was filled from an existing grant. Replace that grant only if the user has not switched to another
         // service or secret since.
         if let Some(grant) = &existing_grant
@@ -158,15 +163,15 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
         line.extend(args(["--secret-add", &file.to_option_value(form, secret, pinned), service]));
         line
     });
-    Ok(page.titled(page_title(secret, service)))
+    Ok(with_title(page, secret, service))
 }
 
-/// Returns the title of the grant page. `secret` and `service` are the preselected names, or empty if there is none.
-fn page_title(secret: &str, service: &str) -> String {
+/// Sets the title of the grant page. `secret` and `service` are the preselected names, or empty if there is none.
+fn with_title(page: Page, secret: &str, service: &str) -> Page {
     match (secret, service) {
-        ("", "") => "Grant a secret to a service".to_owned(),
-        ("", service) => format!("Grant a secret to {service}"),
-        (secret, _) => format!("Grant {secret} to a service"),
+        ("", "") => page.titled("Grant a secret to a service"),
+        ("", service) => page.titled(format!("Grant a secret to {service}")).naming(service),
+        (secret, _) => page.titled(format!("Grant {secret} to a service")).naming(secret),
     }
 }
 

@@ -12,11 +12,12 @@ pub fn find_page() -> Page {
     Page::new(form, |_| args(["scan", "-"])).titled("Find a leaked value").with_verb("search").with_value(Some(text))
 }
 
+/// Builds the page that writes the report of a leak to a new file.
 pub fn report_page(leak: &Exposure) -> Page {
     let version = leak.versions[0];
     let mut form = Form::default();
-    let proposed = format!("leak-{}-v{version}.md", leak.secret_name.replace('/', "-"));
-    let file = form.add(new_path("File", &proposed).required().hint("a new file on this machine"));
+    let default_file = format!("leak-{}-v{version}.md", leak.secret_name.replace('/', "-"));
+    let file = form.add(new_path("File", &default_file).required().hint("a new file on this machine"));
     let reference =
         if leak.covers_all_versions { leak.secret_name.clone() } else { format!("{}@{version}", leak.secret_name) };
     Page::new(form, move |form| args(["secret", "exposure", &reference, "--report", file.text(form)]))

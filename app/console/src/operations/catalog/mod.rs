@@ -35,6 +35,9 @@ pub mod steer_rotation;
 pub mod typed;
 pub mod unconfirmed_copies;
 
+/// Passed to a page for a new object, so that its name field starts empty.
+const NO_NAME: &str = "";
+
 /// An operation that the user can start with a key or from the menu, such as rotating a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OperationId {
@@ -216,6 +219,7 @@ impl OperationId {
     /// objects changes while the page is open, the console can then notice that and rebuild the page.
     fn with_origin_and_subjects(self, selected: &Selected<'_>, mut page: Page) -> Page {
         page.origin = Some(Origin::Key(self));
+        // A grant can be started without a row, but applies to the selected one if there is any.
         let uses_selection = self == Self::GrantSecret || !self.needs_no_row();
         if uses_selection {
             page.subjects = Subject::from_selection(selected);
@@ -228,12 +232,12 @@ impl OperationId {
     fn build_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let view = selected.view;
         Ok(match self {
-            Self::CreateSecret => secrets::create_page(view, ""),
+            Self::CreateSecret => secrets::create_page(view, NO_NAME),
             Self::RotateSecret => secrets::rotate_page(view, &selected.secrets()?, secrets::OldValue::ByKindOfSecret),
             Self::RevokeSecret if selected.marked.is_some() => {
                 revoke::all_versions_page(view, &selected.secret_names()?)
             }
-            Self::RevokeSecret => revoke::version_page(view, selected.secret()?, selected.version.unwrap_or(0)),
+            Self::RevokeSecret => revoke::version_page(view, selected.secret()?, selected.version),
             Self::PruneSecret => revoke::prune_page(&selected.secret_names()?),
             Self::WriteOffCopies => unconfirmed_copies::write_off_page(view, &selected.secret_names()?)?,
             Self::RemoveSecret => without_form(&["secret", "rm"], &selected.secret_names()?),
@@ -274,7 +278,7 @@ impl OperationId {
             Self::RemoveReceiver => alerts::remove_page(selected)?,
             Self::EditAlertSettings => alerts::settings_page(view),
             Self::MuteOrUnmute => alerts::mute_or_unmute_page(selected.finding.ok_or(PageError::NoFindingSelected)?),
-            Self::AddOperator => operators::add_page(view, ""),
+            Self::AddOperator => operators::add_page(view, NO_NAME),
             Self::EditOperator => operators::update_page(view, selected.operator()?, selected.now_ms),
             Self::RenewOperator => operators::renew_page(selected.operator()?, selected.now_ms)?,
             Self::AssignNodeToTeam => operators::assign_node_page(view, selected.team()?)?,
@@ -290,11 +294,11 @@ impl OperationId {
             Self::SaveLeakReport => leak::report_page(selected.leak.ok_or(PageError::NoSecretSelected)?),
             Self::CreateConfig => from_files::config_page(),
             Self::ImportEnvironment => from_files::environment_page(),
-            Self::AddSource => sources::add_page(view, ""),
+            Self::AddSource => sources::add_page(view, NO_NAME),
             Self::ReplaceCredentials => sources::add_page(view, selected.source()?),
             Self::ImportFromSource => sources::import_page(selected.source()?),
             Self::RemoveSource => Page::from_line(args(["source", "rm", selected.source()?])),
-            Self::DeployStack => from_files::stack_page(""),
+            Self::DeployStack => from_files::stack_page(NO_NAME),
             Self::UpdateStack => from_files::stack_page(selected.stack()?),
             Self::RemoveStack => Page::from_line(args(["stack", "rm", selected.stack()?])),
         })

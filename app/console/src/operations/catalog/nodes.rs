@@ -77,9 +77,9 @@ pub fn labels_page(node: &Node) -> Page {
     })
 }
 
-/// Formats a node's labels for editing in one text field. Returns the text, and the labels that made it in.
+/// Formats a node's labels for editing in one text field. Returns the text, and the labels that it contains.
 ///
-/// A label is left out if it would not survive the trip through the field: if its key has a `=`, if it has a control
+/// A label is left out if it could not be read back from the field: if its key has a `=`, if it has a control
 /// character, or if the field is full.
 fn editable_labels(labels: &BTreeMap<String, String>) -> (String, BTreeMap<String, String>) {
     let mut text = String::new();
@@ -87,7 +87,8 @@ fn editable_labels(labels: &BTreeMap<String, String>) -> (String, BTreeMap<Strin
     for (key, value) in labels.iter().filter(|(key, _)| !key.contains('=')) {
         let label = format!("{key}={value}");
         let extended_text = format!("{text} {}", quoted(&label)).trim_start().to_owned();
-        if !label.contains(char::is_control) && LineInput::with_text(&extended_text).text() == extended_text {
+        let fits_in_field = LineInput::with_text(&extended_text).text() == extended_text;
+        if !label.contains(char::is_control) && fits_in_field {
             text = extended_text;
             included_labels.insert(key.clone(), value.clone());
         }

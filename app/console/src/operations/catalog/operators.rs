@@ -98,7 +98,9 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
     // start on the expiry field.
     let (_, expires_at_ms) = members::operator_lifetime(operator);
     let lifetime_ms = expires_at_ms - operator.created_at_ms;
-    form.focus = if (1..WARNING_PERIOD_MS).contains(&lifetime_ms) { 0 } else { form.fields.len() };
+    let is_short_lived = lifetime_ms > 0 && lifetime_ms < WARNING_PERIOD_MS;
+    let (expiry_position, no_focus) = (0, form.fields.len());
+    form.focus = if is_short_lived { expiry_position } else { no_focus };
 
     let old_role = operator.role();
     let page = Page::new(form, move |form| {
@@ -114,7 +116,7 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
         }
         line
     });
-    Ok(page.titled(title))
+    Ok(page.titled(title).naming(&operator.name))
 }
 
 /// Builds the page that changes an operator's role and team. A certificate contains the role, so changing the role of
@@ -127,7 +129,9 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
     let role = if is_person { Some(form.add(person_role_field(operator))) } else { None };
     let team = choice("Team", team_options(view)).choose(&operator.team);
     let team = form.add(match &role {
+        // A new role runs `operator renew` without a team, so the team is offered only while the role is unchanged.
         Some(role) if has_certificate => team.only_with(role, &operator.role()),
+        // An admin belongs to no team.
         Some(role) => team.only_without(role, &OperatorRole::Admin),
         None => team,
     });
@@ -143,6 +147,7 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
     let name = operator.name.clone();
     let page = Page::new(form, move |form| {
         let role = role.as_ref().map(|role| role.chosen(form).label()).unwrap_or_default();
+        // The field for the key file is visible only if the role in a certificate changes.
         if let Some(key_file) = key_file
             && key_file.is_visible(form)
         {
@@ -157,7 +162,7 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
         line.extend(if team.is_empty() { args(["--no-team"]) } else { args(["--team", team]) });
         line
     });
-    page.titled(title).requiring_change()
+    page.titled(title).naming(&operator.name).requiring_change()
 }
 
 /// Returns a file name for a person's renewed credentials, such as `ada-20270301-120000.bundle`. The timestamp avoids a
@@ -186,7 +191,7 @@ pub fn assign_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageErr
     let node = form.add(choice("Worker", options));
     let label = format!("{NODE_LABEL}={}", team.name);
     let page = Page::new(form, move |form| args(["node", "update", "--label-add", &label, node.chosen(form)]));
-    Ok(page.titled(format!("Assign a drained worker to team {}", team.name)))
+    Ok(page.titled(format!("Assign a drained worker to team {}", team.name)).naming(&team.name))
 }
 
 /// Returns the options for who joins the team: each operator who is neither an admin nor a member already, and finally
@@ -220,17 +225,16 @@ pub fn member_page(view: &ClusterView, team: &Team) -> Page {
     let role = form.add(choice("Role", ["operator", "viewer"].map(|role| (role, role))).only_with(&member, &None));
     let file = form.add(new_path("Key file", "").hint(NEW_BUNDLE_HINT).only_with(&member, &None));
 
-    let title = format!("New member of team {}", team.name);
-    let team = team.name.clone();
+    let team_name = team.name.clone();
     let page = Page::new(form, move |form| {
         if let Some(existing_operator) = member.chosen(form) {
-            return args(["operator", "update", existing_operator, "--team", &team]);
+            return args(["operator", "update", existing_operator, "--team", &team_name]);
         }
-        let mut line = args(["operator", "add", name.text(form), "--role", role.chosen(form), "--team", &team]);
+        let mut line = args(["operator", "add", name.text(form), "--role", role.chosen(form), "--team", &team_name]);
         line.extend(option_args("--out", file.text(form)));
         line
     });
-    page.titled(title)
+    page.titled(format!("New member of team {}", team.name)).naming(&team.name)
 }
 
 fn patterns_field(patterns: &[String]) -> NewField<Words> {
@@ -266,5 +270,5 @@ pub fn edit_team_page(team: &Team) -> Page {
         }
         line
     });
-    page.titled(format!("Patterns of team {}", team.name)).requiring_change()
+    page.titled(format!("Patterns of team {}", team.name)).naming(&team.name).requiring_change()
 }

@@ -60,7 +60,8 @@ impl PolicyFields {
         let is_automatic =
             automatic_rotation_text(secret).map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
         let hours = proposed_line("Hours", &secret.rotate_hours).hint("such as 02:00-05:00; empty: any");
-        let hours = if secret.due_at_ms > 0 { Some(form.add(hours)) } else { None };
+        let has_due_date = secret.due_at_ms > 0;
+        let hours = if has_due_date { Some(form.add(hours)) } else { None };
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions to keep for rollback"));
         let expires =
             form.add(proposed_line("Expires", &expiry_text(secret)).hint("such as 2027-03-01; empty: unknown"));
@@ -122,7 +123,7 @@ pub fn page(view: &ClusterView, secret: &Secret) -> Page {
     let quoted_labels: Vec<_> = old_labels.iter().map(|label| wardroom_commands::advice::quoted(label)).collect();
     let labels = form.add(word_list("Labels", &quoted_labels.join(" ")).hint("such as tier=1 app=shop"));
 
-    let title = format!("Edit {}", secret.name);
+    let name = secret.name.clone();
     let page = Page::new(form, move |form| {
         let mut line = args(["secret", "update"]);
         if let Some(policy) = &policy {
@@ -141,5 +142,5 @@ pub fn page(view: &ClusterView, secret: &Secret) -> Page {
         line.push(secret.name.clone());
         line
     });
-    page.titled(title).requiring_change()
+    page.titled(format!("Edit {name}")).naming(&name).requiring_change()
 }

@@ -38,22 +38,22 @@ pub fn all_versions_page(view: &ClusterView, names: &Targets<'_, str>) -> Page {
     Page::for_each(form, names.to_vec(), move |form, name| revoke_line(form, shred, name))
 }
 
-/// Whether the managers no longer have, or never had, the value of `version`. Version 0 means the whole secret, and is
-/// never gone.
+/// Whether the managers no longer have, or never had, the value of `version`.
 ///
 /// Callers skip the form for such a version and send the command as it is, so that the user sees the leader's
 /// explanation of why it cannot be revoked.
 pub fn is_version_gone(view: &ClusterView, secret: &Secret, version: u32) -> bool {
-    version > 0 && !secrets::is_value_stored(view, &secret.id, version)
+    !secrets::is_value_stored(view, &secret.id, version)
 }
 
-/// Builds the page that revokes the selected `version`, or the whole secret if `version` is 0.
-pub fn version_page(view: &ClusterView, secret: &Secret, version: u32) -> Page {
+/// Builds the page that revokes the selected `version`, or the whole secret if no version is selected.
+pub fn version_page(view: &ClusterView, secret: &Secret, version: Option<u32>) -> Page {
+    // Version numbers start at 1.
+    let Some(version @ 1..) = version else { return scope_page(view, secret, &Scope::WholeSecret) };
     if is_version_gone(view, secret, version) {
         return Page::from_line(args(["secret", "revoke", &format!("{}@{version}", secret.name)]));
     }
-    let scope = if version == 0 { Scope::WholeSecret } else { Scope::Version(version) };
-    scope_page(view, secret, &scope)
+    scope_page(view, secret, &Scope::Version(version))
 }
 
 /// Builds the page that revokes a secret, with "only old versions" preselected if there are any.
@@ -72,14 +72,15 @@ fn scope_options(view: &ClusterView, secret: &Secret) -> Vec<(Scope, String)> {
         .filter(|number| secrets::is_value_stored(view, &secret.id, *number) && *number != secret.current)
         .collect();
 
+    let has_current_version = secret.current > 0;
     let mut options = Vec::new();
-    if secret.current > 0 && !old_versions.is_empty() {
+    if has_current_version && !old_versions.is_empty() {
         options.push((Scope::OldVersions, "only old versions".to_owned()));
     }
     for number in old_versions {
         options.push((Scope::Version(number), format!("v{number}, an old version")));
     }
-    if secret.current > 0 {
+    if has_current_version {
         options.push((Scope::Version(secret.current), format!("v{}{usage}", secret.current)));
     }
     options.push((Scope::WholeSecret, format!("all of {}{usage}", secret.name)));

@@ -13,10 +13,12 @@ use crate::operations::{Page, PageError};
 /// Returns the versions that the secret can be rolled back to, newest first. These are the versions whose value is
 /// still stored and differs from the current one. Fails if there are none.
 pub fn candidates<'a>(view: &ClusterView, secret: &'a Secret) -> Result<Vec<&'a Version>, PageError> {
+    // A Docker Swarm returns the text of a config, but never the value of a secret.
     if !Capabilities::of(view).reads_stored_values && !is_config(secret) {
         return Err(PageError::ValueNotReadable);
     }
 
+    // Two versions have the same value if `first_with_value` gives the same version number for both.
     let current_value = secret.current_version().map(Version::first_with_value);
     let newest_first = secret.versions.iter().rev();
     let candidates: Vec<&Version> = newest_first
@@ -45,9 +47,16 @@ pub fn page(view: &ClusterView, secret: &Secret, selected: Option<u32>) -> Resul
     let options = candidates(view, secret)?.into_iter().map(|version| {
         (version.number, format!("v{} of {}", version.number, time::day_and_minute(version.created_at_ms)))
     });
-    let default_version = secrets::rollback_target(secret).map_or(0, |version| version.number);
+    let mut field = choice("Value of", options);
+    if let Some(default_version) = secrets::rollback_target(secret) {
+        field = field.choose(&default_version.number);
+    }
+    // The selected version takes precedence over the default, provided that it is among the options.
+    if let Some(number) = selected {
+        field = field.choose(&number);
+    }
     let mut form = Form::default();
-    let version = form.add(choice("Value of", options).choose(&default_version).choose(&selected.unwrap_or(0)));
+    let version = form.add(field);
     Ok(Page::new(form, move |form| rollback_line(noun, &name, *version.chosen(form))))
 }
 

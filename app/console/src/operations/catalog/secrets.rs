@@ -219,22 +219,25 @@ pub enum OldValue {
 /// old one. Otherwise it defaults to a random value, or to the value of the secret's source.
 pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value: OldValue) -> Page {
     let mut form = Form::default();
-    let value = if let Some(follow) = follow_settings(secrets.first()) {
+    // If the secret follows a source, there is nothing to choose: the form only names the source, and has no fields
+    // for a value.
+    let value_fields = if let Some(follow) = follow_settings(secrets.first()) {
         form.add(choice(SOURCE_LABEL, [((), format!("the current value of {}", follow.from))]));
         None
     } else {
         let default = if secrets.iter().all(is_replaceable) { ValueSource::Random } else { ValueSource::Typed };
         let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(DEFAULT_LENGTH)).max();
-        Some(ValueFields::add(&mut form, default, length.unwrap_or(DEFAULT_LENGTH), &[]))
+        let no_sources = [];
+        Some(ValueFields::add(&mut form, default, length.unwrap_or(DEFAULT_LENGTH), &no_sources))
     };
-    let erase_switches = add_erase_switches(&mut form, view, secrets, value.as_ref(), old_value);
+    let erase_switches = add_erase_switches(&mut form, view, secrets, value_fields.as_ref(), old_value);
 
-    let hidden_field = value.as_ref().map(|value| value.typed);
+    let hidden_field = value_fields.as_ref().map(|fields| fields.typed);
     let targets = secrets.iter().map(|secret| (secret.name.clone(), follow_settings(secret).is_some())).collect();
     let page = Page::for_each(form, targets, move |form, (name, follows_source)| {
         let mut line = args(["secret", "rotate", name]);
-        if !follows_source && let Some(value) = &value {
-            line.extend(value.to_args(form));
+        if !follows_source && let Some(fields) = &value_fields {
+            line.extend(fields.to_args(form));
         }
         if erase_switches.iter().any(|switch| switch.is_visible(form) && switch.is_on(form)) {
             line.push("--erase-old".to_owned());
@@ -247,7 +250,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
 /// Adds the switch for `--erase-old` to the form, and returns it. Adds nothing if there is no old value to erase.
 ///
 /// The switch's default can depend on where the new value comes from. In that case this adds two switches, one on and
-/// one off, and only one of them is visible at a time.
+/// one off, and only one of them is visible at a time. `value` is `None` if the new value comes from a followed source.
 fn add_erase_switches(
     form: &mut Form,
     view: &ClusterView,
@@ -255,7 +258,8 @@ fn add_erase_switches(
     value: Option<&ValueFields>,
     old_value: OldValue,
 ) -> Vec<FieldRef<Switch>> {
-    if secrets.iter().all(|secret| secret.current == 0) {
+    let secrets_with_value: Vec<&Secret> = secrets.iter().filter(|secret| secret.current > 0).collect();
+    if secrets_with_value.is_empty() {
         return Vec::new();
     }
     let text = erase_old_text(view, secrets);
@@ -265,8 +269,7 @@ fn add_erase_switches(
     if old_value == OldValue::Erased {
         return vec![form.add(switched_on)];
     }
-    let are_all_replaceable = secrets.iter().filter(|secret| secret.current > 0).all(is_replaceable);
-    if !are_all_replaceable {
+    if !secrets_with_value.into_iter().all(is_replaceable) {
         return vec![form.add(switched_off)];
     }
     let Some(value) = value else { return vec![form.add(switched_on)] };

@@ -66,6 +66,7 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
         line.extend(option_args("--user", user.text(form)));
         line.extend(option_args("--role-id", role.text(form)));
         line.extend(option_args("--ca-file", ca.text(form)));
+        // The hidden field is an AppRole's secret id, a Vault token or a database password. It is read from `-`.
         if !role.text(form).is_empty() {
             line.extend(args(["--secret-id-file", "-"]));
         } else if !credentials.secret(form).is_empty() {
@@ -86,12 +87,11 @@ pub fn import_page(source: &str) -> Page {
     let mut form = Form::default();
     let path = form.add(line("Path", "").required().hint("such as kv/shop; imports every value under it"));
     let prefix = form.add(line("Prefix", "").hint("added to the start of each secret name"));
-    let title = format!("Import from {source}");
-    let source = source.to_owned();
+    let owned_source = source.to_owned();
     let page = Page::new(form, move |form| {
-        let mut line = args(["source", "import", &format!("{source}:{}", path.text(form))]);
+        let mut line = args(["source", "import", &format!("{owned_source}:{}", path.text(form))]);
         line.extend(option_args("--prefix", prefix.text(form)));
         line
     });
-    page.titled(title).with_slow_plan()
+    page.titled(format!("Import from {source}")).naming(source).with_slow_plan()
 }

@@ -7,8 +7,8 @@ use wardroom_api::v1::{Role, Secret};
 use super::monitoring::{alerts, backups};
 use super::secrets::OldValue;
 use super::{
-    cluster, fault, from_files, grant_secret, leak, nodes, operators, policy, revoke, rollback, secrets, services,
-    sources, unconfirmed_copies,
+    NO_NAME, cluster, fault, from_files, grant_secret, leak, nodes, operators, policy, revoke, rollback, secrets,
+    services, sources, unconfirmed_copies,
 };
 use crate::operations::selected::Targets;
 use crate::operations::{LookupError, Page, PageError, Selected, lookup};
@@ -17,9 +17,11 @@ use crate::operations::{Origin, Subject};
 /// Builds the page for a typed command. If the command has no form, the page shows the line itself for correction.
 pub fn page(typed_args: &[String], selected: &Selected<'_>) -> Result<Page, PageError> {
     let line: Vec<&str> = typed_args.iter().map(String::as_str).collect();
-    let mut page = match form(&line, selected)? {
-        Some(page) => page,
-        None => Page::from_typed_command(&shlex::try_join(line).unwrap_or_default()).titled(typed_args.join(" ")),
+    let mut page = if let Some(page) = form(&line, selected)? {
+        page
+    } else {
+        let typed_text = typed_args.join(" ");
+        Page::from_typed_command(&shlex::try_join(line).unwrap_or_default()).titled(&typed_text).naming(&typed_text)
     };
     page.origin = Some(Origin::Typed(typed_args.to_vec()));
     page.subjects = Subject::from_command_line(typed_args, selected.view);
@@ -39,7 +41,7 @@ fn find_secret<'a>(selected: &Selected<'a>, name: &str) -> Result<&'a Secret, Lo
 pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, PageError> {
     let view = selected.view;
     Ok(Some(match *line {
-        ["secret", "create"] => secrets::create_page(view, ""),
+        ["secret", "create"] => secrets::create_page(view, NO_NAME),
         ["secret", "create", name] => secrets::create_page(view, name),
         ["secret", "rotate", name] => {
             secrets::rotate_page(view, &Targets::one(find_secret(selected, name)?), OldValue::ByKindOfSecret)
@@ -52,9 +54,11 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         }
         ["secret", "revoke", reference] => {
             let (name, version) = reference.split_once('@').unwrap_or((reference, "0"));
-            let Ok(version) = version.parse() else { return Ok(None) };
+            let Ok(number) = version.parse::<u32>() else { return Ok(None) };
+            // As on the command line, version 0 means the whole secret.
+            let version = if number == 0 { None } else { Some(number) };
             let secret = find_secret(selected, name)?;
-            if revoke::is_version_gone(view, secret, version) {
+            if version.is_some_and(|number| revoke::is_version_gone(view, secret, number)) {
                 return Ok(None);
             }
             revoke::version_page(view, secret, version)
@@ -64,14 +68,14 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["scan"] => leak::find_page(),
         ["config", "create"] => from_files::config_page(),
         ["env", "import"] => from_files::environment_page(),
-        ["stack", "deploy"] => from_files::stack_page(""),
+        ["stack", "deploy"] => from_files::stack_page(NO_NAME),
         ["stack", "deploy", name] if !name.starts_with('-') => from_files::stack_page(name),
-        ["source", "add"] => sources::add_page(view, ""),
+        ["source", "add"] => sources::add_page(view, NO_NAME),
         ["source", "add", name] | ["source", "add", "--replace", name, _] if !name.starts_with('-') => {
             sources::add_page(view, name)
         }
         ["source", "import", name] if !name.contains(':') => sources::import_page(name),
-        ["operator", "add"] => operators::add_page(view, ""),
+        ["operator", "add"] => operators::add_page(view, NO_NAME),
         ["operator", "add", name] if !name.starts_with('-') => operators::add_page(view, name),
         ["operator", "renew", name] if !name.starts_with('-') => {
             operators::renew_page(lookup::operator(view, name)?, selected.now_ms)?

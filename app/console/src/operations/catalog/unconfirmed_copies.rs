@@ -50,10 +50,10 @@ pub fn is_synced(view: &ClusterView, secret_id: &str) -> bool {
 /// Whether the secret has copies whose erasure nobody will confirm, so that an operator has to write them off. A copy
 /// in a Docker Swarm does not count while a sync service can still confirm its erasure.
 pub fn needs_write_off(view: &ClusterView, secret: &Secret) -> bool {
-    !hosts_with_copies(view, &secret.name, Some(secret), |copy| !is_watched_swarm_copy(view, copy)).is_empty()
+    !hosts_with_copies(view, &secret.name, Some(secret), |copy| !is_confirmable_swarm_copy(view, copy)).is_empty()
 }
 
-fn is_watched_swarm_copy(view: &ClusterView, copy: &FileRecord) -> bool {
+fn is_confirmable_swarm_copy(view: &ClusterView, copy: &FileRecord) -> bool {
     swarm::copy_of(copy).is_some() && copies::can_confirm_erasure(view, copy)
 }
 
@@ -78,7 +78,8 @@ fn hosts_with_copies<'a>(
         }
     }
     if let Some(secret) = secret {
-        for machine in Copies::find(view, &secret.id, 0).suspect_machines {
+        let all_versions = 0;
+        for machine in Copies::find(view, &secret.id, all_versions).suspect_machines {
             if copies::is_machine_removed(view, machine) {
                 hostnames.insert(machine.hostname.as_str());
             }

@@ -68,7 +68,7 @@ impl Field {
     /// Returns the part of a hidden text that may be displayed. `None` if there is none, or the text is incomplete.
     pub fn public_part(&self) -> Option<String> {
         let (Input::Hidden(secret), Some(describe)) = (&self.input, self.public_part) else { return None };
-        let bytes = Zeroizing::new(secret.copy(false));
+        let bytes = Zeroizing::new(secret.copy());
         describe(std::str::from_utf8(&bytes).ok()?.trim())
     }
 
@@ -144,11 +144,12 @@ impl Field {
             return Err(FormError::NotANumber);
         }
 
-        self.begin_input(true);
+        let is_text = true;
+        self.begin_input(is_text);
         let fits = match &mut self.input {
             Input::Line(line) => line.paste(text),
             Input::Number(line) => line.paste(text.trim()),
-            _ => true,
+            Input::Choice { .. } | Input::Switch(_) | Input::Hidden(_) => true,
         };
         if fits { Ok(()) } else { Err(FormError::Truncated) }
     }
@@ -178,10 +179,11 @@ impl Field {
         match &self.input {
             Input::Line(line) => self.check_text(line.text()),
             Input::Hidden(secret) if self.is_required || self.rule.is_some() => {
-                let bytes = Zeroizing::new(secret.copy(false));
+                let bytes = Zeroizing::new(secret.copy());
                 // A value that is not UTF-8 is checked as `?`, so that it does not count as empty.
                 self.check_text(std::str::from_utf8(&bytes).unwrap_or("?"))
             }
+            // A choice that the user has yet to make starts on an option without a label.
             Input::Choice { options, chosen } if self.is_required && options[*chosen].is_empty() => {
                 Err(FormError::NotChosen { label: self.label })
             }

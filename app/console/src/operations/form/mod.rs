@@ -257,10 +257,25 @@ impl Form {
         self.focused_field().is_some_and(Field::takes_text)
     }
 
-    /// Moves the focus to the next or previous field. The cycle includes one position past the last field, where no
-    /// field is focused.
-    pub fn move_focus(&mut self, forward: bool) {
-        let past_last = self.visible_indexes().len();
+    /// The value of `focus` at which no field is focused: one past the last visible field.
+    pub fn position_after_fields(&self) -> usize {
+        self.visible_indexes().len()
+    }
+
+    /// Moves the focus to the next field. After the last field, none is focused, and then the first one again.
+    pub fn focus_next(&mut self) {
+        self.end_input();
+        self.focus = if self.focus >= self.position_after_fields() { 0 } else { self.focus + 1 };
+    }
+
+    /// Moves the focus through the same cycle as [`Self::focus_next`], but backwards.
+    pub fn focus_previous(&mut self) {
+        self.end_input();
+        self.focus = if self.focus == 0 { self.position_after_fields() } else { self.focus - 1 };
+    }
+
+    /// Resets what the fields remember about the input since they got the focus, such as the search in a choice.
+    fn end_input(&mut self) {
         for field in &mut self.fields {
             field.has_input_since_focus = false;
             // Keep a search that matched no option, because it keeps the form invalid. Otherwise the form would
@@ -268,12 +283,6 @@ impl Form {
             if !field.search.has_failed() {
                 field.search = Search::default();
             }
-        }
-
-        if forward {
-            self.focus = if self.focus >= past_last { 0 } else { self.focus + 1 };
-        } else {
-            self.focus = if self.focus == 0 { past_last } else { self.focus - 1 };
         }
     }
 
@@ -288,7 +297,7 @@ impl Form {
 
         let original_focus = self.focus;
         while self.focused_field().is_some() {
-            self.move_focus(true);
+            self.focus_next();
             if self.focused_field().is_some_and(Field::needs_input) {
                 return;
             }
@@ -303,9 +312,10 @@ impl Form {
     /// Applies a key to the focused field. An error says why the key was refused.
     pub fn handle_key(&mut self, key: Key) -> Result<(), FormError> {
         // A character that is typed on the choice "type or paste" is the start of the value in the field below.
-        if key.typed_char().is_some_and(|character| character != ' ') && self.awaits_value_below() && !self.takes_text()
-        {
-            self.move_focus(true);
+        // A space is the exception, because it selects the next option.
+        let may_start_value = key.typed_char().is_some_and(|character| character != ' ');
+        if may_start_value && self.awaits_value_below() && !self.takes_text() {
+            self.focus_next();
         }
         let Some(index) = self.focused_index() else { return Ok(()) };
         if key.typed_char().is_some_and(|character| !self.accepts_character(character)) {
@@ -333,17 +343,17 @@ impl Form {
         }
     }
 
-    /// Inserts pasted text into the focused field. The caller wipes the text.
+    /// Inserts pasted text into the focused field. On the choice of where a value comes from, this selects "type or
+    /// paste" and pastes into the hidden field instead. The caller wipes the text.
     pub fn paste(&mut self, text: &str) -> Result<(), FormError> {
         let Some(index) = self.focused_index() else { return Err(FormError::NoFocus) };
         self.choose_hidden_input(index);
 
-        // Text that is pasted on a choice such as "type or paste" belongs in the hidden field below it.
         let is_choice = matches!(self.fields[index].input, Input::Choice { .. });
         let is_hidden_below =
             self.visible_indexes().get(self.focus + 1).is_some_and(|below| self.fields[*below].is_hidden());
         if is_choice && is_hidden_below {
-            self.move_focus(true);
+            self.focus_next();
             return self.paste(text);
         }
         self.fields[index].paste(text)
@@ -379,10 +389,10 @@ mod tests {
         let Example { mut form, value, .. } = example();
         assert_eq!(form.visible_indexes(), [0, 1]);
         press(&mut form, "<right>");
-        form.move_focus(true);
+        form.focus_next();
         press(&mut form, "hunter2");
         assert_eq!(value.secret(&form).len(), 7);
-        form.move_focus(false);
+        form.focus_previous();
         press(&mut form, " ");
         assert_eq!(value.secret(&form).len(), 0);
     }
@@ -390,7 +400,7 @@ mod tests {
     #[test]
     fn a_number_accepts_only_digits() {
         let Example { mut form, length, .. } = example();
-        form.move_focus(true);
+        form.focus_next();
         press(&mut form, "<bksp>y6");
         assert_eq!((length.text(&form), form.takes_text()), ("36", false));
         assert!(form.paste("1 or 2").is_err());
@@ -399,11 +409,11 @@ mod tests {
     #[test]
     fn the_first_digit_replaces_the_number() {
         let Example { mut form, length, .. } = example();
-        form.move_focus(true);
+        form.focus_next();
         press(&mut form, "64");
         assert_eq!(length.text(&form), "64");
-        form.move_focus(false);
-        form.move_focus(true);
+        form.focus_previous();
+        form.focus_next();
         assert_eq!(form.paste("100"), Ok(()));
         press(&mut form, "0");
         assert_eq!(length.text(&form), "1000");

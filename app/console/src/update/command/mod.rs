@@ -10,7 +10,7 @@ use wardroom_commands::nouns::secret::requests::{exposed_version, split_version}
 use wardroom_spec::did_you_mean;
 use wardroom_view::sources;
 
-use super::{actions, columns, lesson, logs, navigation, operation, reveal, text_pages};
+use super::{CURRENT_VERSION, actions, columns, lesson, logs, navigation, operation, reveal, text_pages};
 use crate::effect::Effect;
 use crate::input::{Key, LineInput};
 use crate::keymap::Action;
@@ -104,7 +104,10 @@ fn needs_object_name(model: &Model, line: &str) -> bool {
 
 /// Whether the console has a form for this command line, even if that form cannot be opened now.
 fn has_form(model: &Model, args: &[&str]) -> bool {
-    !matches!(typed::form(args, &selection::operation_targets(model)), Ok(None))
+    match typed::form(args, &selection::operation_targets(model)) {
+        Ok(page) => page.is_some(),
+        Err(_cannot_open) => true,
+    }
 }
 
 /// Runs a line: a command of the console, the name of a screen or an object, or a wardroom command. If the line is not
@@ -127,7 +130,7 @@ pub fn run(model: &mut Model, line: &str) {
         ["learn", learn_args @ ..] => lesson::run_command(model, learn_args),
         ["logs"] => logs::open(model),
         ["messages"] => text_pages::show_messages(model),
-        ["manual" | "help"] => text_pages::show_manual(model, ""),
+        ["manual" | "help"] => text_pages::show_table_of_contents(model),
         ["manual" | "help", page] => text_pages::show_manual(model, page),
         ["status", "--all" | "-a"] => navigation::show(model, ScreenId::Checks),
         ["sort" | "columns"] => columns::open(model),
@@ -138,6 +141,7 @@ pub fn run(model: &mut Model, line: &str) {
         },
         ["ctx" | "context"] | ["context", "ls"] => list_contexts(model),
         ["ctx", name] | ["context", "use", name] => switch_context(model, name),
+        // The name of a screen with an optional filter, the exact name of an object, or else a command.
         [first, later_args @ ..] => {
             if let Some(tab) = find_tab(&args) {
                 return navigation::show_tab(model, tab, &later_args.join(" "));
@@ -156,7 +160,8 @@ fn find_tab(args: &[&str]) -> Option<&'static Tab> {
     if COMMANDS.iter().any(|command| args.starts_with(&[command.noun, command.verb])) {
         return None;
     }
-    tabs::find_by_name(args.first()?, args.len() == 1)
+    let is_only_arg = args.len() == 1;
+    tabs::find_by_name(args.first()?, is_only_arg)
 }
 
 fn list_contexts(model: &mut Model) {
@@ -231,7 +236,7 @@ fn leak_screen(view: &ClusterView, reference: &str) -> Result<ScreenId, Operatio
     let Ok(secret) = lookup::secret(view, name) else {
         return Ok(ScreenId::Leak { secret: name.to_owned(), version: number, is_result: false });
     };
-    let version = if number == 0 { exposed_version(secret, 0)?.number } else { number };
+    let version = if number == CURRENT_VERSION { exposed_version(secret, CURRENT_VERSION)?.number } else { number };
     Ok(ScreenId::Leak { secret: secret.name.clone(), version, is_result: false })
 }
 
@@ -260,7 +265,8 @@ fn run_wardroom_command(model: &mut Model, typed_args: &[String]) {
             return;
         }
     };
-    let is_recognized = starts_with_command || implied_noun.is_some() || args.first() != Some(first);
+    let is_first_word_translated = args.first() != Some(first);
+    let names_known_command = starts_with_command || implied_noun.is_some() || is_first_word_translated;
     remove_plan_option(&mut args);
 
     let arg_refs: Vec<&str> = args.iter().map(String::as_str).collect();
@@ -282,7 +288,8 @@ fn run_wardroom_command(model: &mut Model, typed_args: &[String]) {
             if open_by_part_of_name(model, typed_args) {
                 return;
             }
-            let text = if is_recognized { error.to_string() } else { unknown_command_message(model, &line, first) };
+            let text =
+                if names_known_command { error.to_string() } else { unknown_command_message(model, &line, first) };
             model.show_message(Level::Warn, text);
         }
     }

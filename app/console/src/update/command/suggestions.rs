@@ -1,6 +1,7 @@
 //! Suggests how to complete the command line: with commands, screens and the names of objects.
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use nucleo_matcher::pattern::{AtomKind, CaseMatching, Normalization, Pattern};
@@ -80,6 +81,7 @@ fn matching_secret_names<'a>(
         return names_with_prefix;
     }
 
+    // If the query extends the previous one, only the previous matches can still match.
     let mut ids = Vec::new();
     let mut shorter_query_had_no_match = false;
     if let Some(search) = last_search.take()
@@ -235,7 +237,8 @@ fn best_suggestions(
     // Put an exact match first, then names that start with the query, then commands with the query as their verb.
     ranking.sort_by_cached_key(|(name, _score)| {
         let name = name.to_lowercase();
-        (name != query, !name.starts_with(query), !name.ends_with(&format!(" {query}")))
+        let has_query_as_verb = name.ends_with(&format!(" {query}"));
+        Reverse((name == query, name.starts_with(query), has_query_as_verb))
     });
 
     let line_start = command.map(|command| format!("{} ", command.path())).unwrap_or_default();

@@ -41,10 +41,10 @@ pub fn apply(model: &mut Model, event: FeedEvent) {
 fn on_connected(model: &mut Model) {
     lock::on_connected(model);
     // A local socket may belong to a demo, an embedded cluster or a daemon. Two probes tell them apart: only a demo
-    // implements `Call::Demo`, and only a daemon implements `Call::Daemon`.
+    // implements `Call::ProbeDemo`, and only a daemon implements `Call::ProbeDaemon`.
     if model.address.starts_with("unix://") {
-        model.demo_probe = Some(model.call(Call::Demo));
-        model.daemon_probe = Some(model.call(Call::Daemon));
+        model.demo_probe = Some(model.call(Call::ProbeDemo));
+        model.daemon_probe = Some(model.call(Call::ProbeDaemon));
     }
     // The stream does not name the connected manager, so ask for it once for each connection.
     model.call(Call::Status);
@@ -54,6 +54,7 @@ fn on_connected(model: &mut Model) {
 
 /// Applies a message of the watch stream, and updates everything that depends on the view.
 fn on_message(model: &mut Model, message: WatchMessage) {
+    // Ignore a manager's status that is older than the one we have, which may have come from a status call.
     if let Some(watch_message::Body::Manager(status)) = &message.body
         && model.has_later_status(status)
     {
@@ -95,7 +96,8 @@ fn affects_only_audit_log(change: &Change) -> bool {
 
 /// Marks the data on the screen as up to date, unless none has arrived yet or the connected manager is behind it.
 fn mark_live(model: &mut Model) {
-    if model.cluster.index == 0 || model.lagging.is_some() {
+    let has_data = model.cluster.index > 0;
+    if !has_data || model.lagging.is_some() {
         return;
     }
     match std::mem::replace(&mut model.link, Link::Live) {

@@ -21,21 +21,21 @@ pub fn run(model: &mut Model) {
     }
     let is_read_only = model.is_read_only();
     let request_id = model.new_request_id();
-    let Some(page) = &mut model.operation else { return };
-    if let Some(reason) = refusal_reason(page, is_read_only, model.now_ms) {
-        page.last_key = LastKey::RefusedRun;
-        focus_missing_input(page);
+    let Some(state) = &mut model.operation else { return };
+    if let Some(reason) = refusal_reason(state, is_read_only, model.now_ms) {
+        state.last_key = LastKey::RefusedRun;
+        focus_missing_input(state);
         // If the plan said that the change cannot run, compute it again. The user may have fixed a file or the cluster
         // since.
-        if page.is_refused() {
-            page.path_lookup = None;
+        if state.is_refused() {
+            state.path_lookup = None;
             plan::replan(model);
             paths::request_lookup(model);
         }
         return show_warning(model, format!("nothing was changed: {reason}"));
     }
 
-    let (Ok(operation), Some(page_plan)) = (&mut page.operation, &mut page.plan) else { return };
+    let (Ok(operation), Some(page_plan)) = (&mut state.operation, &mut state.plan) else { return };
     // Drop the requests for which no plan could be made. The plan has told the user that those are not changed.
     for (index, request) in std::mem::take(&mut operation.requests).into_iter().enumerate() {
         if !page_plan.skipped_requests.contains(&index) {
@@ -44,10 +44,13 @@ pub fn run(model: &mut Model) {
     }
     page_plan.skipped_requests.clear();
 
-    let stage = page_plan.stage_after_confirmation.clone();
-    let job = Job { requests: operation.requests.clone(), input: plan::standard_input(&page.page), stage };
-    page.running_job = Some(request_id);
-    page.note = Some((Level::Info, "the command is running; esc leaves it running".to_owned()));
+    let job = Job {
+        requests: operation.requests.clone(),
+        input: plan::standard_input(&state.page),
+        stage: page_plan.stage_after_confirmation.clone(),
+    };
+    state.running_job = Some(request_id);
+    state.note = Some((Level::Info, "the command is running; esc leaves it running".to_owned()));
     model.effects.push(Effect::Run(request_id, job));
 }
 
@@ -61,30 +64,30 @@ pub fn run_unconfirmed(model: &mut Model, operation: Operation) {
 }
 
 /// Returns the reason why the change cannot run now, or `None` if it can.
-fn refusal_reason(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Option<String> {
-    let Ok(operation) = &page.operation else { return Some("correct the error first".to_owned()) };
+fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Option<String> {
+    let Ok(operation) = &state.operation else { return Some("correct the error first".to_owned()) };
     if is_read_only && operation.changes {
         return Some("this session is read-only".to_owned());
     }
-    if let Some((_, error)) = page.existing_file_error() {
+    if let Some((_, error)) = state.existing_file_error() {
         return Some(error);
     }
-    if page.lacks_value() {
+    if state.lacks_value() {
         return Some("type or paste the value first; press tab to go to its field".to_owned());
     }
-    if let Some(problem) = page.page.passphrase_problem() {
+    if let Some(problem) = state.page.passphrase_problem() {
         return Some(problem);
     }
 
-    let Some(page_plan) = page.current_plan() else {
+    let Some(page_plan) = state.current_plan() else {
         return Some("wait for the plan, then press the key again".to_owned());
     };
-    if page.is_refused() {
+    if state.is_refused() {
         return Some("this command cannot run now; see the reason below".to_owned());
     }
-    if page.needs_name_confirmation() {
+    if state.needs_name_confirmation() {
         let name = page_plan.confirmation_name();
-        let typed_name = page.confirmation.text().trim();
+        let typed_name = state.confirmation.text().trim();
         if typed_name.is_empty() {
             return Some(format!("type {name}, and press enter"));
         }
@@ -92,20 +95,22 @@ fn refusal_reason(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Opti
             return Some(format!("the name does not match; type {name}, and press enter"));
         }
     }
-    if now_ms.saturating_sub(page.planned_ms) < READING_MS {
+    let plan_shown_for_ms = now_ms.saturating_sub(state.planned_ms);
+    if plan_shown_for_ms < READING_MS {
         return Some("read the plan first, then press the key again".to_owned());
     }
     None
 }
 
-/// After a refused confirmation, moves the focus to the field that the user has to fill in or correct.
-fn focus_missing_input(page: &mut OperationPage) {
-    if let Some((position, _)) = page.existing_file_error() {
-        page.page.form.focus = position;
-    } else if page.needs_name_confirmation() {
+/// After a refused confirmation, moves the focus to the field that the user has to fill in or correct. An invalid
+/// passphrase is also wiped.
+fn focus_missing_input(state: &mut OperationPage) {
+    if let Some((position, _)) = state.existing_file_error() {
+        state.page.form.focus = position;
+    } else if state.needs_name_confirmation() {
         // The field for the name comes after all fields of the form.
-        page.page.form.focus = page.page.form.visible_indexes().len();
-    } else if page.operation.is_ok() && page.page.passphrase_problem().is_some() {
-        page.page.form.reset_hidden_fields();
+        state.page.form.focus = state.page.form.position_after_fields();
+    } else if state.operation.is_ok() && state.page.passphrase_problem().is_some() {
+        state.page.form.reset_hidden_fields();
     }
 }

@@ -10,7 +10,7 @@ use crate::model::{Dirty, Editing, Level, Model, OperationPage};
 use crate::operations::catalog::{edit_config, edit_service};
 use crate::operations::{Call, ConsoleChange, EditedConfig, EditedService, PageError, Response};
 use crate::rows::selection;
-use crate::update::feed;
+use crate::update::{CURRENT_VERSION, feed};
 
 pub fn open_selected_service(model: &mut Model) {
     match selection::service(model).map(edit_service::begin_edit) {
@@ -26,8 +26,8 @@ pub fn open_selected_config(model: &mut Model) {
         return model.show_message(Level::Info, "no config is selected");
     };
     let id = secret.id.clone();
-    // Version 0 asks for the current version.
-    let request_id = model.call(Call::ReadConfig(ReadConfigRequest { reference: id.clone(), version: 0 }));
+    let request_id =
+        model.call(Call::ReadConfig(ReadConfigRequest { reference: id.clone(), version: CURRENT_VERSION }));
     model.editing = Some(Editing::Reading(request_id, id));
 }
 
@@ -51,14 +51,14 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
 }
 
 /// Whether the change of this page comes from a text that the user has edited.
-pub fn has_edited_text(page: &OperationPage) -> bool {
-    matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)))
+pub fn has_edited_text(state: &OperationPage) -> bool {
+    matches!(state.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)))
 }
 
 /// Closes the current page and opens its text in the editor again, so that the user can correct it.
 pub fn reopen(model: &mut Model) {
-    let Some(page) = model.operation.take_if(|page| has_edited_text(page)) else { return };
-    match page.page.console_change {
+    let Some(state) = model.operation.take_if(|state| has_edited_text(state)) else { return };
+    match state.page.console_change {
         Some(ConsoleChange::Edited(edited)) => open_service(model, edited),
         Some(ConsoleChange::Config(edited)) => open_config(model, edited),
         _ => {}

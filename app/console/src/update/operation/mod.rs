@@ -54,17 +54,17 @@ fn lesson_expects_former_page(model: &Model, id: OperationId) -> bool {
 }
 
 /// Opens the page of an operation, and starts to compute its plan.
-pub fn open(model: &mut Model, page: Page) {
+pub fn open(model: &mut Model, new_page: Page) {
     model.overlay = None;
     model.opened_ms = model.now_ms;
-    let operation = plan::to_operation(model, &page);
-    let mut page = OperationPage::new(page, operation);
+    let operation = plan::to_operation(model, &new_page);
+    let mut state = OperationPage::new(new_page, operation);
     // If the user must type a name to confirm, start with the focus in that field. Otherwise the letters of the name
     // would trigger actions.
-    if page.needs_name_confirmation() {
-        page.page.form.focus = page.page.form.visible_indexes().len();
+    if state.needs_name_confirmation() {
+        state.page.form.focus = state.page.form.position_after_fields();
     }
-    model.operation = Some(Box::new(page));
+    model.operation = Some(Box::new(state));
     plan::refresh(model);
 }
 
@@ -79,33 +79,36 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
         close(model);
         return navigation::show_main_screen(model, index);
     }
-    let Some(page) = &mut model.operation else { return };
+    let Some(state) = &mut model.operation else { return };
 
-    let is_stray = key.typed_char().is_some() && continues_stray_text(page, action);
-    page.last_key = LastKey::Other;
-    let wants_editor = reopens_editor(page, action);
-    let is_input = key.typed_char().is_some_and(|letter| page.takes_letter(letter, action == Some(Action::Run)));
-    let action = if is_input { None } else { action };
+    let is_stray_character = key.typed_char().is_some() && continues_stray_text(state, action);
+    state.last_key = LastKey::Other;
+    let wants_editor = reopens_editor(state, action);
+    // A letter that goes into a field does not trigger the action that it is bound to.
+    let is_run_key = action == Some(Action::Run);
+    let is_field_input = key.typed_char().is_some_and(|letter| state.takes_letter(letter, is_run_key));
+    let action = if is_field_input { None } else { action };
 
-    let must_warn = page.warns_before_leaving();
-    page.was_esc_pressed = action == Some(Action::Back);
+    // This depends on whether the previous key was esc, so ask before recording the current key.
+    let must_warn = state.warns_before_leaving();
+    state.was_esc_pressed = action == Some(Action::Back);
     if action == Some(Action::Back) {
         if must_warn {
             return show_warning(model, "press esc again to discard what you have typed");
         }
         return close(model);
     }
-    if page.running_job.is_some() {
+    if state.running_job.is_some() {
         return;
     }
-    if is_stray {
-        return refuse_stray_character(page);
+    if is_stray_character {
+        return refuse_stray_character(state);
     }
 
-    page.note = None;
+    state.note = None;
     let is_confirmation = match action {
         Some(Action::Run) => true,
-        Some(Action::Accept) => page.name_to_confirm().is_some(),
+        Some(Action::Accept) => state.name_to_confirm().is_some(),
         _ => false,
     };
     if is_confirmation {
@@ -121,71 +124,71 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
 
 /// Handles a key that moves the focus, scrolls the plan or edits a field, and then brings the plan up to date.
 fn handle_form_key(model: &mut Model, action: Option<Action>, key: Key) {
-    let Some(page) = &mut model.operation else { return };
-    let previous_focus = page.page.form.focus;
-    let is_typing_name = page.name_to_confirm().is_some();
+    let Some(state) = &mut model.operation else { return };
+    let previous_focus = state.page.form.focus;
+    let is_typing_name = state.name_to_confirm().is_some();
     match action {
-        Some(Action::Accept) => focus::advance(page),
+        Some(Action::Accept) => focus::advance(state),
         Some(Action::Next) => {
-            let has_completed_path = key.code == Code::Tab && paths::complete(page);
+            let has_completed_path = key.code == Code::Tab && paths::complete(state);
             if !has_completed_path {
-                page.page.form.move_focus(true);
+                state.page.form.focus_next();
             }
         }
-        Some(Action::Previous) => page.page.form.move_focus(false),
-        Some(Action::PageDown) => page.top = (page.top + SCROLL_LINES).min(page.max_top),
-        Some(Action::PageUp) => page.top = page.top.saturating_sub(SCROLL_LINES),
-        Some(Action::Clear) if is_typing_name => page.confirmation.clear(),
-        Some(Action::Clear) => page.page.form.clear(),
-        _ if is_typing_name => page.confirmation.handle_key(key),
+        Some(Action::Previous) => state.page.form.focus_previous(),
+        Some(Action::PageDown) => state.top = (state.top + SCROLL_LINES).min(state.max_top),
+        Some(Action::PageUp) => state.top = state.top.saturating_sub(SCROLL_LINES),
+        Some(Action::Clear) if is_typing_name => state.confirmation.clear(),
+        Some(Action::Clear) => state.page.form.clear(),
+        _ if is_typing_name => state.confirmation.handle_key(key),
         _ => {
-            if key.typed_char().is_some_and(|character| !page.page.form.accepts_character(character)) {
-                return refuse_stray_character(page);
+            if key.typed_char().is_some_and(|character| !state.page.form.accepts_character(character)) {
+                return refuse_stray_character(state);
             }
-            if let Err(error) = page.page.form.handle_key(key) {
-                page.note = Some((Level::Warn, error.to_string()));
+            if let Err(error) = state.page.form.handle_key(key) {
+                state.note = Some((Level::Warn, error.to_string()));
             }
         }
     }
 
-    if page.page.form.focus != previous_focus {
-        page.last_key = LastKey::MovedFocus;
+    if state.page.form.focus != previous_focus {
+        state.last_key = LastKey::MovedFocus;
     }
     plan::refresh(model);
 }
 
 /// Whether a typed character probably belongs to a word that the user is typing outside any text field, judging by the
 /// previous key. If so, it must not trigger `action`, the action that it is bound to.
-fn continues_stray_text(page: &OperationPage, action: Option<Action>) -> bool {
+fn continues_stray_text(state: &OperationPage, action: Option<Action>) -> bool {
     let is_run_key = action == Some(Action::Run);
-    match page.last_key {
+    match state.last_key {
         LastKey::Stray => true,
         // The previous key was a `y` that we refused. Take it as the start of a word, unless the user now presses `y`
         // again, reopens the editor, or is typing into a field.
-        LastKey::RefusedRun => !is_run_key && !reopens_editor(page, action) && !page.takes_text(),
+        LastKey::RefusedRun => !is_run_key && !reopens_editor(state, action) && !state.takes_text(),
         // The focus has just reached the choice of where the value comes from. Users often start typing the value
         // there, one field too early, so a `y` is not a confirmation.
-        LastKey::MovedFocus => is_run_key && page.page.form.is_on_value_source_choice() && !page.takes_text(),
+        LastKey::MovedFocus => is_run_key && state.page.form.is_on_value_source_choice() && !state.takes_text(),
         LastKey::Other => false,
     }
 }
 
-fn reopens_editor(page: &OperationPage, action: Option<Action>) -> bool {
-    action == Some(Action::Edit) && edit::has_edited_text(page)
+fn reopens_editor(state: &OperationPage, action: Option<Action>) -> bool {
+    action == Some(Action::Edit) && edit::has_edited_text(state)
 }
 
 /// Whether a digit may close the page and switch screens while the page's change is running. It may not if the page has
 /// typed input or edits, which the user would need for another try if the change fails.
 fn can_digit_close_running_page(model: &Model) -> bool {
-    let Some(page) = &model.operation else { return false };
-    page.running_job.is_some() && !page.page.form.has_typed_input() && page.page.console_change.is_none()
+    let Some(state) = &model.operation else { return false };
+    state.running_job.is_some() && !state.page.form.has_typed_input() && state.page.console_change.is_none()
 }
 
 /// Drops a character that no field accepts, and shows a warning. This also makes the page drop all further characters,
 /// so that the rest of a word cannot trigger actions, until the user presses a key such as tab or enter.
-fn refuse_stray_character(page: &mut OperationPage) {
-    page.last_key = LastKey::Stray;
-    let form = &page.page.form;
+fn refuse_stray_character(state: &mut OperationPage) {
+    state.last_key = LastKey::Stray;
+    let form = &state.page.form;
     let advice = if form.awaits_value_below() {
         "press tab to go to the value field"
     } else if form.takes_digits() {
@@ -193,25 +196,25 @@ fn refuse_stray_character(page: &mut OperationPage) {
     } else {
         "no text field is selected; press enter, and then confirm"
     };
-    page.note = Some((Level::Warn, format!("nothing was changed: {advice}")));
+    state.note = Some((Level::Warn, format!("nothing was changed: {advice}")));
 }
 
 /// Copies the shell commands that are equivalent to the page to the clipboard.
 fn copy_command_lines(model: &mut Model) {
-    let Some(page) = &model.operation else { return };
-    if !page.has_command_line() {
+    let Some(state) = &model.operation else { return };
+    if !state.has_command_line() {
         return show_warning(model, "there is no single equivalent command");
     }
-    let lines = model.options.advice.add_options(&page.page.shell_commands().join("\n"));
+    let lines = model.options.advice.add_options(&state.page.shell_commands().join("\n"));
     model.show_message(Level::Info, "the command was sent to the terminal's clipboard, if it has one");
     model.effects.push(Effect::Copy(lines));
 }
 
 /// Closes the page and wipes its secret input. A change that was sent keeps running, and still reports its result.
 fn close(model: &mut Model) {
-    let Some(mut page) = model.operation.take() else { return };
-    page.wipe();
-    if let (Some(request_id), Ok(operation)) = (page.running_job, page.operation) {
+    let Some(mut state) = model.operation.take() else { return };
+    state.wipe();
+    if let (Some(request_id), Ok(operation)) = (state.running_job, state.operation) {
         model.detached_jobs.push(DetachedJob { request_id, operation });
     }
 }
@@ -219,13 +222,13 @@ fn close(model: &mut Model) {
 /// Pastes text into the form. The confirmation field refuses pastes, because the user is meant to type that name
 /// deliberately.
 pub fn paste(model: &mut Model, text: &str) {
-    let Some(page) = &mut model.operation else { return };
-    if page.running_job.is_some() {
+    let Some(state) = &mut model.operation else { return };
+    if state.running_job.is_some() {
         return;
     }
-    page.note = if page.name_to_confirm().is_some() {
+    state.note = if state.name_to_confirm().is_some() {
         Some((Level::Warn, "type the name to confirm; pasting is not accepted".to_owned()))
-    } else if let Err(error) = page.page.paste(text) {
+    } else if let Err(error) = state.page.paste(text) {
         Some((Level::Warn, error.to_string()))
     } else {
         None
@@ -235,17 +238,17 @@ pub fn paste(model: &mut Model, text: &str) {
 
 /// Shows a warning on the open page, if there is one.
 pub fn show_warning(model: &mut Model, text: impl Into<String>) {
-    if let Some(page) = &mut model.operation {
-        page.note = Some((Level::Warn, text.into()));
+    if let Some(state) = &mut model.operation {
+        state.note = Some((Level::Warn, text.into()));
     }
 }
 
 /// Shows the progress of a long job, such as a backup or a change of many objects, if its page is still open.
 pub fn show_progress(model: &mut Model, request_id: RequestId, text: String) {
-    if let Some(page) = &mut model.operation
-        && page.running_job == Some(request_id)
+    if let Some(state) = &mut model.operation
+        && state.running_job == Some(request_id)
     {
-        page.note = Some((Level::Info, text));
+        state.note = Some((Level::Info, text));
         model.request_frame(Dirty::Background);
     }
 }

@@ -7,9 +7,9 @@ use crate::operations::form::PathUse;
 
 /// Requests a lookup of the path in the focused field, unless the latest lookup was for the same path.
 pub fn request_lookup(model: &mut Model) {
-    let Some(page) = &model.operation else { return };
-    let Some(path) = page.page.form.focused_path() else { return };
-    let is_requested = page.path_lookup.as_ref().is_some_and(|lookup| lookup.typed_path == path);
+    let Some(state) = &model.operation else { return };
+    let Some(path) = state.page.form.focused_path() else { return };
+    let is_requested = state.path_lookup.as_ref().is_some_and(|lookup| lookup.typed_path == path);
     if path.is_empty() || is_requested {
         return;
     }
@@ -17,23 +17,23 @@ pub fn request_lookup(model: &mut Model) {
     let typed_path = path.to_owned();
     let request_id = model.new_request_id();
     model.effects.push(Effect::LookUpPath(request_id, typed_path.clone()));
-    if let Some(page) = &mut model.operation {
-        page.path_lookup = Some(PathLookup { typed_path, request_id, info: None });
+    if let Some(state) = &mut model.operation {
+        state.path_lookup = Some(PathLookup { typed_path, request_id, info: None });
     }
 }
 
 /// Stores what was found at a path in the form. If the path is the suggested name for a new file, and that file already
 /// exists, changes the suggestion to a name with a timestamp.
 pub fn on_lookup_result(model: &mut Model, request_id: RequestId, info: PathInfo) {
-    let Some(page) = &mut model.operation else { return };
-    let Some(lookup) = &mut page.path_lookup else { return };
+    let Some(state) = &mut model.operation else { return };
+    let Some(lookup) = &mut state.path_lookup else { return };
     if lookup.request_id != request_id {
         return;
     }
-    let form = &mut page.page.form;
-    let needs_other_name = info.file.is_ok()
-        && form.focused_path() == Some(&lookup.typed_path)
-        && form.focused_path_use() == Some(PathUse::New);
+    let form = &mut state.page.form;
+    let file_exists = info.file.is_ok();
+    let needs_other_name =
+        file_exists && form.focused_path() == Some(&lookup.typed_path) && form.focused_path_use() == Some(PathUse::New);
     lookup.info = Some(info);
 
     let has_form_changed = needs_other_name && form.propose(&with_timestamp(&lookup.typed_path, model.now_ms));
@@ -54,9 +54,9 @@ fn with_timestamp(name: &str, now_ms: i64) -> String {
 
 /// Completes the focused path as far as all possible completions agree, as a shell does. Returns false if the path
 /// already names a file or has no completions.
-pub fn complete(page: &mut OperationPage) -> bool {
-    let Some(path) = page.page.form.focused_path() else { return false };
-    let Some(PathInfo { file: Err(_), names }) = page.path_info(path) else { return false };
+pub fn complete(state: &mut OperationPage) -> bool {
+    let Some(path) = state.page.form.focused_path() else { return false };
+    let Some(PathInfo { file: Err(_), names }) = state.path_info(path) else { return false };
     let (Some(first), Some(last)) = (names.first(), names.last()) else { return false };
 
     // The names are sorted, so the prefix that the first and the last one share is common to all.
@@ -67,18 +67,18 @@ pub fn complete(page: &mut OperationPage) -> bool {
         None => "",
     };
     let completed_path = format!("{directory}{common_prefix}");
-    page.page.form.set_focused_text(&completed_path);
+    state.page.form.set_focused_text(&completed_path);
     true
 }
 
 /// Returns what is wrong with the path in the focused field, such as a missing file. Returns `None` if the path is
 /// fine, or has not been looked up yet.
-pub fn focused_path_error(page: &OperationPage) -> Option<String> {
-    let path = page.page.form.focused_path()?;
-    let path_use = page.page.form.focused_path_use()?;
-    match (path_use, &page.path_info(path)?.file) {
+pub fn focused_path_error(state: &OperationPage) -> Option<String> {
+    let path = state.page.form.focused_path()?;
+    let path_use = state.page.form.focused_path_use()?;
+    match (path_use, &state.path_info(path)?.file) {
         (PathUse::Existing, Err(error)) => Some(error.to_string()),
-        (PathUse::New, Ok(_)) => page.existing_file_error().map(|(_, error)| error),
+        (PathUse::New, Ok(_)) => state.existing_file_error().map(|(_, error)| error),
         _ => None,
     }
 }

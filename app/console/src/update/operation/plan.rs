@@ -42,17 +42,18 @@ pub fn standard_input(page: &Page) -> Option<Confidential> {
 
 /// Brings the warnings, the plan and the path lookup up to date after the form may have changed.
 pub fn refresh(model: &mut Model) {
-    let Some(page) = &mut model.operation else { return };
-    let warnings = typed_value_warnings(page, model.now_ms);
-    if warnings != page.value_warnings {
-        page.value_warnings = warnings;
-        page.describe_plan(&model.cluster, model.now_ms);
+    let Some(state) = &mut model.operation else { return };
+    let warnings = typed_value_warnings(state, model.now_ms);
+    if warnings != state.value_warnings {
+        state.value_warnings = warnings;
+        state.describe_plan(&model.cluster, model.now_ms);
     }
 
-    let is_incomplete = matches!(page.operation, Err(OperationError::Form(_))) || page.page.check().is_err();
+    // A form can become valid or invalid without any change to its command lines.
+    let was_or_is_invalid = matches!(state.operation, Err(OperationError::Form(_))) || state.page.check().is_err();
     // While planning is put off until the user leaves a field, always treat the plan as outdated. It may depend on
     // input that is not in the command lines, such as a secret field or a file.
-    if page.page.command_lines() != page.lines || is_incomplete || page.is_planning_deferred() {
+    if state.page.command_lines() != state.lines || was_or_is_invalid || state.is_planning_deferred() {
         replan(model);
     } else {
         request_plan_if_needed(model);
@@ -62,16 +63,17 @@ pub fn refresh(model: &mut Model) {
 
 /// Converts the form to an operation again, marks the plan as outdated, and requests a new one.
 pub fn replan(model: &mut Model) {
-    let Some(mut page) = model.operation.take() else { return };
-    page.operation = to_operation(model, &page.page);
-    page.lines = page.page.command_lines();
-    page.is_plan_outdated = true;
-    if let Some((_, has_input_changed)) = &mut page.planning {
+    let Some(mut state) = model.operation.take() else { return };
+    state.operation = to_operation(model, &state.page);
+    state.lines = state.page.command_lines();
+    state.is_plan_outdated = true;
+    // If a job is still planning for the previous input, its result will be discarded.
+    if let Some((_job_id, has_input_changed)) = &mut state.planning {
         *has_input_changed = true;
     }
-    page.failure_output.clear();
-    page.top = 0;
-    model.operation = Some(page);
+    state.failure_output.clear();
+    state.top = 0;
+    model.operation = Some(state);
     request_plan_if_needed(model);
 }
 
@@ -79,34 +81,35 @@ pub fn replan(model: &mut Model) {
 /// the user types.
 fn request_plan_if_needed(model: &mut Model) {
     let request_id = model.new_request_id();
-    let Some(page) = &mut model.operation else { return };
-    let Ok(operation) = &page.operation else { return };
-    if !page.is_plan_outdated || page.planning.is_some() {
+    let Some(state) = &mut model.operation else { return };
+    let Ok(operation) = &state.operation else { return };
+    if !state.is_plan_outdated || state.planning.is_some() {
         return;
     }
     if !operation.has_plan() {
-        let plan = CombinedPlan::without_effects(operation, &page.page.title(), page.page.verb);
-        return page.set_plan(plan, &model.cluster, model.now_ms);
+        let plan = CombinedPlan::without_effects(operation, &state.page.title(), state.page.verb);
+        return state.set_plan(plan, &model.cluster, model.now_ms);
     }
-    if page.is_planning_deferred() {
+    if state.is_planning_deferred() {
         return;
     }
 
     // Most plans are recomputed on each key. They do not get the secret input, so that a half-typed value is not sent
     // anywhere. Slow plans wait until the user has left the field, and text from the editor is complete.
-    let is_input_complete = page.page.has_slow_plan || page.page.console_change.is_some();
-    let input = if is_input_complete { standard_input(&page.page) } else { None };
+    let is_input_complete = state.page.has_slow_plan || state.page.console_change.is_some();
+    let input = if is_input_complete { standard_input(&state.page) } else { None };
     let job = Job { requests: operation.requests.clone(), input, stage: Stage::Plan };
     let has_input_changed = false;
-    page.planning = Some((request_id, has_input_changed));
+    state.planning = Some((request_id, has_input_changed));
     model.effects.push(Effect::Run(request_id, job));
 }
 
 /// Shows the plan that a job has computed. If the input has changed meanwhile, requests another plan instead.
 pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
-    let Some(page) = &mut model.operation else { return };
-    let is_for_current_input = page.planning.take().is_some_and(|(_, has_input_changed)| !has_input_changed);
-    let operation = match &page.operation {
+    let Some(state) = &mut model.operation else { return };
+    let finished_job = state.planning.take();
+    let is_for_current_input = finished_job.is_some_and(|(_job_id, has_input_changed)| !has_input_changed);
+    let operation = match &state.operation {
         Ok(operation) if is_for_current_input => operation,
         _ => return request_plan_if_needed(model),
     };
@@ -119,34 +122,36 @@ pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
         plans.push(plan);
         notes.clear();
     }
-    let plan = CombinedPlan::new(transcripts, operation, &page.page.title(), &model.cluster);
-    page.set_plan(plan, &model.cluster, model.now_ms);
+    let plan = CombinedPlan::new(transcripts, operation, &state.page.title(), &model.cluster);
+    state.set_plan(plan, &model.cluster, model.now_ms);
 }
 
 /// Checks whether an object that the open page applies to has changed in the cluster, and returns true if so. The page
 /// is then rebuilt with the new data. If that is not possible, it shows an error.
 pub fn reload_if_subject_changed(model: &mut Model) -> bool {
-    let Some(page) = &model.operation else { return false };
-    if page.running_job.is_some() {
+    let Some(state) = &model.operation else { return false };
+    if state.running_job.is_some() {
         return false;
     }
-    let Some(subject) = page.page.changed_subject(&model.cluster) else { return false };
-    if matches!(page.operation, Err(OperationError::Outdated(_))) {
+    let Some(subject) = state.page.changed_subject(&model.cluster) else { return false };
+    let shows_error_already = matches!(state.operation, Err(OperationError::Outdated(_)));
+    if shows_error_already {
         return true;
     }
 
     let name = subject.name().to_owned();
-    let reloaded_page = reload_page(model, &page.page);
+    let reloaded_page = reload_page(model, &state.page);
     model.request_frame(Dirty::Now);
     let Some(reloaded_page) = reloaded_page else {
+        // Replanning notices the change, and puts the error on the page.
         replan(model);
         return true;
     };
 
     super::open(model, reloaded_page);
-    if let Some(page) = &mut model.operation {
+    if let Some(state) = &mut model.operation {
         // The user may be in the middle of typing. Drop those characters, because they were meant for the old page.
-        page.last_key = LastKey::Stray;
+        state.last_key = LastKey::Stray;
     }
     let text = format!("{name} has changed, so this page was reloaded: check it, then press tab or enter to continue");
     show_warning(model, text);
@@ -168,11 +173,11 @@ fn reload_page(model: &Model, page: &Page) -> Option<Page> {
 }
 
 /// Returns the warnings about the typed value of a secret, such as whitespace that a paste has added to it.
-fn typed_value_warnings(page: &OperationPage, now_ms: i64) -> Vec<String> {
+fn typed_value_warnings(state: &OperationPage, now_ms: i64) -> Vec<String> {
     // Only `secret` commands store the input exactly as typed. Others trim it, so stray whitespace needs no warning.
-    let is_secret = page.operation.as_ref().is_ok_and(|operation| operation.command.noun == "secret");
-    let value = match page.page.typed_value() {
-        Some(input) if is_secret => Zeroizing::new(input.copy(false)),
+    let is_secret = state.operation.as_ref().is_ok_and(|operation| operation.command.noun == "secret");
+    let value = match state.page.typed_value() {
+        Some(input) if is_secret => Zeroizing::new(input.copy()),
         _ => Zeroizing::new(Vec::new()),
     };
     let has_several_lines = value.trim_ascii_end().contains(&b'\n');

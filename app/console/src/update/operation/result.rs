@@ -13,7 +13,7 @@ use crate::model::overlay::{Reveal, RevealStage, TextPage, validate_token};
 use crate::model::{Dirty, FollowedChanges, Level, Model, Overlay, RevealKind, ScreenId};
 use crate::operations::{ConsoleChange, Operation, format_cluster_error, format_error_line};
 use crate::theme::Tone;
-use crate::update::{lock, navigation};
+use crate::update::{lock, navigation, text_pages};
 use crate::widgets::{Text, dim, plain, styled, wrap};
 
 /// The most lines of a command's output that the console shows.
@@ -33,10 +33,10 @@ pub fn on_job_finished(model: &mut Model, request_id: RequestId, transcripts: Ve
     if let Some(index) = model.detached_jobs.iter().position(|job| job.request_id == request_id) {
         let job = model.detached_jobs.remove(index);
         show_result(model, &job.operation, transcripts);
-    } else if let Some(page) = &model.operation {
-        if page.planning.is_some_and(|(planning_id, _)| planning_id == request_id) {
+    } else if let Some(state) = &model.operation {
+        if state.planning.is_some_and(|(job_id, _has_input_changed)| job_id == request_id) {
             plan::on_plan_computed(model, transcripts);
-        } else if page.running_job == Some(request_id) {
+        } else if state.running_job == Some(request_id) {
             on_page_change_finished(model, transcripts);
         }
     }
@@ -54,9 +54,9 @@ fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
     {
         return;
     }
-    let Some(page) = model.operation.take() else { return };
-    let Ok(operation) = &page.operation else { return };
-    if page.page.console_change == Some(ConsoleChange::Staged) {
+    let Some(state) = model.operation.take() else { return };
+    let Ok(operation) = &state.operation else { return };
+    if state.page.console_change == Some(ConsoleChange::Staged) {
         model.staged.clear();
     }
 
@@ -80,11 +80,11 @@ fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
     show_result(model, operation, transcripts);
 }
 
-/// If the command has failed, or a search for leaks has found nothing, says so on the page and returns true. The page
-/// then stays open, so that the user can correct its input.
+/// Marks the page's job as finished. If the command has failed, or a search for leaks has found nothing, says so on the
+/// page and returns true. The page then stays open, so that the user can correct its input.
 fn show_failure_on_page(model: &mut Model, transcript: &Transcript) -> bool {
-    let Some(page) = &mut model.operation else { return false };
-    page.running_job = None;
+    let Some(state) = &mut model.operation else { return false };
+    state.running_job = None;
     match (transcript.outcomes.as_slice(), &transcript.error) {
         ([Outcome::Leaks(leaks)], _) if !leaks.is_empty() => return false,
         ([Outcome::Leaks(_)], None) => {
@@ -94,7 +94,7 @@ fn show_failure_on_page(model: &mut Model, transcript: &Transcript) -> bool {
         }
         (_, None) => return false,
         (_, Some(error)) if transcript.is_outdated => {
-            page.confirmation.clear();
+            state.confirmation.clear();
             plan::replan(model);
             show_warning(model, format!("{}: review the new plan and confirm again", error.message));
         }
@@ -105,21 +105,22 @@ fn show_failure_on_page(model: &mut Model, transcript: &Transcript) -> bool {
 
 /// Shows the error and the output of a failed command on its page, and prepares the page for another attempt.
 fn show_error_on_page(model: &mut Model, transcript: &Transcript, error: &Report) {
-    let Some(page) = &mut model.operation else { return };
+    let Some(state) = &mut model.operation else { return };
     if error.exit == Exit::Timeout {
-        page.changed = Changed::Unknown;
+        state.changed = Changed::Unknown;
     } else if transcript.has_changed {
-        page.changed = Changed::Partly;
+        state.changed = Changed::Partly;
     }
-    focus::after_failure(page);
+    focus::after_failure(state);
+    // In both cases, the cluster is no longer in the state that the plan was made for.
     if error.exit == Exit::Conflict || transcript.has_changed {
         plan::replan(model);
     }
 
-    if let Some(page) = &mut model.operation {
-        page.note = Some((Level::Bad, format_cluster_error(error, &model.cluster)));
-        page.failure_output = output_lines(transcript);
-        page.failure_output.extend(important_notes(&transcript.notes).map(|note| plain(note.line())));
+    if let Some(state) = &mut model.operation {
+        state.note = Some((Level::Bad, format_cluster_error(error, &model.cluster)));
+        state.failure_output = output_lines(transcript);
+        state.failure_output.extend(important_notes(&transcript.notes).map(|note| plain(note.line())));
     }
 }
 
@@ -260,7 +261,7 @@ fn show_output(model: &mut Model, operation: &Operation, transcript: &Transcript
 /// Opens a text page with `lines`, followed by `notes`. Does nothing if the user has meanwhile opened a form, a menu or
 /// a prompt, which the page would cover.
 fn show_text_page(model: &mut Model, title: String, mut lines: Vec<Text>, notes: &[Note]) {
-    let width = usize::from(model.size.width.saturating_sub(2));
+    let width = text_pages::page_width(model);
     for note in notes {
         let tone = if note.level == NoteLevel::Warning { Tone::Warning } else { Tone::Plain };
         lines.extend(wrap(&note.text, width).into_iter().map(|line| styled(line, tone)));

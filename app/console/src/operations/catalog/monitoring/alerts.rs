@@ -97,13 +97,16 @@ pub fn edit_page(receiver: &Receiver) -> Page {
         line.extend(option_args("--heartbeat", heartbeat.text(form)));
         line
     });
-    page.titled(format!("Edit receiver {}", receiver.name)).with_value(address).requiring_change()
+    page.titled(format!("Edit receiver {}", receiver.name))
+        .naming(&receiver.name)
+        .with_value(address)
+        .requiring_change()
 }
 
 /// Builds the page that removes the selected alert receiver, or the selected forwarder of the audit log.
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
     if let Some(Receiver { name, .. }) = selected.receiver {
-        return Ok(Page::from_line(args(["alert", "rm", name])).titled(format!("Remove receiver {name}")));
+        return Ok(Page::from_line(args(["alert", "rm", name])).titled(format!("Remove receiver {name}")).naming(name));
     }
     let forwarder = selected.forwarder.ok_or(PageError::NoReceiverSelected)?;
     Ok(Page::from_line(args(["alert", "update", "--forwarder-gone", &forwarder.name])))
@@ -113,7 +116,9 @@ pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
 pub fn mute_or_unmute_page(finding: &ClusterFinding) -> Page {
     match &finding.mute {
         Some(mute) => Page::from_line(args(["alert", "unmute", &mute.name])),
-        None => mute_page(if finding.is_summary() { finding.check.name() } else { &finding.name }),
+        // A summary stands for several findings of one check, so the whole check is muted.
+        None if finding.is_summary() => mute_page(finding.check.name()),
+        None => mute_page(&finding.name),
     }
 }
 
@@ -130,12 +135,11 @@ pub fn mute_page(name: &str) -> Page {
     let reason = form.add(line("Reason", "").required().hint("shown to others and kept in the audit log"));
     let until = proposed_line("Until", "7d").required().with_rule(check_mute_expiry);
     let until = form.add(until.hint("a duration such as 7d, or a date"));
-    let title = format!("Mute {name}");
-    let name = name.to_owned();
+    let owned_name = name.to_owned();
     let page = Page::new(form, move |form| {
-        args(["alert", "mute", &name, "--until", until.text(form), "--reason", reason.text(form)])
+        args(["alert", "mute", &owned_name, "--until", until.text(form), "--reason", reason.text(form)])
     });
-    page.titled(title)
+    page.titled(format!("Mute {name}")).naming(name)
 }
 
 pub fn settings_page(view: &ClusterView) -> Page {

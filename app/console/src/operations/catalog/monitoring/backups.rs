@@ -70,6 +70,7 @@ impl BackupFields {
         };
         let file = form.add(path("File", &default_file).required());
         let keys = choice("Decrypt with", [(false, "a passphrase"), (true, "an age identity")]);
+        // A scheduled backup is always encrypted to age recipients, so it needs an identity.
         let has_identity = form.add(keys.choose(&backup.is_some_and(|backup| backup.scheduled)));
         let passphrase = form.add(hidden("Passphrase").only_with(&has_identity, &false));
         let identity = form.add(path("Identity file", "").required().only_with(&has_identity, &true));
@@ -97,8 +98,8 @@ pub fn verify_page(view: &ClusterView, backup: Option<&BackupRecord>, is_read_on
     let mut form = Form::default();
     let fields = BackupFields::add(&mut form, view, backup);
     let passphrase = fields.passphrase;
-    let record = if backup.is_some() && !is_read_only { "--record" } else { "" };
-    let page = Page::new(form, move |form| [args(["backup", "verify", record]), fields.to_args(form)].concat());
+    let record_flag = if backup.is_some() && !is_read_only { "--record" } else { "" };
+    let page = Page::new(form, move |form| [args(["backup", "verify", record_flag]), fields.to_args(form)].concat());
     page.titled("Verify a backup").with_verb("verify it").with_unchecked_value(passphrase)
 }
 

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use super::Key;
 
-/// Keys that arrive less than this far apart belong to one burst, that is, one group that may be pasted text. Even fast
-/// typists need twice as long between two keys.
+/// Keys that arrive less than this far apart form one group, which may be pasted text. Even fast typists need twice as
+/// long between two keys.
 const GAP: Duration = Duration::from_millis(12);
 /// The longer gap that is allowed between keys once so many have arrived that they must be a paste. A slow connection
 /// delivers a paste in chunks, which should still count as one paste.
@@ -16,52 +16,54 @@ const PASTE_GAP: Duration = Duration::from_millis(150);
 /// The most keys that may arrive at once and still count as typed. A few typed keys can pile up while the connection
 /// stalls, but more than this many are treated as a paste.
 const TYPED_AHEAD_MAX: usize = 5;
-/// The most keys that a burst stores. This is enough for the longest secret value, even with CR LF line ends.
+/// The most keys that a group stores. This is enough for the longest secret value, even with CR LF line ends.
 const KEYS_MAX: usize = 1_100_000;
 
 /// Whether these keys, which arrived together, are few enough to have been typed and not pasted. Repeats of a key that
 /// is held down count as one key.
 pub fn may_be_typed(keys: &[Key]) -> bool {
-    keys.chunk_by(Key::eq).nth(TYPED_AHEAD_MAX).is_none()
+    let first_excess_key = keys.chunk_by(Key::eq).nth(TYPED_AHEAD_MAX);
+    first_excess_key.is_none()
 }
 
-/// The keys that `Bursts` hands on once no further key has followed in time.
+/// The keys that `KeyGrouper` hands on once no further key has followed in time.
 #[derive(Debug)]
 pub enum Keys {
     Single(Key),
     /// Keys that arrived faster than a person types. This can be a single key, if it came right after the last group.
-    Burst(Vec<Key>),
+    Rapid(Vec<Key>),
 }
 
 /// Groups keys that arrive in quick succession, so that a paste can be told from typing. The caller pushes each key,
 /// and calls `take` when `deadline` has passed.
 #[derive(Default)]
-pub struct Bursts {
+pub struct KeyGrouper {
     keys: Vec<Key>,
     /// How many of the collected keys differ from the key before them. Holding a key down does not raise this count.
     key_changes: usize,
-    /// Whether the first key arrived right after the previous group was taken, and so belongs to the same burst.
+    /// Whether the first key arrived right after the previous group was taken, and so may belong to the same paste.
     is_continuation: bool,
     last_key: Option<(Instant, Key)>,
     deadline: Option<Instant>,
 }
 
-impl Bursts {
+impl KeyGrouper {
     /// Adds a key, and updates the time at which the collected keys are handed on.
     ///
     /// `may_confirm` is true if a key press could confirm a change to the cluster right now. Even a single key is then
     /// delayed briefly, so that the first character of a paste cannot confirm by accident.
     pub fn push(&mut self, key: Key, now: Instant, may_confirm: bool) {
-        let previous_in_burst = match self.last_key {
+        // The previous key counts only if it is still collected here, or if this key follows it too fast to be typed.
+        let previous_key = match self.last_key {
             Some((time, previous)) if !self.keys.is_empty() || now.duration_since(time) < GAP => Some(previous),
             _ => None,
         };
         self.last_key = Some((now, key));
 
         if self.keys.is_empty() {
-            self.is_continuation = previous_in_burst.is_some();
+            self.is_continuation = previous_key.is_some();
         }
-        if previous_in_burst.is_some_and(|previous| previous != key) {
+        if previous_key.is_some_and(|previous| previous != key) {
             self.key_changes += 1;
         }
         if self.keys.len() < KEYS_MAX {
@@ -98,7 +100,7 @@ impl Bursts {
         match keys.as_slice() {
             [] => None,
             [key] if !self.is_continuation => Some(Keys::Single(*key)),
-            _ => Some(Keys::Burst(keys)),
+            _ => Some(Keys::Rapid(keys)),
         }
     }
 }
@@ -107,20 +109,20 @@ impl Bursts {
 mod tests {
     use super::*;
 
-    /// The messages for keys that arrive `apart_ms` after each other: 0 for a single key, else the length of the burst.
+    /// The messages for keys that arrive `apart_ms` after each other: 0 for a single key, else the size of the group.
     fn messages(script: &str, apart_ms: u64, may_confirm: bool) -> Vec<usize> {
-        let mut bursts = Bursts::default();
+        let mut key_grouper = KeyGrouper::default();
         let mut now = Instant::now();
         let mut messages = Vec::new();
         for key in Key::script(script) {
-            bursts.push(key, now, may_confirm);
+            key_grouper.push(key, now, may_confirm);
             now += Duration::from_millis(apart_ms);
-            if bursts.deadline().is_some_and(|due| due < now) {
-                messages.extend(bursts.take());
+            if key_grouper.deadline().is_some_and(|due| due < now) {
+                messages.extend(key_grouper.take());
             }
         }
-        messages.extend(bursts.take());
-        messages.iter().map(|msg| if let Keys::Burst(keys) = msg { keys.len() } else { 0 }).collect()
+        messages.extend(key_grouper.take());
+        messages.iter().map(|msg| if let Keys::Rapid(keys) = msg { keys.len() } else { 0 }).collect()
     }
 
     #[test]

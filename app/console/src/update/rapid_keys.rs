@@ -1,4 +1,4 @@
-//! Handles a burst: keys that arrived faster than a person types.
+//! Handles keys that arrived faster than a person types.
 //!
 //! They are either text pasted into a terminal without bracketed paste, or typed keys that piled up on a slow
 //! connection. In both cases the user has not seen the screen that they arrive at, so they must not confirm anything.
@@ -7,7 +7,7 @@ use wardroom_api::v1::Confidential;
 
 use super::{bound_action, operation};
 use crate::input::Key;
-use crate::input::burst::may_be_typed;
+use crate::input::key_groups::may_be_typed;
 use crate::keymap::{self, Action, Context};
 use crate::model::{Level, Model, UnmarkedPaste};
 use crate::operations::OperationId;
@@ -42,7 +42,7 @@ fn is_text_except_tab(key: &Key) -> bool {
 }
 
 fn is_focus_on_hidden_field(model: &Model) -> bool {
-    model.operation.as_ref().is_some_and(|page| page.page.form.hides_input())
+    model.operation.as_ref().is_some_and(|state| state.page.form.hides_input())
 }
 
 /// Whether the keys start with a tab that the user has pressed to move to the next field.
@@ -76,6 +76,7 @@ fn is_paste(model: &Model, text: &[Key]) -> bool {
         // command that changes something first opens a page for confirmation.
         Context::Prompt | Context::Lock => !may_be_typed(later_lines),
         Context::List(_) if opens_input_line(model, first_line) => !may_be_typed(later_lines),
+        // The name that confirms a change counts as typed, however long it is, unless more text follows its `enter`.
         Context::Operation if continues_name(model, first_line) => !later_lines.is_empty(),
         Context::Operation if keymap::takes_text(model) && !later_lines.is_empty() => true,
         _ => !may_be_typed(text),
@@ -117,7 +118,8 @@ fn paste(model: &mut Model, keys: &[Key]) -> usize {
     };
     let follows_line_end = recent_paste(model).is_some_and(|paste| paste.has_line_end);
 
-    // Reserve the maximum size, so that growing the string leaves no copy of a secret value on the heap.
+    // Reserve the maximum size, so that growing the string leaves no copy of a secret value on the heap. That is four
+    // bytes for each character, and one for the line end below.
     let mut text = String::with_capacity(keys.len() * 4 + 1);
     // If an earlier chunk of this paste had a line end, the paste is probably a secret, and a visible field must not
     // show this chunk either. Such fields refuse multi-line text, so prepend a line end.
