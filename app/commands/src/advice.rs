@@ -10,7 +10,7 @@ const PROGRAM: &str = "wardroom ";
 /// The commands that do not connect to a cluster, or that start their own.
 const WITHOUT_CLUSTER: [&str; 5] = ["context", "daemon", "demo", "help", "settings"];
 /// The commands that act on the managers of this machine. They can connect only through a local socket.
-const LOCAL: [&str; 7] =
+const SOCKET_ONLY_COMMANDS: [&str; 7] =
     ["backup restore", "swarm info", "swarm init", "swarm join ", "swarm leave", "swarm lock", "swarm unlock"];
 
 /// Adds the options that selected the cluster, such as `--context prod`, to the command lines that a hint suggests.
@@ -32,6 +32,8 @@ pub struct Advice {
 }
 
 impl Advice {
+    /// Formats the options in `selection` for a shell. `commands` lists all commands, so that a command line in a hint
+    /// can be told from a sentence that merely mentions the program.
     pub fn new(selection: &Selection, commands: &'static [Command]) -> Self {
         let mut options = Vec::new();
         if let Some(host) = &selection.host {
@@ -54,7 +56,8 @@ impl Advice {
         }
     }
 
-    /// Adds the options to each command line in the text that needs them.
+    /// Inserts the options that selected the cluster, such as `--context prod`, after the program's name in each
+    /// command line that the text suggests, if that command can use them.
     pub fn add_options(&self, text: &str) -> String {
         let options = &self.options;
         if options.is_empty() {
@@ -79,17 +82,20 @@ impl Advice {
         completed
     }
 
-    /// Whether `line`, the text after the program's name, starts with a command that can use the options.
+    /// Whether `line`, the text after the program's name, starts with a command that can use the options that selected
+    /// the cluster.
     fn needs_options(&self, line: &str) -> bool {
         let mut words = line.split(|character: char| !character.is_ascii_alphanumeric() && character != '-');
         let first_word = words.next().unwrap_or_default();
+        // A top-level command, such as `status`, has no noun.
         let is_command = self
             .commands
             .iter()
             .any(|command| command.noun == first_word || (command.noun.is_empty() && command.verb == first_word));
         let connects_to_cluster = is_command && !WITHOUT_CLUSTER.contains(&first_word);
         // `swarm unlock-key` starts like `swarm unlock`, but also works on a remote cluster.
-        let needs_socket = LOCAL.iter().any(|local| line.starts_with(local)) && !line.starts_with("swarm unlock-key");
+        let needs_socket = SOCKET_ONLY_COMMANDS.iter().any(|command| line.starts_with(command))
+            && !line.starts_with("swarm unlock-key");
         connects_to_cluster && (!needs_socket || self.is_socket)
     }
 }

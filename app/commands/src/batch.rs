@@ -9,7 +9,8 @@ use crate::arguments::Format;
 use crate::inspect;
 use crate::session::Session;
 
-/// Describes each object, and prints the descriptions as a JSON array or, with `is_pretty`, as readable text.
+/// Describes the object of each reference (a name, id or id prefix), and prints the descriptions as a JSON array or,
+/// with `is_pretty`, as readable text. If some references fail, the others are still printed before this fails.
 pub async fn inspect(
     references: &[String],
     is_pretty: bool,
@@ -37,7 +38,7 @@ pub async fn inspect(
 /// Calls `change` for each reference (a name, id or id prefix), and prints the reference of each changed object.
 ///
 /// `change` returns the id of the object that it changed, which goes into the JSON output. It returns `None` if it only
-/// showed a plan and changed nothing.
+/// showed a plan and changed nothing. If it fails for some references, the others are still changed and printed.
 pub async fn change(
     references: &[String],
     session: &mut Session,
@@ -56,7 +57,8 @@ pub async fn change(
     outcome
 }
 
-/// Calls `action` for each reference, and returns all errors together at the end.
+/// Calls `action` for each reference, and returns all errors together at the end. An interruption with Ctrl-C or a
+/// `quiet` error ends the loop at once; see [`collect_error`].
 pub async fn for_each(
     references: &[String],
     session: &mut Session,

@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 
 /// The key with which file contents are hashed. It is random, so that nobody can use a digest to test guesses of a
 /// secret value.
-static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+static RANDOM_HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 thread_local! {
     static RECORD: RefCell<Option<FilesRead>> = const { RefCell::new(None) };
@@ -53,7 +53,7 @@ pub fn recorded() -> FilesRead {
 pub(crate) fn record_read(path: &Path, content: &[u8]) -> io::Result<()> {
     RECORD.with_borrow_mut(|record| {
         let Some(FilesRead(digests)) = record else { return Ok(()) };
-        let digest = KEY.hash_one(content);
+        let digest = RANDOM_HASHER.hash_one(content);
         let first_digest = *digests.entry(path.to_owned()).or_insert(digest);
         if first_digest == digest {
             return Ok(());

@@ -96,6 +96,7 @@ fn missing_hint(Obstacle { kind, name, .. }: &Obstacle, context: &HintContext) -
     if name.contains('*') {
         return format!("this command takes names, not patterns; {list}");
     }
+    // The name may belong to an object of another kind (a namesake).
     if context.namesake == Some(ObjectKind::Operator) {
         return format!("{name} is an operator, and `wardroom operator inspect {name}` shows its access; {list}");
     }

@@ -17,6 +17,7 @@ pub const TOO_LONG: usize = 512_000;
 pub fn validate(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretBytes, Report> {
     check_size(&bytes, origin)?;
     let value = SecretBytes::new(std::mem::take(&mut *bytes));
+    // `trim_value` removes a byte order mark and decodes UTF-16, either of which would hide that the value is blank.
     if trim_value(&value).expose().trim_ascii().is_empty() {
         return Err(Report::usage(format!("{origin} contains only whitespace"))
             .hint("check that the variable that holds the value is set, or use --generate N for a random value"));

@@ -49,6 +49,7 @@ impl Expiry {
 
         match wardroom_spec::duration::parse_positive(text) {
             Ok(span) => Ok(Self::After(span)),
+            // A unit such as `M` could mean minutes or months. This error says how to write each of them.
             Err(error @ DurationError::Months(_)) => Err(ExpiryError::Duration(error)),
             Err(_) => Err(ExpiryError::Unknown),
         }

@@ -79,8 +79,8 @@ fn unsupported_options() -> impl Iterator<Item = (&'static str, Alternative)> {
 pub struct ForeignOption(Option<(&'static str, Alternative)>);
 
 impl ForeignOption {
-    /// Fails with a hint if the command line contains an unsupported option. The error never quotes the option's
-    /// value, which may be a secret.
+    /// Fails if the command line contains an unsupported option. The hint gives specific advice, or refers to
+    /// `service create` or to `docker run`. The error never quotes the option's value, which may be a secret.
     pub fn refuse(&self) -> Result<(), Report> {
         let Some((option, alternative)) = self.0 else { return Ok(()) };
         let hint = match alternative {

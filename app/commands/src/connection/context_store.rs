@@ -153,7 +153,8 @@ impl Contexts {
         next_step(&obstacle, &HintContext { names, ..HintContext::default() })
     }
 
-    /// Adds a context. The bundle is copied to a file that only its owner can read.
+    /// Adds a context, which [`change`] saves later. The bundle is copied at once, to a file that only its owner can
+    /// read.
     pub fn add(&mut self, name: &str, host: &Host, bundle: Option<&Bundle>) -> Result<(), Report> {
         check_name(name)?;
         if self.names().contains(&name) {

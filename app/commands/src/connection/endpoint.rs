@@ -233,6 +233,7 @@ impl ClusterEndpoint {
             return host_endpoint(host, bundle).map(Some);
         }
 
+        // A context has its own bundle, so without `--host`, the option `--bundle` is only useful with `WARDROOM_HOST`.
         let host_variable = non_empty(env(HOST));
         if selection.bundle.is_some() && host_variable.is_none() {
             return Err(Report::usage("--bundle requires --host").hint("add --host wardroom://HOST:PORT"));
@@ -270,6 +271,7 @@ fn embedded_client(dir: &Path) -> Result<Client, Report> {
     if !demos.is_empty() && !is_listening(&socket) {
         return Err(only_demos_error(&demos));
     }
+    // If the socket exists but nothing listens on it, the client reports that when it is first used.
     if socket.exists() {
         return Ok(Client::unix(socket));
     }

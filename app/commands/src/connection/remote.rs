@@ -128,7 +128,7 @@ fn combine_failures(address: &str, tls: &NodeTls, failures: &[Failure]) -> Conne
     };
 
     let diagnoses = failures.iter().map(|failure| diagnose(&failure.error, not_after_ms));
-    let hint = match diagnoses.max_by_key(|diagnosis| diagnosis.stage) {
+    let hint = match diagnoses.max_by_key(|diagnosis| diagnosis.severity) {
         Some(most_serious) => most_serious.hint.to_owned(),
         None => "specify the address of a manager".to_owned(),
     };
@@ -136,9 +136,9 @@ fn combine_failures(address: &str, tls: &NodeTls, failures: &[Failure]) -> Conne
     ConnectFailure { address: address.to_owned(), cause, hint, is_denied }
 }
 
-/// The stage at which a connection has failed, ordered from the least to the most serious.
+/// The kinds of connection failure, ordered from the least to the most serious.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Stage {
+enum Severity {
     Connection,
     Handshake,
     NotAccepted,
@@ -147,7 +147,7 @@ enum Stage {
 }
 
 struct Diagnosis {
-    stage: Stage,
+    severity: Severity,
     cause: String,
     hint: &'static str,
 }
@@ -159,20 +159,20 @@ const NO_MANAGER: &str = "check that the address is a manager's TLS port";
 fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
     match error {
         HandshakeError::OwnExpired => Diagnosis {
-            stage: Stage::Validity,
+            severity: Severity::Validity,
             cause: format!("your certificate expired at {}", time::rfc3339(not_after_ms)),
             hint: EXPIRED,
         },
         // TLS uses the same alert for "expired" and "not valid yet", so we can't tell which the manager means. By this
         // machine's clock the certificate hasn't expired, so one of the two clocks may be wrong.
         HandshakeError::RefusedAsExpired => Diagnosis {
-            stage: Stage::Validity,
+            severity: Severity::Validity,
             cause: "according to the manager's clock, your certificate is not valid yet or has expired".to_owned(),
             hint: "compare this machine's clock with the manager's; if both are correct, ask an administrator for a \
                  new bundle",
         },
         HandshakeError::RefusedByPeer => Diagnosis {
-            stage: Stage::NotAccepted,
+            severity: Severity::NotAccepted,
             cause: "the manager does not accept this certificate: this operator was removed, or belongs to another \
                     cluster"
                 .to_owned(),
@@ -180,7 +180,7 @@ fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
                    listed",
         },
         HandshakeError::Refused(PeerRefusal::Expired { .. } | PeerRefusal::NotYetValid { .. }) => Diagnosis {
-            stage: Stage::Validity,
+            severity: Severity::Validity,
             cause: error.to_string(),
             hint: "compare this machine's clock with the manager's, and correct whichever is wrong",
         },
@@ -195,11 +195,13 @@ fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
             };
             let hint = "do not continue until you know the cause: check the address; if the cluster was re-created, \
                  ask for a new bundle";
-            Diagnosis { stage: Stage::Untrusted, cause, hint }
+            Diagnosis { severity: Severity::Untrusted, cause, hint }
         }
-        HandshakeError::Timeout => Diagnosis { stage: Stage::Handshake, cause: "timeout".to_owned(), hint: NO_MANAGER },
+        HandshakeError::Timeout => {
+            Diagnosis { severity: Severity::Handshake, cause: "timeout".to_owned(), hint: NO_MANAGER }
+        }
         HandshakeError::Protocol(_) => {
-            Diagnosis { stage: Stage::Handshake, cause: error.to_string(), hint: NO_MANAGER }
+            Diagnosis { severity: Severity::Handshake, cause: error.to_string(), hint: NO_MANAGER }
         }
         HandshakeError::Stream(error) => {
             let cause = match error.kind() {
@@ -208,7 +210,7 @@ fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
                 _ => error.to_string(),
             };
             Diagnosis {
-                stage: Stage::Connection,
+                severity: Severity::Connection,
                 cause,
                 hint: "check the address, and check that the manager is running and reachable from this machine",
             }

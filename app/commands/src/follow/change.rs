@@ -50,19 +50,20 @@ pub async fn wait(
         // The audit records don't affect progress, so they are only read for the final verdict.
         let inputs = VerdictInputs { view, records: Ok(&[]), now_ms: time::now_ms(), has_stalled: false };
         let Verdict { state, text, notes } = Verdict::of(change, index, &inputs);
-        let State::UnderWay { patience: timeout } = state else {
+        let State::UnderWay { patience: stall_timeout } = state else {
             return Observation::Done(Box::new(view.clone()));
         };
         // A task that keeps failing makes the counts in the progress text go back and forth. That must not reset the
         // timeout forever, so only a text that we haven't seen before counts as progress.
         if !seen_texts.contains(&text) {
             seen_texts.push(text);
+            // Without a live progress line, as in a script, only the notes tell the user why the command is waiting.
             if !output.is_live() {
                 output.notes(&notes);
             }
         }
         let newest_text = &seen_texts[seen_texts.len() - 1];
-        Observation::Pending { progress: newest_text.clone(), timeout }
+        Observation::Pending { progress: newest_text.clone(), timeout: stall_timeout }
     };
     let on_progress = |text: &String| {
         if output.is_live() {

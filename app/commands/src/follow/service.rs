@@ -74,6 +74,7 @@ pub async fn wait(
                 "verify: Service {id} started and is still running; `wardroom service ps {name}` will show its result"
             )
         }
+        // `Waiting` can't occur here, because it isn't a final status.
         ServiceStatus::Settled | ServiceStatus::Waiting(_) => format!("verify: Service {id} converged"),
         ServiceStatus::Done => format!("verify: Service {id} converged: its job is done"),
         ServiceStatus::Failed(_) | ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_) => {
@@ -123,8 +124,8 @@ async fn wait_for_final_status(
         match service_status::evaluate(view, service, &tasks, change.before.as_ref(), now_ms) {
             ServiceStatus::Waiting(wait) => {
                 let remaining_ms = u64::try_from(wait.until_ms.saturating_sub(now_ms)).unwrap_or(0);
-                // `until_ms` and `now_ms` are both rounded down to milliseconds. Wait one more, so that we don't wake
-                // up just before the deadline.
+                // At `until_ms`, the status changes even without a new event, so it must be evaluated again. Both times
+                // are rounded down to milliseconds. Wait one more, so that we don't wake up just before the deadline.
                 let timeout = Duration::from_millis(remaining_ms.saturating_add(1)).min(CHECK_INTERVAL_MAX);
                 Observation::Pending { progress: wait, timeout }
             }
@@ -148,20 +149,20 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Default)]
 struct ClusterClock {
     /// A time on the managers' clock, and the instant at which this process learned it.
-    reference: Option<(i64, Instant)>,
+    last_known_time: Option<(i64, Instant)>,
 }
 
 impl ClusterClock {
     fn starting_at(now_ms: i64) -> Self {
-        Self { reference: Some((now_ms, Instant::now())) }
+        Self { last_known_time: Some((now_ms, Instant::now())) }
     }
 
-    /// Returns the estimated time. If `newest_event_ms` is later than the estimate, the clock first jumps forward to
-    /// that time.
+    /// Returns the estimated time on the managers' clock. If `newest_event_ms` is later than the estimate, this clock
+    /// first jumps forward to that time.
     fn now_ms(&mut self, newest_event_ms: i64) -> i64 {
-        if let Some((reference_ms, received_at)) = self.reference {
+        if let Some((known_ms, received_at)) = self.last_known_time {
             let elapsed_ms = i64::try_from(received_at.elapsed().as_millis()).unwrap_or(i64::MAX);
-            let estimate_ms = reference_ms.saturating_add(elapsed_ms);
+            let estimate_ms = known_ms.saturating_add(elapsed_ms);
             if estimate_ms >= newest_event_ms {
                 return estimate_ms;
             }

@@ -63,7 +63,8 @@ pub enum Observation<P, T> {
 }
 
 /// Watches the objects of these kinds, and calls `observe` on each new view until the call returns `Done`. If progress
-/// stalls or the connection is lost first, the last view is returned as the error. See [`LiveView::until_stalled`].
+/// stalls or the connection is lost first, the last view is returned as the error. Views older than the Raft index
+/// `index` are skipped. See [`LiveView::until_stalled`].
 pub async fn until_stalled<P: PartialEq, T>(
     client: &Client,
     kinds: &[Kind],
@@ -81,7 +82,7 @@ pub struct LiveView {
     feed: WatchFeed,
     view: Box<ClusterView>,
     /// Whether the first snapshot of the objects has arrived.
-    has_objects: bool,
+    has_snapshot: bool,
     /// Whether the view is connected and up to date, and includes the change that is being waited for.
     is_current: bool,
 }
@@ -90,7 +91,7 @@ impl LiveView {
     pub fn new(client: &Client, kinds: &[Kind]) -> Self {
         let with_managers = true;
         let feed = WatchFeed::new(client.clone(), kinds, with_managers);
-        Self { feed, view: Box::default(), has_objects: false, is_current: false }
+        Self { feed, view: Box::default(), has_snapshot: false, is_current: false }
     }
 
     /// Calls `observe` on each new view until it returns `Done`, and returns that result.
@@ -106,22 +107,23 @@ impl LiveView {
         mut observe: impl FnMut(&ClusterView) -> Observation<P, T>,
         mut on_progress: impl FnMut(&P),
     ) -> Option<T> {
-        let Self { feed, view, has_objects, is_current } = self;
-        // A view that was current for an earlier wait may not include this change yet.
+        let Self { feed, view, has_snapshot, is_current } = self;
+        // Only a current view is observed: one that is connected and includes the change. A view that was current for
+        // an earlier wait may not include this change yet.
         if view.index < index {
             *is_current = false;
         }
         let mut last_progress = None;
         let mut give_up_at = Instant::now() + DEADLINE;
-        // When to stop waiting for the next event.
+        // When to stop waiting for the next event. A view that is already current is observed at once.
         let mut wake_at = if *is_current { Instant::now() } else { give_up_at };
         loop {
             match timeout_at(wake_at, feed.next_event()).await {
                 Ok(FeedEvent::Message(message)) => {
-                    // Messages about the status of managers can arrive before the snapshot.
-                    *has_objects |= matches!(message.body, Some(watch_message::Body::Snapshot(_)));
+                    // Messages about the status of managers can arrive before the snapshot, which has the objects.
+                    *has_snapshot |= matches!(message.body, Some(watch_message::Body::Snapshot(_)));
                     let was_applied = view.apply_owned(message);
-                    if was_applied && *has_objects && view.index >= index {
+                    if was_applied && *has_snapshot && view.index >= index {
                         *is_current = true;
                     }
                 }

@@ -34,7 +34,7 @@ impl Input {
             Self::Form(Some(typed)) if is_dash(path) => limited_read::read_from(typed.bytes.as_slice(), limit),
             Self::Form(None) if is_dash(path) => Err(io::Error::other("nothing was typed or pasted")),
             // In the console we only read regular files. A pipe could block forever, and a device could be the very
-            // terminal that the console is using.
+            // terminal that the console is using. A directory is let through, because reading it gives a better error.
             Self::Form(_) if path.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir()) => {
                 Err(io::Error::other("it is not a regular file"))
             }

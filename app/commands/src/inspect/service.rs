@@ -29,9 +29,11 @@ pub fn service(service: &v1::Service) -> Value {
 pub fn spec(spec: &v1::ServiceSpec) -> Value {
     let mut value = wardroom_docker::api::service_spec_json(spec);
     add_missing(value.get_mut("EndpointSpec"), json!({ "Ports": [] }));
+    // Each port has its target under two names: Docker's `TargetPort`, and our own `Target`.
     for port in elements(value["EndpointSpec"].get_mut("Ports")) {
         port["Target"] = port["TargetPort"].clone();
     }
+    // Docker's `TaskTemplate` is taken out here, and put back in an extended form as one of `wardroom_fields`.
     let mut template = value["TaskTemplate"].take();
     add_missing(template.get_mut("Placement"), json!({ "Constraints": [], "MaxReplicas": 0 }));
     let wardroom_fields = json!({
@@ -48,7 +50,8 @@ pub fn spec(spec: &v1::ServiceSpec) -> Value {
 }
 
 /// Builds the `TaskTemplate` field of `service inspect`. `template` is that field in Docker's format, to which we add
-/// fields that apply to any kind of task. Unless the service runs containers, only `ForceUpdate` remains of Docker's.
+/// fields that apply to any kind of task. If the service doesn't run containers, Docker's fields are dropped, except
+/// for `ForceUpdate`.
 fn task_template(mut template: Value, ports: &Value, spec: &v1::ServiceSpec) -> Value {
     let mut container = template["ContainerSpec"].take();
     complete_container_spec(&mut container, &spec.grants);
@@ -95,7 +98,7 @@ fn complete_container_spec(container: &mut Value, grants: &[v1::Grant]) {
 /// Returns the container options that are set, under the keys that they have in a stack file.
 fn container_options_json(run: &v1::RunSpec) -> Value {
     // Format the settings of a spec that has nothing but these options, so that all other settings are at their
-    // defaults and come out empty.
+    // defaults and come out empty. The spec isn't modified, but the accessors of the settings require `&mut`.
     let mut only_options = v1::ServiceSpec {
         run: Some(v1::RunSpec { options: run.options.clone(), ..v1::RunSpec::default() }),
         ..v1::ServiceSpec::default()

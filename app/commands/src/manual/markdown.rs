@@ -20,7 +20,7 @@ const STRONG: char = '\u{e001}';
 const END: char = '\u{e002}';
 /// The Unicode plane (a private use area) of the marks that start a link. The two low bytes of such a character hold
 /// the link's destination: the index of the page, and the index of the heading.
-const LINKS: u8 = 0xf;
+const LINK_PLANE: u8 = 0xf;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
@@ -37,8 +37,9 @@ fn style_of_mark(mark: char) -> Option<Style> {
         CODE => Some(Style::Code),
         STRONG => Some(Style::Strong),
         END => Some(Style::Plain),
+        // The mark of a link holds the link's destination in the two low bytes of its code point.
         _ => match u32::from(mark).to_be_bytes() {
-            [0, LINKS, page, heading] => Some(Style::Link(Section { page, heading })),
+            [0, LINK_PLANE, page, heading] => Some(Style::Link(Section { page, heading })),
             _ => None,
         },
     }
@@ -46,7 +47,7 @@ fn style_of_mark(mark: char) -> Option<Style> {
 
 /// Returns the private use character that marks the start of a link to `section`.
 fn link_mark(section: Section) -> char {
-    let mark = u32::from_be_bytes([0, LINKS, section.page, section.heading]);
+    let mark = u32::from_be_bytes([0, LINK_PLANE, section.page, section.heading]);
     char::from_u32(mark).expect("every number in a private plane is a character")
 }
 
@@ -315,6 +316,7 @@ fn wrap(text: &str, max_width: usize) -> Vec<String> {
             None => {}
         }
     }
+    // The non-breaking spaces have kept their words on one line, and can now become ordinary spaces.
     lines.iter().map(|line| line.replace(NO_BREAK, " ")).collect()
 }
 

@@ -67,7 +67,7 @@ impl Section {
         let page = PAGES.iter().position(|page| page.name == file.trim_end_matches(".md"))?;
         let heading = match anchor {
             Some(anchor) => markdown::anchors(PAGES[page].markdown).iter().position(|heading| heading == anchor)?,
-            None => 0,
+            None => 0, // the page's title
         };
         Some(Self { page: page.try_into().ok()?, heading: heading.try_into().ok()? })
     }

@@ -225,12 +225,13 @@ impl Output {
         table: impl FnOnce() -> Table,
     ) -> Result<(), Report> {
         let mut printed = PrintedPages::default();
-        printed.is_last = true;
+        printed.is_last = true; // the whole list is a single page
         self.page(&mut printed, objects, is_quiet, id, document, table)
     }
 
     /// Prints one page of a list: the `id` of each object for `--quiet`, its `document` in the JSON formats, or else
-    /// the `table`. `printed` tracks the earlier pages, so that the output looks like a single list.
+    /// the `table`. `printed` tracks the earlier pages, so that the output looks like a single list. The caller must
+    /// set `printed.is_last` before it passes the last page.
     pub fn page<T>(
         &self,
         printed: &mut PrintedPages,

@@ -86,6 +86,7 @@ impl Basis {
         if let Some(path) = self.files.find_changed(&current.files) {
             return Err(outdated_error(&sanitize(&path.to_string_lossy())));
         }
+        // Compare the leader's digests of the affected objects. If the confirmed plan has none, compare the steps.
         let has_leader_digest = !self.leader.is_empty();
         let is_same = if has_leader_digest { self.leader == current.leader } else { self.steps == current.steps };
         if is_same { Ok(()) } else { Err(outdated_error("the cluster")) }

@@ -83,7 +83,7 @@ impl Plan {
     }
 
     /// Returns the title. If the plan gives a single secret a new value, appends the new version number, such as
-    /// `to v3`.
+    /// `to v3`. The title of a rollback, which restores an earlier version, gets no number.
     ///
     /// `view` must contain all secrets, because they affect the number: version 3 of `db` is named `db_v3`, and is
     /// skipped if another secret already has that name.
@@ -112,6 +112,7 @@ impl Plan {
         for plan in plans {
             joined.append_effects(plan);
         }
+        // These list the hosts that get the new value, that erase the old one, and that keep the old one for now.
         for hosts in [&mut joined.effects.arrives, &mut joined.effects.leaves, &mut joined.effects.stays] {
             hosts.sort();
             hosts.dedup();

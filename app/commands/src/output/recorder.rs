@@ -103,8 +103,8 @@ impl Frontend for Recorder {
         Ok(matches!(self.stage, Stage::Plan | Stage::Run(Some(_))))
     }
 
-    /// In the first run, records the plan and declines the change. In the second run, allows the change if the plan can
-    /// run and still matches the one that the user confirmed.
+    /// The console runs a command twice. In the first run, this records the plan and declines the change. In the second
+    /// run, it allows the change, but fails if the plan can't run or differs from the one that the user confirmed.
     fn review(&self, mut plan: Plan, _: &ReviewedCluster<'_>, _: &Output) -> Result<bool, Report> {
         let mut transcript = self.transcript.borrow_mut();
         plan.files = files_read::recorded();

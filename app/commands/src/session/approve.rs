@@ -70,6 +70,7 @@ impl Session {
         let plan = match self.rehearse(calls).await {
             Ok(is_fully_checked) => {
                 let mut plan = build_plan.await?;
+                // The managers have accepted the whole change, which overrules any refusal in our own plan.
                 if is_fully_checked {
                     plan.mark_rehearsed();
                 }

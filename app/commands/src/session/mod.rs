@@ -251,7 +251,7 @@ impl Session {
     }
 
     /// Lists the objects of each kind in turn, and combines them into one view. With `summary`, the managers leave out
-    /// the secrets that have nothing to report.
+    /// the secrets that have nothing to report. `Kind::Cluster` must come before `Monitoring` and `Teams` in `kinds`.
     async fn read_view(&self, kinds: &[Kind], summary: bool) -> Result<ClusterView, Report> {
         let mut snapshot = v1::Snapshot::default();
         let mut cluster_format = 0;
@@ -268,6 +268,7 @@ impl Session {
                 cluster_format = cluster.format;
             }
             snapshot.objects.extend(response.objects);
+            // `left_out` describes the secrets that a summary omits. Only the list of secrets has it.
             if snapshot.left_out.is_none() {
                 snapshot.left_out = response.left_out;
             }
@@ -322,7 +323,8 @@ impl Session {
     /// Returns the audit records that match the filter, oldest first, and the cluster object at the same Raft index.
     pub async fn audit_records(&self, filter: v1::AuditFilter) -> Result<(v1::Cluster, Vec<v1::AuditRecord>), Report> {
         let audit = Some(filter);
-        // `earlier_changes` adds the cluster object, and operators' changes that precede the newest records.
+        // With `earlier_changes`, the manager also sends the cluster object, and the records of operators' changes that
+        // have been moved from the audit log to its archive.
         let request = v1::ListRequest { kind: Kind::Audit.into(), earlier_changes: true, audit, ..Default::default() };
         let mut cluster = None;
         let mut records = Vec::new();
@@ -427,6 +429,7 @@ impl Pages {
         if self.is_complete {
             return Ok(None);
         }
+        // `stale` accepts a list that may be out of date, which a manager can send even if the cluster has no leader.
         let request = v1::ListRequest { stale: self.request.stale || session.stale, ..self.request.clone() };
         let page = session.call(request).await?;
         self.request.after.clone_from(&page.next);

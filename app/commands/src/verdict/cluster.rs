@@ -48,6 +48,7 @@ pub fn of_service_status(name: &str, status: ServiceStatus) -> Verdict {
         ServiceStatus::Failed(failure) => {
             Verdict::failed(Report::failure(format!("service {name}: {}", failure.reason)).hint(failure.advice))
         }
+        // These reasons continue the sentence, as in `service update paused` or `service rolled back`.
         ServiceStatus::Paused(failure) | ServiceStatus::RolledBack(failure) => {
             Verdict::failed(Report::failure(format!("service {}", failure.reason)).hint(failure.advice))
         }

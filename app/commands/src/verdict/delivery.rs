@@ -23,7 +23,7 @@ pub struct DeliveryStatus {
     hosts: BTreeSet<String>,
     /// Whether we only have a Docker Swarm's word for some delivery. Unlike wardroom's workers, a Docker Swarm sends no
     /// receipt that proves what a file contains.
-    is_unverified: bool,
+    has_unproven_delivery: bool,
     /// How many of the `verified` tasks only pass the version on to a Docker Swarm.
     sync_tasks: usize,
     /// If the version is synced into a Docker Swarm, maps each service of that Swarm to the number of its tasks that
@@ -58,7 +58,8 @@ impl DeliveryStatus {
         } else {
             self.hosts.insert(view.hostname(&file.node_id).to_owned());
         }
-        self.is_unverified |= file.assumed;
+        // A Docker Swarm sends no receipts, so its running containers are only assumed to have their files.
+        self.has_unproven_delivery |= file.assumed;
         self.verified.push(copies::location(view, file));
     }
 
@@ -79,7 +80,7 @@ impl DeliveryStatus {
                 Vec::from_iter(self.hosts.clone()).join(", ")
             };
             let tasks = enum_names::count(self.verified.len() - self.sync_tasks, "task");
-            let verb = if self.is_unverified { "present" } else { "verified" };
+            let verb = if self.has_unproven_delivery { "present" } else { "verified" };
             clauses.push(format!("{verb} in {tasks} on {hosts}"));
         }
         match &self.swarm_services {
@@ -132,6 +133,7 @@ fn is_outdated_on_down_node(view: &ClusterView, file: &FileRecord, version: u32)
 /// If the version is synced into a Docker Swarm, returns each service that uses it there, with its number of tasks.
 /// Returns `None` if no Docker Swarm stores the version.
 fn swarm_services(view: &ClusterView, secret_id: &str, version: u32) -> Option<BTreeMap<String, u32>> {
+    // No worker can confirm what a Docker Swarm stores, so its copies are among the unconfirmed ones.
     let swarm_copies: Vec<&FileRecord> = view
         .unconfirmed_copies
         .owned_by(secret_id)

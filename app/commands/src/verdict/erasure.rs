@@ -31,7 +31,7 @@ pub struct Revocation<'a> {
     /// The files that have or had the value.
     pub files: Vec<&'a FileRecord>,
     /// Whether the managers have yet to destroy the value.
-    is_stored: bool,
+    awaits_destruction: bool,
     /// If the value is being shredded, the sequence number of the disk key (DEK) rotation that does so, and how far
     /// each manager has got with that rotation.
     pub shredding: Option<(u64, KeyProgress)>,
@@ -50,8 +50,8 @@ pub struct History {
 
 impl<'a> Revocation<'a> {
     /// Reads the progress of a revocation from the view of the cluster. `version` is 0 for all versions. If the value
-    /// is being shredded, `order` is the sequence number of the disk key (DEK) rotation for that, and otherwise 0.
-    pub fn of(inputs: &VerdictInputs<'a>, secret_id: &'a str, name: &'a str, version: u32, order: u64) -> Self {
+    /// is being shredded, `dek_order` is the sequence number of the disk key (DEK) rotation for that, and otherwise 0.
+    pub fn of(inputs: &VerdictInputs<'a>, secret_id: &'a str, name: &'a str, version: u32, dek_order: u64) -> Self {
         let view = inputs.view;
         // The value can be in a task's own file, inside an expanded template, or in an unconfirmed copy.
         let files = view
@@ -65,8 +65,8 @@ impl<'a> Revocation<'a> {
             version,
             remaining: ErasureStatus::after_revoke(view, secret_id, version),
             files: files.filter(|file| version == ALL_VERSIONS || file.version == version).collect(),
-            is_stored: is_stored(view, secret_id, version),
-            shredding: shredding_progress(view, secret_id, order),
+            awaits_destruction: awaits_destruction(view, secret_id, version),
+            shredding: shredding_progress(view, secret_id, dek_order),
         }
     }
 
@@ -75,7 +75,7 @@ impl<'a> Revocation<'a> {
     pub fn is_complete(&self, view: &ClusterView) -> bool {
         let has_working_credentials =
             !credentials::pending_withdrawals_of_version(view, self.secret_id, self.version).is_empty();
-        !self.is_stored && self.remaining.is_complete() && !has_working_credentials
+        !self.awaits_destruction && self.remaining.is_complete() && !has_working_credentials
     }
 
     /// Searches the audit log for copies of the value that an admin has given up on (written off), and for deliveries
@@ -202,9 +202,10 @@ impl<'a> Revocation<'a> {
     fn unfinished_erasure(&self, inputs: &VerdictInputs<'_>) -> Option<Verdict> {
         let view = inputs.view;
         let capabilities = Capabilities::of(view);
-        let is_in_progress = self.is_stored || !self.remaining.pending_locations.is_empty();
+        let is_in_progress = self.awaits_destruction || !self.remaining.pending_locations.is_empty();
         if !is_in_progress {
-            // No erasure is under way. If a copy still exists, waiting won't remove it, so we fail right away.
+            // All that can remain is a copy whose erasure no worker will confirm, or another version with the same
+            // value. Waiting won't remove either, so we fail right away.
             return if self.remaining.is_complete() { None } else { Some(Verdict::failed(self.error(capabilities))) };
         }
 
@@ -226,7 +227,8 @@ impl<'a> Revocation<'a> {
         // On a Docker Swarm, all files are Docker's. Otherwise, only the copies that were synced into a Swarm are.
         let docker_files = self.files.iter().filter(|file| is_docker_swarm || swarm::copy_of(file).is_some());
         let file_problems = docker_files.map(|file| &file.message);
-        let service_problems = swarm::users(self.files.iter().copied()).map(|user| &user.service.problem);
+        let swarm_services = swarm::users(self.files.iter().copied()).map(|user| user.service);
+        let service_problems = swarm_services.map(|service| &service.problem);
         match file_problems.chain(service_problems).find(|problem| !problem.is_empty()) {
             Some(problem) => format!(": {problem}"),
             None => String::new(),
@@ -250,7 +252,8 @@ impl<'a> Revocation<'a> {
             if capabilities.confirms_erasures { format!(" ({})", self.receipts_text()) } else { String::new() };
         let revoked = format!("{reference} is revoked{receipts}");
         let mut reports = Vec::new();
-        // If nothing is listed as remaining, we can only be waiting for the managers to destroy the value.
+        // `remaining` doesn't cover the value that the managers store for the revoked version itself. So if it lists
+        // nothing, the erasure is incomplete only because they have yet to destroy that value.
         let only_waits_for_managers = self.remaining.is_complete();
         if !pending.is_empty() || only_waits_for_managers {
             let text = format!("{revoked}, but the erasure is not confirmed yet: {locations}{reason}");
@@ -273,7 +276,7 @@ impl<'a> Revocation<'a> {
 /// Two cases don't count. A value that is only kept so that the secret's retire hook can use it is reported together
 /// with its credential instead. And a Docker Swarm never destroys a value on revocation, so there is nothing to wait
 /// for.
-fn is_stored(view: &ClusterView, secret_id: &str, version: u32) -> bool {
+fn awaits_destruction(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     let Some(secret) = view.secrets.get(secret_id) else { return false };
     if !Capabilities::of(view).destroys_revoked_values {
         return false;

@@ -54,7 +54,8 @@ pub(super) fn unfinished_withdrawal(
 ) -> Option<Verdict> {
     let unfinished = credentials::pending_withdrawals_of_version(inputs.view, secret_id, version);
     let newest = unfinished.last()?;
-    // If every withdrawal has already failed, there's no point in waiting.
+    // If every withdrawal has already failed, there's no point in waiting. If each has failed or is blocked by
+    // something that still uses the credential, we wait only briefly.
     let timeout = if unfinished.iter().all(|credential| credential.failure.is_some()) {
         Duration::ZERO
     } else if unfinished.iter().all(credentials::is_blocked) {
@@ -65,7 +66,7 @@ pub(super) fn unfinished_withdrawal(
     Some(Verdict::waiting(inputs, credentials::describe_problem(newest), timeout, || {
         let mut text = format!("{achieved}, but {}", credentials::describe_problem(newest));
         let mut hint = credentials::next_steps(newest);
-        // Also mention the newest credential for different database accounts, because those need their own SQL.
+        // If an older credential has other database accounts, mention it too, because closing those takes other SQL.
         if let Some(other) = unfinished.iter().rfind(|other| other.accounts != newest.accounts) {
             text = format!("{text}; also, {}", credentials::summary(other));
             hint = format!("{hint} {}", credentials::manual_sql(other));

@@ -96,6 +96,7 @@ fn judge_running(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict
         });
     }
 
+    // A Docker Swarm doesn't run rotations. There, the client runs them, and reports when a step takes too long.
     let is_docker_swarm = !Capabilities::of(view).runs_rotations;
     let timeout = if is_docker_swarm { SWARM_ROTATION_TIMEOUT } else { stall_timeout(view, rotation) };
     let mut verdict = Verdict::waiting(inputs, running_text(view, rotation), timeout, || stalled_error(view, rotation));
@@ -119,7 +120,8 @@ fn running_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     // only include the one task that copies the secret into the Swarm, which is updated at once and says nothing about
     // the Swarm's own services.
     let mut services = rotation.services.iter().filter_map(|progress| view.services.get(&progress.service_id));
-    let involves_swarm = !Capabilities::of(view).runs_rotations || services.any(swarm::is_sync_service);
+    let is_docker_swarm = !Capabilities::of(view).runs_rotations;
+    let involves_swarm = is_docker_swarm || services.any(swarm::is_sync_service);
     let progress = if involves_swarm && !message.is_empty() { message.clone() } else { progress_text(view, rotation) };
     format!("rotating {} to v{to}: {progress}", display_name(name))
 }
@@ -149,6 +151,7 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     if let Some(text) = delivery.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
     }
+    // On a Docker Swarm, a finished rotation has a message only if the old version could not be removed.
     let is_docker_swarm = !capabilities.runs_rotations;
     if is_docker_swarm && !rotation.message.is_empty() {
         verdict.note(NoteLevel::Warning, &rotation.message);
@@ -200,7 +203,8 @@ fn unfinished_erasure(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achie
         return Some(Verdict::failed(Report::failure(text).hint(hint)));
     }
 
-    let oldest = remaining.remaining_versions.first()?; // if none remains, the erasure is complete
+    // A version remains while the managers store it or a copy of it exists. If none does, the erasure is complete.
+    let oldest = remaining.remaining_versions.first()?;
     let verb = if remaining.remaining_versions.len() == 1 { "is" } else { "are" };
     let versions_are = format!("{} {verb}", remaining.version_names());
     // Lost copies are those whose erasure no worker will ever confirm, so waiting doesn't help with them.
@@ -232,6 +236,7 @@ fn unfinished_erasure(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achie
 /// the sentence "v1 is kept until ...".
 fn erasure_condition(inputs: &VerdictInputs<'_>, secret_id: &str, remaining: &ErasureStatus) -> (String, Duration) {
     let secret = inputs.view.secrets.get(secret_id);
+    // The services, nodes and credentials that prevent the erasure, such as a service that pins the version.
     let mut obstacles = BTreeSet::new();
     if let Some(secret) = secret {
         for &version in &remaining.remaining_versions {
@@ -309,7 +314,8 @@ fn progress_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     if monitored > 0 {
         return format!("{updated}, {} monitored with the new file", format::number(monitored));
     }
-    // `settled` is the leader's raw count, which may exceed `done`. Never show more stable tasks than updated ones.
+    // `settled` can include tasks that are about to be replaced, whereas `done` is limited to the desired number of
+    // tasks. Never show more stable tasks than updated ones.
     let stable = rotations::task_counts(rotation).settled.min(done);
     format!("{updated}, {} stable", format::number(stable))
 }
@@ -361,6 +367,7 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
     let hint = if capabilities.runs_rotations {
         format!("the rotation continues; follow it with `wardroom rotation inspect {}`", rotation.id)
     } else {
+        // On a Docker Swarm, the client runs the rotation, so it does not continue after this command has ended.
         format!(
             "`wardroom rotation ls` shows whether the rotation is paused, and `wardroom rotation resume {name}` \
              resumes it"
