@@ -41,7 +41,7 @@ pub struct ScreenCache {
     /// The id of the secret that the leak screen reports on. `None` if that secret has been removed.
     pub leaked_id: Option<String>,
     /// The problems that revoking the secret has caused for services, as listed on the leak screen.
-    pub disruptions: Vec<Remainder>,
+    pub disruptions: Vec<FollowUp>,
     pub checklist: Vec<CheckResult>,
     pub keys: KeyCache,
     /// For the Why screen: for each pair of a service and a secret, the explanation of why the service can or cannot
@@ -99,6 +99,8 @@ impl Environments {
         self.names.first().map(String::as_str).unwrap_or_default()
     }
 
+    /// Returns the state of the variable in this environment. An unset variable counts as missing if the reference
+    /// environment has it, and otherwise as merely absent.
     pub fn presence(&self, variable: &str, environment: &str) -> Presence {
         let Some(secret_ids) = self.variables.get(variable) else { return Presence::Absent };
         match secret_ids.get(environment) {
@@ -223,7 +225,7 @@ pub struct Difference {
 /// An extra to-do item on the leak screen. It is something that the operator must take care of after a leak or a
 /// revocation, in addition to the standard steps.
 #[derive(Clone, Debug)]
-pub struct Remainder {
+pub struct FollowUp {
     pub key: &'static str,
     pub title: String,
     pub summary: String,

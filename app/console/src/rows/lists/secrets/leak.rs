@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use wardroom_api::RunnerHostname;
 use wardroom_api::v1::{AuditRecord, Secret};
 use wardroom_commands::advice::quoted;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
@@ -13,7 +12,7 @@ use wardroom_view::exposure::{Exposure, Goal, Holder, LeakedVersion, Step, remai
 use wardroom_view::{backups, copies, format, service_status, time};
 
 use crate::input::char_key;
-use crate::model::screen_cache::{Remainder, ScreenCache};
+use crate::model::screen_cache::{FollowUp, ScreenCache};
 use crate::model::size::{WIDE, WIDEST};
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::{OperationId, Page};
@@ -52,6 +51,8 @@ const LONG_NAME: usize = 30;
 /// The positions of the `TIMELINE` and `WHERE` columns in the table of those who had the leaked value.
 const TIME_LINE_COLUMN: usize = 1;
 const WHERE_COLUMN: usize = 3;
+/// `Holder` names up to this many machines in its descriptions. If there are more, it gives only their number.
+const NAMED_MACHINES_MAX: usize = 3;
 
 const ACTIONS: &[Binding] = &[
     Binding::new("remedy", &[char_key('f')], Action::Fix)
@@ -106,7 +107,7 @@ enum Exposed<'a> {
     Holder(&'a Holder),
     /// A service that needs a restart: its files are erased, but its programs have read the value and are still
     /// running.
-    Running(&'a Holder),
+    NeedsRestart(&'a Holder),
     /// An operator who had access to the value.
     Reader(&'a Reader),
     /// All backups that contain the value.
@@ -152,7 +153,7 @@ fn list_exposed(exposure: &Exposure) -> Vec<Exposed<'_>> {
     let mut exposed = Vec::new();
     for holder in &exposure.holders {
         let needs_restart = holder.is_erased() && services_to_restart.contains(&holder.name);
-        exposed.push(if needs_restart { Exposed::Running(holder) } else { Exposed::Holder(holder) });
+        exposed.push(if needs_restart { Exposed::NeedsRestart(holder) } else { Exposed::Holder(holder) });
     }
     exposed.extend(exposure.readers.iter().map(Exposed::Reader));
     if !exposure.backups.is_empty() {
@@ -164,7 +165,7 @@ fn list_exposed(exposure: &Exposure) -> Vec<Exposed<'_>> {
 fn exposed_row<'a>(exposed: &Exposed<'_>) -> Row<'a> {
     match exposed {
         Exposed::Holder(holder) => Row::new(holder.title(), holder.name.clone()).problem(!holder.is_erased()),
-        Exposed::Running(holder) => Row::new(holder.title(), holder.name.clone()).problem(true),
+        Exposed::NeedsRestart(holder) => Row::new(holder.title(), holder.name.clone()).problem(true),
         Exposed::Reader(reader) => {
             Row::new(format!("reader/{}/{}", reader.name, reader.span.from_ms), reader.name.clone())
         }
@@ -214,7 +215,7 @@ impl HoldersLayout {
 fn exposed_cells(exposed: &Exposed<'_>, track: Track) -> Vec<Cell> {
     match exposed {
         Exposed::Holder(holder) => holder_cells(holder, track),
-        Exposed::Running(holder) => running_holder_cells(holder, track),
+        Exposed::NeedsRestart(holder) => running_holder_cells(holder, track),
         Exposed::Reader(reader) => reader_cells(reader, track),
         Exposed::Backups(exposure) => backups_cells(exposure, track),
     }
@@ -231,10 +232,8 @@ fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     };
     track.span(holder.from_ms, holder.until_ms(), tone);
 
-    // Outside a Docker Swarm, the `STATE` cell names the machines that still have the value. Leave the `WHERE` cell
-    // empty if it would only repeat those names.
-    let repeats_state = !holder.is_in_swarm() && has_files_on_every_machine(holder);
-    let machines = if repeats_state { Text::default().into() } else { Cell::from_column(&WHERE, holder, &()) };
+    let machines =
+        if where_repeats_state(holder) { Text::default().into() } else { Cell::from_column(&WHERE, holder, &()) };
     vec![
         Cell::from_column(&WHO, holder, &()),
         track.text().by_time(holder.from_ms),
@@ -244,15 +243,20 @@ fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     ]
 }
 
-/// Whether each machine on which the holder had the value still has a file whose erasure is not confirmed.
-fn has_files_on_every_machine(holder: &Holder) -> bool {
-    let mut machines_with_files = BTreeSet::new();
-    for hostname in &holder.remaining_file_hosts {
-        // `holder.hostnames` has only the machine's part of a runner's hostname.
-        let machine = if let Some(runner) = RunnerHostname::parse(hostname) { runner.machine } else { hostname };
-        machines_with_files.insert(machine);
+/// Whether the `WHERE` cell, which shows the machines that have ever had the value, would only repeat the `STATE` cell,
+/// which shows those of them that still have it.
+fn where_repeats_state(holder: &Holder) -> bool {
+    // The state of a holder in a Docker Swarm mentions no machines.
+    if holder.is_in_swarm() {
+        return false;
     }
-    holder.hostnames.iter().all(|machine| machines_with_files.contains(machine.as_str()))
+    let remaining_hosts: BTreeSet<String> = holder.remaining_file_hosts.iter().cloned().collect();
+    match holder.hostnames.len() {
+        1 => !remaining_hosts.is_empty(),
+        // Both cells have a list. A runner's two lists differ: `ci on a, ci on b` in `STATE`, and `a, b` in `WHERE`.
+        2..=NAMED_MACHINES_MAX => remaining_hosts == holder.hostnames,
+        machine_count => remaining_hosts.len() == machine_count,
+    }
 }
 
 /// Builds the row for a service whose files are erased, but which must be restarted because its programs may still have
@@ -298,7 +302,7 @@ pub struct StepRow<'a> {
     pub text: String,
     pub step: Option<&'a Step>,
     /// The follow-up job that the row shows. It is set exactly when `step` is `None`.
-    pub remainder: Option<Remainder>,
+    pub remainder: Option<FollowUp>,
 }
 
 impl<'a> From<&'a Step> for StepRow<'a> {
@@ -309,11 +313,11 @@ impl<'a> From<&'a Step> for StepRow<'a> {
     }
 }
 
-impl From<Remainder> for StepRow<'_> {
-    fn from(remainder: Remainder) -> Self {
-        let title = remainder.title.clone();
-        let text = remainder.summary.clone();
-        Self { key: remainder.key, title, text, step: None, remainder: Some(remainder) }
+impl From<FollowUp> for StepRow<'_> {
+    fn from(job: FollowUp) -> Self {
+        let title = job.title.clone();
+        let text = job.summary.clone();
+        Self { key: job.key, title, text, step: None, remainder: Some(job) }
     }
 }
 
@@ -325,6 +329,7 @@ impl StepRow<'_> {
     /// Returns the symbol for the state of this step. An open step gets a warning if the operator has a command to run,
     /// and a waiting symbol if it has no command.
     fn symbol(&self) -> Text {
+        // A row without a step is a follow-up job, which is always open and has a command.
         let Some(step) = self.step else { return warning(symbol::WARNING) };
         if step.is_done {
             good(symbol::GOOD)
@@ -377,13 +382,13 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
 }
 
 /// Returns a step that tells the operator to delete the backups that still contain the value, if there are any.
-fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<Remainder> {
+fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<FollowUp> {
     let backups = exposure.remaining_backups();
     if backups.is_empty() {
         return None;
     }
     let sentence = backups::describe_backups_with_value(&backups).unwrap_or_default();
-    Some(Remainder {
+    Some(FollowUp {
         key: BACKUPS,
         title: format!("Delete {}", format::count(backups.len(), "backup")),
         summary: remains::describe_backup_retention(&model.cluster, &backups),
@@ -394,13 +399,13 @@ fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<Remainder> 
 
 /// Returns a step that tells the operator to set a new value, if the secret has no current version but is still granted
 /// to services.
-fn new_value_step(model: &Model, name: &str) -> Option<Remainder> {
+fn new_value_step(model: &Model, name: &str) -> Option<FollowUp> {
     let secret = model.cluster.secret_named(name)?;
     let service_count = model.cluster.services_granted(&secret.id).count();
     if secret.current > 0 || service_count == 0 {
         return None;
     }
-    Some(Remainder {
+    Some(FollowUp {
         key: "value",
         title: "Set a new value".to_owned(),
         summary: format!("new tasks of {} wait for one", format::count(service_count, "service")),
@@ -411,7 +416,7 @@ fn new_value_step(model: &Model, name: &str) -> Option<Remainder> {
 
 /// Returns a step that tells the operator to check the services that had the value and are now failing, if there are
 /// any.
-fn failed_services_step(model: &Model, exposure: &Exposure) -> Option<Remainder> {
+fn failed_services_step(model: &Model, exposure: &Exposure) -> Option<FollowUp> {
     let view = &model.cluster;
     let mut failures = Vec::new();
     for holder in exposure.holders.iter().filter(|holder| !holder.is_runner) {
@@ -422,7 +427,7 @@ fn failed_services_step(model: &Model, exposure: &Exposure) -> Option<Remainder>
     }
     let (first_name, reason) = failures.first()?;
     let names: Vec<String> = failures.iter().map(|(name, _)| name.clone()).collect();
-    Some(Remainder {
+    Some(FollowUp {
         key: "services",
         title: format!("Check {}", format::count(names.len(), "service")),
         summary: format!("failing now: {}", copies::abbreviated_list(&names)),
@@ -498,6 +503,7 @@ pub fn sql_statement(model: &Model) -> Option<String> {
     if step.sql.is_empty() { None } else { Some(step.sql.clone()) }
 }
 
+/// Explains the selected row, which is either a step of the analysis (`row.step`) or a follow-up job (`row.remainder`).
 fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
     let row = selected_step(model)?;
     let state = if row.is_done() { "done" } else { "open" };
@@ -536,4 +542,36 @@ fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 fn name_list(model: &Model, names: &BTreeSet<String>) -> Text {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     plain(format::with_hostnames(&model.cluster, &names.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holder(machines: &[&str], remaining_hosts: &[&str]) -> Holder {
+        let mut holder = Holder::default();
+        holder.hostnames.extend(machines.iter().map(|name| (*name).to_owned()));
+        holder.remaining_file_hosts.extend(remaining_hosts.iter().map(|name| (*name).to_owned()));
+        holder
+    }
+
+    #[test]
+    fn where_is_omitted_only_if_the_state_ends_with_the_same_machines() {
+        let machines = ["m1", "m2", "m3", "m4", "m5"];
+        let runner_hosts = ["ci on m1", "ci on m2", "ci on m3", "ci on m4", "ci on m5"];
+        for hosts in [machines, runner_hosts] {
+            for total in 1..=machines.len() {
+                for remaining in 0..=total {
+                    let holder = holder(&machines[..total], &hosts[..remaining]);
+                    let is_repeated = holder.describe_state().ends_with(&holder.describe_machines());
+                    assert_eq!(where_repeats_state(&holder), is_repeated, "{holder:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn where_is_shown_for_a_hostname_that_is_the_end_of_the_word_erased() {
+        assert!(!where_repeats_state(&holder(&["ed"], &[])));
+    }
 }
