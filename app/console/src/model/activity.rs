@@ -87,6 +87,7 @@ impl EventCounts {
         // An event in the future, which clock differences can cause, counts for the current minute.
         let age_ms = now_ms.saturating_sub(at_ms).max(0);
         let minutes_ago = usize::try_from(age_ms / MINUTE_MS).unwrap_or(usize::MAX);
+        // The last entry is the current minute. An entry is `None` while nothing is known about its minute.
         if let Some(count) = counts[event as usize].iter_mut().rev().nth(minutes_ago) {
             *count = Some(count.unwrap_or(0) + 1);
         }

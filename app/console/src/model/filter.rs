@@ -50,7 +50,7 @@ impl Fields {
 
     /// Whether the field with this name matches a pattern of a filter. Without a name, any field may match.
     pub fn matches(&self, field_name: Option<&str>, pattern: &str) -> bool {
-        // One search in the whole string rules out most rows.
+        // One search in the whole string rules out most rows. A leading `=` only marks a pattern as exact.
         if !self.0.contains(pattern.trim_start_matches('=')) {
             return false;
         }

@@ -15,6 +15,7 @@ use super::{Level, MESSAGE_VISIBLE_MS, Model};
 
 /// If the user has made more than this many changes at once, the message counts the results instead of listing them.
 const LISTED_RESULTS_MAX: usize = 3;
+const PROBLEM_VISIBLE_MS: i64 = 6 * MESSAGE_VISIBLE_MS;
 
 /// The changes that the user has confirmed together on one page, with their combined progress or result.
 #[derive(Debug)]
@@ -54,9 +55,10 @@ impl FollowedChanges {
     pub fn is_visible(&self, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(self.since_ms);
         match self.level {
+            // The changes are still under way.
             None => true,
-            Some(Level::Warn | Level::Bad) => age_ms < 6 * MESSAGE_VISIBLE_MS,
-            Some(_) => age_ms < MESSAGE_VISIBLE_MS,
+            Some(Level::Warn | Level::Bad) => age_ms < PROBLEM_VISIBLE_MS,
+            Some(Level::Info | Level::Good) => age_ms < MESSAGE_VISIBLE_MS,
         }
     }
 
@@ -70,6 +72,7 @@ impl FollowedChanges {
     /// Returns the level and text of the result if it is new, so that the caller shows it once. A change whose result
     /// depends on the audit records stays under way until `has_records` is true.
     pub fn refresh(&mut self, inputs: &VerdictInputs<'_>, has_records: bool) -> Option<(Level, String)> {
+        // A service can crash right after it has started, so its success is checked again for a while.
         let may_still_fail = self.may_still_fail(inputs.now_ms);
         let had_ended = self.have_all_ended();
         let has_reported_end = had_ended && self.level.is_some();
@@ -102,8 +105,7 @@ impl FollowedChanges {
         self.changes.iter().all(FollowedChange::has_ended)
     }
 
-    /// Whether this is a change to a single service whose success message is still on the screen. We keep checking such
-    /// a change, because the service can crash right after it has started.
+    /// Whether this is a change to a single service whose success message is still on the screen.
     fn may_still_fail(&self, now_ms: i64) -> bool {
         let is_one_service =
             matches!(self.changes[..], [FollowedChange { accepted: Some((_, Change::Service { .. })), .. }]);
@@ -264,10 +266,10 @@ impl Model {
             _ => Ok(audit_records.as_slice()),
         };
         // If the records could not be read, the verdict must not keep waiting for them.
-        let has_records = records.is_err() || self.has_all_records();
+        let has_loading_ended = records.is_err() || self.has_all_records();
 
         let inputs = VerdictInputs { view: &self.cluster, records, now_ms: self.now_ms, has_stalled: false };
-        if let Some((level, text)) = changes.refresh(&inputs, has_records) {
+        if let Some((level, text)) = changes.refresh(&inputs, has_loading_ended) {
             self.show_message(level, text);
         }
     }

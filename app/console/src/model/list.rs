@@ -58,7 +58,14 @@ impl SortOrder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Folded {
     pub count: usize,
+    /// 0 if the summary shows no time.
     pub newest_ms: i64,
+}
+
+impl Folded {
+    pub fn without_time(count: usize) -> Self {
+        Self { count, newest_ms: 0 }
+    }
 }
 
 /// One collapsible row in a long list of secrets. It stands for all secrets whose names have a common prefix.
@@ -104,7 +111,8 @@ pub struct List {
     pub older_rows: Option<Folded>,
     /// Whether the user has unfolded the older rows.
     pub shows_older_rows: bool,
-    /// The collapsible rows of the audit log, by row key. Each has the sequence numbers of the records that it hides.
+    /// The collapsible rows, by row key. In the audit log, each has the sequence numbers of the records that it hides.
+    /// Other lists use only the keys.
     pub folds: BTreeMap<String, Vec<u64>>,
     /// The keys of the collapsible rows (in `folds` and `prefixes`) that the user has expanded.
     pub open_folds: BTreeSet<String>,

@@ -87,7 +87,8 @@ impl UnlockScreen {
         matches!(self.pending, Some(PendingRequest::Unlock(_)))
     }
 
-    /// Returns the reason why the input cannot be sent now, or `None` if it can.
+    /// Returns the reason why the input cannot be sent now, or `None` if it can. The caller must clear malformed input,
+    /// because the message says that this has happened.
     pub fn refusal(&self, now_ms: i64) -> Option<&'static str> {
         if self.input.is_empty() {
             Some("type or paste the unlock key, or one of its shares")

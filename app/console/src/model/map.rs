@@ -70,5 +70,5 @@ pub struct MapCache {
     /// The rows of the map's list of secrets, if it groups them by name prefix. Empty if it lists them one by one.
     pub groups: Vec<SecretGroup>,
     /// The ids of the secrets that workers hold only inside an expanded template, and not as files of their own.
-    pub inserted: BTreeSet<String>,
+    pub only_in_templates: BTreeSet<String>,
 }

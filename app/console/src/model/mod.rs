@@ -295,6 +295,7 @@ impl Model {
         if self.is_demo || self.options.hosts_cluster {
             return None;
         }
+        // A caller without an operator account, such as root on a manager, is an admin.
         self.cluster.caller.as_ref().map(|caller| format!("{}, admin", caller.name))
     }
 
@@ -365,6 +366,7 @@ impl Model {
         if is_dismissed || has_timed_out { None } else { Some(latest) }
     }
 
+    /// Tells the user why this session cannot change the cluster. Call it only if [`Self::is_read_only`] is true.
     pub fn warn_read_only(&mut self) {
         let text = match self.access {
             Access::Locked => "this session was started with --read-only, which :rw cannot override",
@@ -502,6 +504,7 @@ impl Model {
                 next_ms = next_ms.min(hide_at_ms);
             }
         }
+        // The console waits only until this time for a manager that is behind to catch up.
         if let Some(lagging) = &self.lagging {
             next_ms = next_ms.min(lagging.until_ms);
         }

@@ -46,7 +46,8 @@ pub struct Motions {
 }
 
 impl Motions {
-    /// Starts an animation for each event in a message. Must be called before the message is applied to the view.
+    /// Starts an animation for each delivery, erasure and new version of a secret in the message. It compares the
+    /// message with the view, so it must be called before the message is applied.
     pub fn observe(&mut self, view: &ClusterView, message: &WatchMessage, now_ms: i64) {
         let Some(watch_message::Body::Changes(changes)) = &message.body else { return };
         for change in &changes.changes {

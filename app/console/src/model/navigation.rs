@@ -278,7 +278,8 @@ pub struct Visit {
 
 impl Visit {
     fn new(screen: ScreenId) -> Self {
-        // The cluster map keeps the focus on its list of secrets even if that is empty, so that `n` creates a secret.
+        // A new screen normally moves the focus to the first list that has rows. The cluster map keeps it on the list
+        // of secrets even if that is empty, so that `n` creates a secret.
         let needs_initial_focus = screen != ScreenId::Cluster;
         Self {
             screen,

@@ -143,7 +143,7 @@ impl OperationPage {
     }
 
     /// Rebuilds `overview`, the text of the plan that the user reads, from the plan and the warnings about the typed
-    /// value.
+    /// value. While the form is incomplete or invalid, or there is no plan yet, `overview` stays as it is.
     pub fn describe_plan(&mut self, view: &ClusterView, now_ms: i64) {
         if self.operation.is_ok()
             && let Some(page_plan) = &self.plan

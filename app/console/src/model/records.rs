@@ -43,6 +43,7 @@ impl ReadRecords {
         for (index, (record, successor)) in records.iter().zip(successors).enumerate() {
             let has_gap = record.sequence + 1 != successor.sequence;
             if has_gap {
+                // From the distant past, the cluster keeps only the operators' changes. All records so far are those.
                 earlier_change_count = index + 1;
                 continue;
             }

@@ -77,7 +77,8 @@ pub struct Entry {
     pub due: Option<(i64, Renewal)>,
     pub files: FileCounts,
     pub state: SecretState,
-    pub at_ms: i64,
+    /// When the current version was created or, if there is none, when the secret was last changed.
+    pub changed_at_ms: i64,
     /// Since when the secret has had its current value. That can be earlier than its current version, if an older
     /// version had the same value. `None` if there is no current value.
     pub value_since_ms: Option<i64>,
@@ -96,6 +97,7 @@ impl Entry {
         let files = states.files_of_secret(&secret.id);
         let is_config = secret.name.starts_with(CONFIG_PREFIX);
         let current_version = secret.current_version();
+        // The current version may repeat the value of an older one. The value is then as old as that version.
         let first_with_current_value =
             current_version.map(|current| secret.version(current.first_with_value()).unwrap_or(current));
         Self {
@@ -112,7 +114,7 @@ impl Entry {
             due: due::secret_due_date(secret),
             files,
             state: states.state(secret, now_ms),
-            at_ms: value_created_at_ms(secret),
+            changed_at_ms: value_created_at_ms(secret),
             value_since_ms: first_with_current_value.map(|version| version.created_at_ms),
             stack: secret.labels.get(NAMESPACE_LABEL).map(|stack| stack.as_str().into()),
         }

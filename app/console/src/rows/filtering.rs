@@ -30,7 +30,7 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     }
 
     // Building the searchable fields of every row is slow, so reuse them from one keystroke to the next while the user
-    // is typing a filter.
+    // is typing a filter. Only then is the number of rows limited.
     let previous_fields = std::mem::take(&mut list.search_cache);
     let is_typing = max_rows < usize::MAX;
     let cached_fields = if is_typing { previous_fields } else { Vec::new() };
@@ -87,8 +87,10 @@ fn fold_rows(model: &Model, table: &Table<'_>, rows: Vec<Row<'_>>, list: &mut Li
         return keys;
     }
 
-    let newest_ms = if table.fold.is_past { foldable.iter().map(|row| row.at_ms).max().unwrap_or(0) } else { 0 };
-    list.older_rows = Some(Folded { count: foldable.len(), newest_ms });
+    list.older_rows = Some(match foldable.iter().map(|row| row.at_ms).max() {
+        Some(newest_ms) if table.fold.is_past => Folded { count: foldable.len(), newest_ms },
+        _ => Folded::without_time(foldable.len()),
+    });
     keys.push(OLDER_ROWS_KEY.to_owned());
     if list.shows_older_rows {
         keys.extend(foldable.into_iter().map(|row| row.key.into_owned()));

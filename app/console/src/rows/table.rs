@@ -124,7 +124,7 @@ pub struct Table<'a> {
     rows: RowsFn<'a>,
     cells: CellsFn<'a>,
     /// Builds a single cell. Very long lists have this, so that sorting by one column does not build all cells.
-    cell: Option<SingleCellFn<'a>>,
+    single_cell: Option<SingleCellFn<'a>>,
     /// The message that is shown if there are no rows.
     pub empty_message: Hint,
     pub fold: Fold,
@@ -149,7 +149,7 @@ impl<'a> Table<'a> {
             rows: Box::new(rows),
             // An object that was removed since the rows were built leaves an empty row for one frame.
             cells: Box::new(move |key| cells(key).unwrap_or_default().into_iter().map(Into::into).collect()),
-            cell: None,
+            single_cell: None,
             empty_message: Hint::new("none"),
             fold: Fold::default(),
             is_linked: false,
@@ -197,7 +197,7 @@ impl<'a> Table<'a> {
         let table = Self::new(columns, no_rows, move |key| {
             (0..column_count).map(|column| cell(key, column)).collect::<Option<Vec<Cell>>>()
         });
-        Self { cell: Some(single_cell), ..table }
+        Self { single_cell: Some(single_cell), ..table }
     }
 
     /// Sets the message that is shown if there are no rows.
@@ -237,8 +237,8 @@ impl<'a> Table<'a> {
     fn cell(&self, key: &str, column: usize) -> Option<Cell> {
         #[cfg(test)]
         crate::model::count_visits(1);
-        match &self.cell {
-            Some(cell) => cell(key, column),
+        match &self.single_cell {
+            Some(build_cell) => build_cell(key, column),
             None => (self.cells)(key).into_iter().nth(column),
         }
     }

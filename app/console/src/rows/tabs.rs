@@ -63,6 +63,7 @@ impl ScreenId {
     /// reached with the same digit key. The result is empty if the screen has no tab of its own.
     pub fn list_tabs(&self, view: &ClusterView) -> Vec<&'static Tab> {
         let Some(own_tab) = all_list_tabs().find(|tab| tab.screen == *self) else { return Vec::new() };
+        // An unlisted tab is reached only by its name or from another screen, and is shown alone.
         if !own_tab.is_listed {
             return vec![own_tab];
         }

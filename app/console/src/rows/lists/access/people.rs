@@ -378,6 +378,7 @@ fn rights(model: &Model, operator: &Operator) -> Rights {
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let Some(operator) = row.operator else { return checks::finding_details(model, row) };
     let Rights { can, cannot } = rights(model, operator);
+    // A renewal resets the operator's creation time.
     let was_renewed = first_added_ms(model, operator) < operator.created_at_ms;
     let creator = history::actor_name(&model.cluster, &operator.created_by);
     let created = format!("{} by {creator}", time::date_and_time(operator.created_at_ms));

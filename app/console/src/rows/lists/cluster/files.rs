@@ -44,6 +44,7 @@ impl FileState {
             return if file_record.erasure_pending { Self::MustBeErased } else { Self::Unknown };
         }
 
+        // The first two cases take precedence over a pending erasure, because the task may keep the file for now.
         if is_being_replaced(view, file_record) {
             Self::Old
         } else if is_stopping(view, file_record) {
@@ -101,7 +102,8 @@ impl FileState {
         }
     }
 
-    /// Returns the most urgent state among the files, for showing them all as one symbol.
+    /// Returns the most urgent state among the files, for showing them all as one symbol. The state `Unverified`, which
+    /// only copies in a Docker Swarm have, is ignored.
     pub fn most_urgent(files: &[File<'_>]) -> Option<Self> {
         let by_urgency = [
             Self::MustBeErased,
@@ -155,7 +157,8 @@ fn is_monitored(view: &ClusterView, file_record: &FileRecord) -> bool {
     if !rotations::may_replace_tasks(view, rotation, spec) {
         return false;
     }
-    // A task with a verified file counts as settled once it has run for its service's monitor time.
+    // The rotation waits while some task of the service has a verified file but is not settled yet, that is, has not
+    // been stable for the service's monitor time.
     let progress = rotation.services.iter().find(|progress| progress.service_id == task.service_id);
     progress.is_some_and(|progress| progress.settled < progress.verified)
 }
@@ -220,6 +223,7 @@ fn collect_files<'a>(view: &'a ClusterView, file_records: impl Iterator<Item = &
             files.push(file);
         }
     }
+    // The most urgent state sorts first, and `dedup_by_key` keeps the first version of each file.
     files.sort_by_key(|file| (file.identity(), file.state, Reverse(file.file_record.version)));
     files.dedup_by_key(|file| file.identity());
     files

@@ -84,7 +84,7 @@ pub fn highlighted_secret(model: &Model) -> Option<&Secret> {
 /// Counts the secrets and configs that the list omits because no worker has them. The list omits nothing while it is
 /// filtered or sorted, or while no secret is in memory at all.
 pub fn omitted_count(model: &Model) -> usize {
-    let in_memory_count = model.secrets.in_memory_ids.len() + model.screen_cache.map.inserted.len();
+    let in_memory_count = model.secrets.in_memory_ids.len() + model.screen_cache.map.only_in_templates.len();
     let Some(list) = model.list(ListId::Memory) else { return 0 };
     if in_memory_count == 0 || !is_default_view(model, list) {
         return 0;
@@ -101,7 +101,7 @@ fn secret_name<'a>(model: &'a Model, id: &str) -> &'a str {
 }
 
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    screen_cache.map.inserted = only_in_templates(model);
+    screen_cache.map.only_in_templates = only_in_templates(model);
     if model.secrets.in_memory_ids.len() > ROWS_MAX {
         screen_cache.map.groups = secret_groups(model);
     }
@@ -175,7 +175,7 @@ fn group_prefix(name: &str, common_length: usize) -> &str {
 /// sorted, the rows are taken from all secrets instead. In an unattended demo, this also moves the selection.
 fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let map_cache = &model.screen_cache.map;
-    let is_memory_empty = model.secrets.in_memory_ids.is_empty() && map_cache.inserted.is_empty();
+    let is_memory_empty = model.secrets.in_memory_ids.is_empty() && map_cache.only_in_templates.is_empty();
     if !is_default_view(model, list) || is_memory_empty {
         search::set_rows(model, id, list, max_rows);
         return;
@@ -193,7 +193,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
         Rc::new(grouped_keys(model))
     };
     // `in_memory_ids` lacks the secrets that workers have only inside the files of templates.
-    for secret_id in &map_cache.inserted {
+    for secret_id in &map_cache.only_in_templates {
         ensure_listed(&mut keys, list, secret_id);
     }
     // The selected secret stays listed, even after its last file was erased or its rotation has ended.

@@ -24,6 +24,8 @@ use crate::widgets::{Column, Text, accent, bad, dim, good, plain, styled, warnin
 const DOTS: usize = 10;
 /// The part of the screen's width that is reserved for the table's other columns when sizing the `LAST HOUR` time line.
 const OTHER_COLUMNS_WIDTH: u16 = 90;
+const TIME_LINE_MIN: usize = 16;
+const TIME_LINE_MAX: usize = 80;
 
 pub static NODES: Description = Description {
     tabs: &[Tab::new(6, "Nodes", ScreenId::Nodes).noun("node").aliases(&["no"])],
@@ -201,7 +203,8 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
 }
 
 /// Shows how many files the node has in memory, as a bar with one symbol per file. If `max_files`, the highest count of
-/// any node, exceeds `DOTS`, the bar is scaled down. Files that must be erased are counted instead, if there are any.
+/// any node, exceeds the bar's width of `DOTS`, the bar is scaled down. If some files must be erased, the cell shows
+/// only their number.
 fn memory_cell(model: &Model, node: &Node, max_files: usize) -> Cell {
     let files = model.states.files_of_node(&node.id);
     let files_in_full_bar = max_files.max(DOTS);
@@ -237,7 +240,8 @@ pub fn table(model: &Model) -> Table<'_> {
     let managers = managers(view);
     let max_files = view.nodes.keys().map(|id| model.states.files_of_node(id).total()).max().unwrap_or(0);
     let terms = history::leader_terms(view);
-    let time_line_width = usize::from(model.size.width.saturating_sub(OTHER_COLUMNS_WIDTH).clamp(16, 80));
+    let free_width = usize::from(model.size.width.saturating_sub(OTHER_COLUMNS_WIDTH));
+    let time_line_width = free_width.clamp(TIME_LINE_MIN, TIME_LINE_MAX);
     let (columns, cells) = Columns::<Node>::new()
         .with(Column::new("NODE"), |node| plain(&node.hostname))
         .with(Column::new("ROLE"), |node| plain(members::role_label(node, "becomes")))

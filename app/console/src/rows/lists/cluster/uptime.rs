@@ -150,6 +150,7 @@ fn periods_in_state(is_in_state_now: bool, changes: &[NodeChange], period: Range
         if is_in_state {
             periods.push(change.at_ms..until_ms);
         }
+        // Step back to the time before the change. `was_unavailable` says whether the node was in the state then.
         is_in_state = change.was_unavailable;
         until_ms = change.at_ms;
     }

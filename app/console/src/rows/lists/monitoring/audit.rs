@@ -212,13 +212,13 @@ fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
 
 /// Appends the row keys for a run of similar records to `keys`.
 ///
-/// A run of at least `BURST_MIN` records, or of at least two automatic rotations, gets one summary row, which is
-/// registered in `list.folds`. Its records are listed only while the user has expanded that row.
+/// `run` is sorted newest first. If it has at least `BURST_MIN` records, or at least two automatic rotations, it gets
+/// one summary row, which is registered in `list.folds`. Its records are then listed only while that row is expanded.
 fn push_run(list: &mut List, keys: &mut Vec<String>, run: &[&AuditRecord]) {
     if let [_, .., oldest] = run
         && (run.len() >= BURST_MIN || is_automatic_rotation(oldest))
     {
-        // The key comes from the oldest record, so that it stays the same while the burst grows.
+        // The key comes from the oldest record, so that it stays the same while the run grows.
         let key = group_key(&oldest.sequence.to_string());
         let is_open = list.open_folds.contains(&key);
         list.folds.insert(key.clone(), run.iter().map(|record| record.sequence).collect());
@@ -265,7 +265,8 @@ pub fn table(model: &Model) -> Table<'_> {
         .with_empty_message(if shows_refusals { "no call was refused" } else { "no audit records" })
 }
 
-/// Builds the cells of a row: the time, the actor, what was done, and a note. A burst shows its newest record.
+/// Builds the cells of a row: the time, the actor, what was done, and a note. The row of a burst, which stands for a
+/// run of similar records, shows the newest of them and counts the others.
 fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
     let burst = burst_sequences(model, key);
     let record = match burst {
@@ -304,9 +305,8 @@ fn burst_hint(model: &Model, key: &str) -> &'static str {
 /// that this record has caused. Otherwise it is the address of a remote caller, if the screen is wide enough.
 fn record_note(model: &Model, record: &AuditRecord) -> String {
     let is_narrow = model.size.width < WIDE;
-    if *model.screen() == ScreenId::Audit(AuditView::People)
-        && let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence)
-    {
+    let is_changes_view = *model.screen() == ScreenId::Audit(AuditView::People);
+    if is_changes_view && let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence) {
         return if is_narrow { format::count(effects.records.len(), "receipt") } else { effects.text() };
     }
     if is_narrow || !is_remote(record) {

@@ -89,6 +89,7 @@ fn revoked_values_text(model: &Model, backup: &BackupRecord, format_names: fn(&[
     let mut seen_names = BTreeSet::new();
     let mut names = Vec::new();
     for value in &model.screen_cache.revoked {
+        // A backup is the state at one Raft index, and `stored_indexes` is the range in which the state had the value.
         let is_in_backup = value.stored_indexes.contains(&backup.index);
         if is_in_backup && seen_names.insert(&value.name) {
             names.push(value.name.clone());

@@ -276,7 +276,8 @@ pub fn state_counts(model: &Model, fold: &PrefixFold) -> Vec<Text> {
     texts
 }
 
-/// Builds one cell of a fold's row.
+/// Builds one cell of the row that stands for all secrets with a common name prefix. The version column shows their
+/// number, and the state column only their most important state.
 pub fn fold_cell(model: &Model, fold: &PrefixFold, column: SecretColumn) -> Cell {
     match column {
         SecretColumn::Name => fold_name(model, fold).into(),

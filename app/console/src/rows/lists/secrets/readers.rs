@@ -290,7 +290,9 @@ fn tree_branch(position: TreePosition, padding: usize) -> Text {
         let corner = if position.is_last_of_file { symbol::LAST_BRANCH } else { symbol::BRANCH };
         Text::from(" ".repeat(padding + 1)) + line(corner)
     } else if position.is_last_of_file {
-        line(format!(" {} ", horizontal_rule(padding + 2)))
+        // The only reader gets a straight line.
+        let spaces_around_line = 2;
+        line(format!(" {} ", horizontal_rule(padding + BRANCH_WIDTH - spaces_around_line)))
     } else {
         line(format!(" {}{}{} ", horizontal_rule(padding), symbol::BRANCH_DOWN, symbol::RULE))
     }

@@ -94,7 +94,7 @@ fn rotated_file<'a>(rotation: &Rotation, task: &'a Task) -> Option<&'a SecretFil
 /// Determines how far one task has got in the rotation, from its state and from its worker's report on the file.
 fn task_progress(model: &Model, rotation: &Rotation, task: &Task) -> TaskProgress {
     if !format::is_active(task) {
-        // An inactive task that is still running is being replaced. It counts as changing until its replacement exists.
+        // The task has ended or was told to stop. If it still runs, it is being replaced, which counts as changing.
         return if task.state() == TaskState::Running { TaskProgress::Changing } else { TaskProgress::Failed };
     }
     let Some(file) = rotated_file(rotation, task) else { return TaskProgress::Changing };
@@ -124,8 +124,9 @@ pub fn progress_symbol(progress: TaskProgress) -> Text {
 
 pub fn progress_label(rotation: &Rotation, progress: TaskProgress) -> String {
     let Versions { to, from } = effective_versions(rotation);
+    let is_going_back = to < from;
     match progress {
-        TaskProgress::Updated if to < from => format!("back on v{to}"),
+        TaskProgress::Updated if is_going_back => format!("back on v{to}"),
         TaskProgress::Updated => format!("has v{to}"),
         TaskProgress::Changing => "changing now".to_owned(),
         TaskProgress::NotStarted => format!("still v{from}"),

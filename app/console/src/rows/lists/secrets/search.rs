@@ -84,28 +84,38 @@ fn granted_to_services_named<'a>(model: &'a Model, word: &str) -> BTreeSet<&'a s
 /// Which secrets a list includes before its filter is applied.
 #[derive(Clone, Copy)]
 struct Scope {
-    /// `Some(true)` includes only configs, `Some(false)` only secrets, and `None` both.
-    is_config: Option<bool>,
+    kinds: Kinds,
     problems_only: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kinds {
+    OnlyConfigs,
+    OnlySecrets,
+    Both,
 }
 
 impl Scope {
     fn of_list(model: &Model, id: ListId) -> Self {
-        let is_config = match id {
-            ListId::Configs => Some(true),
+        let kinds = match id {
+            ListId::Configs => Kinds::OnlyConfigs,
             // Without any configs there is nothing to exclude, and the list can use the ids of all secrets as they are.
-            ListId::Secrets if model.secrets.has_configs() => Some(false),
-            _ => None,
+            ListId::Secrets if model.secrets.has_configs() => Kinds::OnlySecrets,
+            _ => Kinds::Both,
         };
-        Self { is_config, problems_only: model.problems_only }
+        Self { kinds, problems_only: model.problems_only }
     }
 
     fn includes_everything(self) -> bool {
-        self.is_config.is_none() && !self.problems_only
+        self.kinds == Kinds::Both && !self.problems_only
     }
 
     fn includes(self, entry: &Entry) -> bool {
-        let has_right_kind = self.is_config.is_none_or(|is_config| entry.is_config == is_config);
+        let has_right_kind = match self.kinds {
+            Kinds::OnlyConfigs => entry.is_config,
+            Kinds::OnlySecrets => !entry.is_config,
+            Kinds::Both => true,
+        };
         has_right_kind && (!self.problems_only || entry.state.is_problem())
     }
 }
@@ -120,7 +130,7 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let table = lists::table(model, id);
     list.search_cache.clear();
     list.prefixes.clear();
-    list.marked.retain(|id| model.cluster.secrets.contains_key(id));
+    list.marked.retain(|secret_id| model.cluster.secrets.contains_key(secret_id));
 
     let may_fold = id == ListId::Secrets && list.sort.is_none() && list.filter.is_empty() && !model.problems_only;
     let was_folded = may_fold && prefixes::set_folded_rows(model, list);
@@ -136,14 +146,15 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
 
     let total = model.secrets.iter().filter(|(_, entry)| scope.includes(entry)).count();
     let matcher = Matcher::new(model, &table, &list.filter);
-    let matching = model.secrets.iter().filter(|(id, entry)| scope.includes(entry) && matcher.matches(id, entry));
+    let matching =
+        model.secrets.iter().filter(|(secret_id, entry)| scope.includes(entry) && matcher.matches(secret_id, entry));
     let secrets: Vec<IndexedSecret<'_>> = match order.by {
         Sort::Name if order.is_reversed => matching.rev().take(max_rows).collect(),
         Sort::Name => matching.take(max_rows).collect(),
         Sort::Age | Sort::Column(_) => sorted(&table, id, matching.collect(), order),
     };
     list.has_more = order.by == Sort::Name && secrets.len() == max_rows;
-    let keys: Vec<String> = secrets.into_iter().map(|(id, _)| id.clone()).collect();
+    let keys: Vec<String> = secrets.into_iter().map(|(secret_id, _)| secret_id.clone()).collect();
     list.set_keys(keys, total);
 }
 
@@ -166,7 +177,7 @@ fn sorted<'a>(
 ) -> Vec<IndexedSecret<'a>> {
     match order.by {
         Sort::Name => {}
-        Sort::Age => secrets.sort_by_key(|(_, entry)| entry.at_ms.saturating_neg()),
+        Sort::Age => secrets.sort_by_key(|(_, entry)| entry.changed_at_ms.saturating_neg()),
         Sort::Column(column) => secrets = sorted_by_column(table, id, &secrets, column),
     }
     if order.is_reversed {
@@ -219,7 +230,7 @@ pub fn sort_key_from_entry(column: SecretColumn, entry: &Entry) -> Option<SortKe
             None => SortKey::Empty,
         },
         SecretColumn::InMemory => number_key(i64::try_from(entry.files.total()).ok()?),
-        SecretColumn::Age => number_key(entry.at_ms.saturating_neg()),
+        SecretColumn::Age => number_key(entry.changed_at_ms.saturating_neg()),
         SecretColumn::Size => number_key(entry.size.into()),
         SecretColumn::UsedBy if !entry.is_granted => SortKey::Empty,
         SecretColumn::Labels if !entry.has_labels => SortKey::Empty,

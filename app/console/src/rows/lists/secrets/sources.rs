@@ -178,7 +178,7 @@ fn checks_chart(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Te
         return dim("none recorded yet; press t to test the source");
     };
 
-    let [low, .., medium, _, _, _, high] = symbol::LEVELS.map(String::from);
+    let [low, _, _, medium, _, _, _, high] = symbol::LEVELS.map(String::from);
     let mut bars = Text::default();
     let mut failed_count = 0_usize;
     let mut new_value_count = 0_usize;

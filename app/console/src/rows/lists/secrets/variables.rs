@@ -62,7 +62,8 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
         let Some(Variable { environment, name }) = environments::variable(secret) else { continue };
         *variable_counts.entry(environment).or_default() += 1;
         index.variables.entry(name.to_owned()).or_default().insert(environment.to_owned(), id.clone());
-        if entry.version == 0 {
+        let has_current_version = entry.version != 0;
+        if !has_current_version {
             index.revoked.insert(id.clone());
         }
     }
@@ -117,7 +118,8 @@ impl<'a> Comparison<'a> {
         }
         let other_ids = secret_ids(model, variable).filter(|id| **id != secret.id);
         let other_sizes: Vec<u32> = other_ids.filter_map(|id| value_size(model.cluster.secrets.get(id)?)).collect();
-        // Docker reports every size as 0, so on a Docker Swarm the result is always unknown.
+        // The console cannot read values, so only a different size proves that they differ. Docker reports every size
+        // as 0, so on a Docker Swarm the result is always unknown.
         match value_size(secret) {
             Some(size) if !other_sizes.is_empty() && !other_sizes.contains(&size) => Self::Different,
             _ => Self::Unknown,

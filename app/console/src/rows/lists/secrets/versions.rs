@@ -338,6 +338,7 @@ impl<'a> VersionRow<'a> {
     /// Returns the note for a version that is no longer used, which says during what period it was in use.
     fn retired_note(&self, is_brief: bool) -> Text {
         let view = &self.model.cluster;
+        // A Docker Swarm keeps storing a version after it is revoked.
         if self.phase == VersionPhase::Revoked && secrets::is_value_stored(view, &self.secret.id, self.version.number) {
             return warning("still kept by Docker");
         }
@@ -372,6 +373,7 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
         let location = if copies::swarm::copy_of(copy).is_some() {
             FileState::in_swarm(view, copy).symbol() + plain(format!(" {description}"))
         } else if copies::is_rendered(copy) {
+            // An operator has asked for the rendered files, so this copy is not shown as a failure.
             plain(description)
         } else {
             bad(description)

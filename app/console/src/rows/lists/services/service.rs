@@ -128,7 +128,7 @@ pub fn status_text(status: &ServiceStatus) -> Text {
         ServiceStatus::Done => (symbol::GOOD, Tone::Dim),
         ServiceStatus::Waiting(wait) if wait.previous_failure.is_some() => (symbol::WARNING, Tone::Warning),
         ServiceStatus::Waiting(_) => (symbol::UNDER_WAY, Tone::Accent),
-        _ => (symbol::BAD, Tone::Bad),
+        ServiceStatus::Failed(_) | ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_) => (symbol::BAD, Tone::Bad),
     };
     Status::new(symbol, tone, status.label()).text()
 }
@@ -226,6 +226,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     {
         list.open_folds.insert(stack_key);
     }
+    // Make the row of each stack collapsible. Only the audit log uses the values in `folds`.
     list.folds = model.screen_cache.stacks.keys().map(|name| (group_key(name), Vec::new())).collect();
 
     let failed_keys: BTreeSet<_> = rows(model).into_iter().filter(|row| row.has_problem).map(|row| row.key).collect();

@@ -296,7 +296,7 @@ pub fn rotation_state(rotation: &Rotation) -> Status {
         RotationPhase::Failed => Status::new(symbol::BAD, Tone::Bad, "failed"),
         _ if rotation.paused => Status::new(symbol::WARNING, Tone::Warning, "paused"),
         RotationPhase::Verifying => Status::new(symbol::UNDER_WAY, Tone::Accent, "monitoring"),
-        _ => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
+        RotationPhase::Rolling | RotationPhase::Unspecified => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
     }
 }
 

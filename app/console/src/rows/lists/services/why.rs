@@ -117,6 +117,7 @@ pub fn chains(model: &Model) -> Vec<Chain<'_>> {
 fn service_chain<'a>(model: &'a Model, pair_index: usize, why: &'a Why) -> Chain<'a> {
     Chain {
         view: &model.cluster,
+        // A key has the form `PAIR_INDEX/TASK_ID/FILE`, and this row has neither a task nor a file.
         key: format!("{pair_index}//"),
         pair_index,
         unverified_from: None,
@@ -170,6 +171,7 @@ fn find_chain<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
     if why.tasks.is_empty() {
         return Some(service_chain(model, pair_index, why));
     }
+    // A task has several rows if it gets the secret in several files.
     let candidates = why.tasks.iter().filter(|task| task.task_id == task_id);
     candidates.map(|task| task_chain(model, pair_index, why, task)).find(|chain| chain.key == key)
 }

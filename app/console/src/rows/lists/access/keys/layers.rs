@@ -192,6 +192,7 @@ pub fn all(model: &Model) -> Vec<Layer> {
     layers
 }
 
+/// Builds the outermost layer. It is marked as broken while some manager's disk can be read without the unlock key.
 fn unlock_key(model: &Model) -> Layer {
     let view = &model.cluster;
     let has_master_key = Capabilities::of(view).has_master_key;
@@ -343,6 +344,7 @@ fn last_shown_form(view: &ClusterView) -> Option<UnlockKeyForm> {
     UnlockKeyForm::parse(&last_read.detail)
 }
 
+/// Lists the layers, so that the user can select one. The screen draws them as boxes, so a row needs only a name.
 fn table(model: &Model) -> Table<'_> {
     Table::new(
         [Column::untitled()],

@@ -126,6 +126,7 @@ fn exposure_text(opens: Opens, total: usize, with_noun: bool) -> Text {
     let text = match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => "nothing".to_owned(),
         Opens::Unknown => "unknown".to_owned(),
+        // Only current values are counted. A backup without any may still contain older ones, so 0 is not "nothing".
         Opens::Backup(None | Some(0)) if with_noun => "all its secrets".to_owned(),
         Opens::Backup(None | Some(0)) => "all saved".to_owned(),
         Opens::Exactly(count) | Opens::Backup(Some(count)) => format_secret_count(count, with_noun),

@@ -353,7 +353,7 @@ fn runner_exposure(model: &Model, runner: &Operator) -> (Opens, String) {
     if model.cluster.cluster.as_ref().is_some_and(|cluster| cluster.refuses_runners) {
         return (Opens::Nothing, "The cluster refuses all runners.".to_owned());
     }
-    // Such a runner must also present the identity token of a CI job.
+    // If `identity` is set, the runner must also present the identity token of a CI job.
     if runner.identity.is_some() {
         let reason =
             format!("The token is not enough by itself. Only {} can use it.", members::authentication_method(runner));

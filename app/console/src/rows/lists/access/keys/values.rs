@@ -12,7 +12,7 @@ pub static VALUES: Description =
     Description { keeps_selection: true, is_focusable: false, set_rows, ..Description::new(table) };
 
 /// How many secrets at the top of the list are searched for a good example to show first.
-const CANDIDATES: usize = 50;
+const EXAMPLE_CANDIDATES_MAX: usize = 50;
 /// The maximum length of the unfiltered list. Nobody steps through more secrets than this, and listing 100,000 would
 /// make the screen slow. The user can find the others with a filter.
 const LISTED_MAX: usize = 1_000;
@@ -47,7 +47,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     }
     // A secret with several versions makes a better example, because it has more keys to show. Move the first such
     // secret to the top.
-    if let Some(index) = keys.iter().take(CANDIDATES).position(|id| is_in_use_and_rotated(model, id)) {
+    if let Some(index) = keys.iter().take(EXAMPLE_CANDIDATES_MAX).position(|id| is_in_use_and_rotated(model, id)) {
         keys[..=index].rotate_right(1);
     }
     list.set_keys(keys, model.secrets.ids.len() - model.secrets.config_count());

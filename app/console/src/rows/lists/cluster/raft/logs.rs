@@ -77,6 +77,7 @@ impl<'a> Logs<'a> {
                 statuses.into_iter().max_by_key(|status| (term_in(status, status.last_index), status.last_index));
             return Self { all: logs, best_report: most_up_to_date, inferred_last_index: 0, committed, newest };
         };
+        // The leader's report may be out of date, so work out from all reports how far its log must reach by now.
         let inferred_last_index = infer_last_index(leader, &statuses, committed);
         // The leader is not among its own followers, so `Log::new` has found no matched index for it.
         for log in logs.iter_mut().filter(|log| log.manager.node.id == leader.node_id) {

@@ -88,6 +88,7 @@ pub fn state_text(model: &Model, manager: &Manager<'_>) -> Text {
     } else if manager.lag >= LAG_WARNING_ENTRIES {
         warning(format!("{} behind", manager.lag))
     } else if manager.lag > 0 && lacks_entries(model, manager) {
+        // The reported lag may be out of date, so a small one is shown only if the logs confirm it.
         dim(format!("{} behind", manager.lag))
     } else if has_term {
         dim("in sync")
@@ -140,7 +141,8 @@ pub fn disk_status<'a>(manager: &Manager<'a>) -> Option<&'a LogStatus> {
     if manager.is_reachable() { manager.status?.log.as_ref() } else { None }
 }
 
-/// Shows how long the manager's disk takes to sync, and the size of its log. It sorts by the last reported sync time.
+/// Shows how long the manager's disk takes to sync, and the size of its log. An unreachable manager shows `unknown`,
+/// but still sorts by the sync time that it last reported. A manager that has reported none sorts as the slowest.
 fn disk_cell(manager: &Manager<'_>) -> Cell {
     let text = match disk_status(manager) {
         Some(log) => plain(format!("{} to sync, {}", format_sync_time(log.fsync_p50_us), format::size(log.bytes))),
@@ -230,6 +232,7 @@ fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'stati
 pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
     let Quorum { reachable, voters, stalled, .. } = quorum;
+    // A stalled manager is reachable but accepts no log entries. The quorum needs a leader as well as a majority.
     let has_working_majority = reachable.saturating_sub(stalled) * 2 > voters;
     if !quorum.is_met() && has_working_majority {
         return warning(format!("{} changes wait until a leader is elected", symbol::WARNING));

@@ -143,7 +143,8 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
             service_ids.insert(service.id.clone());
         }
     }
-    if index.services.len() >= FOLDED_FROM {
+    let granted_secret_count = index.services.len();
+    if granted_secret_count >= FOLDED_FROM {
         group_by_prefix(model, index);
     }
 }
@@ -288,11 +289,12 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
 /// is stored in `list.older_rows`. The selected secret is always listed, and so is any secret with a marked grant.
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
+    // `index.services` has one entry for each granted secret, under the secret's id.
     let ungranted_count = model.secrets.ids.len().saturating_sub(index.services.len());
     let has_fold = ungranted_count > 0 && !index.groups.is_empty();
     let mut keys = Vec::new();
     if has_fold {
-        list.older_rows = Some(Folded { count: ungranted_count, newest_ms: 0 });
+        list.older_rows = Some(Folded::without_time(ungranted_count));
         keys.push(OLDER_ROWS_KEY.to_owned());
     }
 
