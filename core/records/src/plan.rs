@@ -24,7 +24,7 @@ pub enum ValueCheck<'a> {
 }
 
 impl<'a> ValueCheck<'a> {
-    /// Parses the text of a check. Returns `None` if the check is not about the value.
+    /// Parses a warning from the plan (the preview) of a rotation. Returns `None` if it is not about the new value.
     pub fn parse(text: &'a str) -> Option<Self> {
         if let Some(number) = text.strip_prefix(USED_BEFORE) {
             Some(Self::UsedBefore { version: number.parse().ok()? })

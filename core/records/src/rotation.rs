@@ -64,7 +64,8 @@ const ROLLED_BACK: MessageFormat = MessageFormat { prefix: "rolled back due to "
 const FAILED: MessageFormat = MessageFormat { prefix: "failed due to ", suffix: "" };
 
 impl<'a> RotationMessage<'a> {
-    /// Returns `None` for any other message, which is free text for people.
+    /// Parses a rotation's status message, which says why it is waiting or has failed. Returns `None` if the message
+    /// has none of the known formats, and is just free text for people.
     pub fn parse(text: &'a str) -> Option<Self> {
         // `SWARM_NOT_SYNCED` must be tried before `SWARM_BUSY`, which matches the same messages and more.
         if let Some(service) = UPDATE_PAUSED.extract_field(text) {

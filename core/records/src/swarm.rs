@@ -16,6 +16,7 @@ pub struct LostSwarmNode<'a> {
 }
 
 impl<'a> LostSwarmNode<'a> {
+    /// Parses `HOSTNAME` for a node that is down, or `HOSTNAME (removed)` for one that was removed from the Swarm.
     pub fn parse(text: &'a str) -> Self {
         match text.strip_suffix(REMOVED) {
             Some(hostname) => Self { hostname, is_removed: true },

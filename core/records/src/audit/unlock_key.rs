@@ -61,6 +61,7 @@ pub enum UnlockKeyForm {
 }
 
 impl UnlockKeyForm {
+    /// Parses `whole`, or a text such as `in 5 shares, of which 3 open` for a key that any 3 of its 5 shares restore.
     pub fn parse(detail: &str) -> Option<Self> {
         if detail == "whole" {
             return Some(Self::Whole);
