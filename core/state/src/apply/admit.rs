@@ -44,9 +44,9 @@ pub(super) fn apply(transaction: &mut Transaction<'_>, node: &Node, token_digest
     if token.is_used_up() {
         return Err(Refusal::TokenUsedUp { role, max_uses: token.max_uses });
     }
-    check_ids(transaction.state, node)?;
+    check_new_node_ids(transaction.state, node)?;
 
-    insert_joined(transaction, node, role);
+    insert_joined_node(transaction, node, role);
     let use_note = count_token_use(transaction, role);
     transaction.audit("node.join", &node.hostname, format!("as a {role}, with its token{use_note}"));
     if role == Role::Manager {
@@ -65,7 +65,7 @@ fn check_token_role(node_role: Role, token_role: Role, hostname: &str) -> Result
 
 /// Checks that the id of a new node has never been used. Also checks the Raft id: a manager needs one that has never
 /// been used, and a worker must not have one.
-pub(super) fn check_ids(state: &State, node: &Node) -> Result<(), Refusal> {
+pub(super) fn check_new_node_ids(state: &State, node: &Node) -> Result<(), Refusal> {
     let noun = Noun::Node;
     let id = node.id.to_string();
     if state.is_subject_removed(&id) {
@@ -95,7 +95,7 @@ pub(super) fn check_raft_id(state: &State, raft_id: u64) -> Result<(), Refusal> 
 }
 
 /// Stores a node that has just joined. Its state is unknown until its first heartbeat.
-pub(super) fn insert_joined(transaction: &mut Transaction<'_>, node: &Node, role: Role) {
+pub(super) fn insert_joined_node(transaction: &mut Transaction<'_>, node: &Node, role: Role) {
     let now_ms = transaction.now_ms;
     let joined = Node {
         desired_role: role,

@@ -116,7 +116,7 @@ pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateCluster) -> 
 
 /// Replaces a join token. The old one admits no node from now on.
 pub(super) fn rotate_token(transaction: &mut Transaction<'_>, role: Role, token: &JoinToken) -> Result<(), Refusal> {
-    check_token(token)?;
+    check_token_is_complete(token)?;
     let is_current_token = transaction.state.token_by_digest(&token.digest).is_some();
     if is_current_token {
         return Err(Refusal::TokenInvalid);
@@ -132,7 +132,7 @@ fn with_zero_uses(token: &JoinToken) -> JoinToken {
 }
 
 /// Checks that a token has a digest and an encrypted secret.
-fn check_token(token: &JoinToken) -> Result<(), Refusal> {
+fn check_token_is_complete(token: &JoinToken) -> Result<(), Refusal> {
     if token.digest == [0; 32] || token.encrypted_secret.is_empty() { Err(Refusal::TokenInvalid) } else { Ok(()) }
 }
 
@@ -157,7 +157,7 @@ pub(super) fn set_refuse_env(transaction: &mut Transaction<'_>, refuse_env: bool
     if transaction.state.cluster().is_some_and(|cluster| cluster.refuse_env != refuse_env) {
         transaction.edit_cluster(|cluster| cluster.refuse_env = refuse_env);
         let allowed = !refuse_env;
-        audit_policy(transaction, "secrets in environments", allowed);
+        audit_allowed_or_refused(transaction, "secrets in environments", allowed);
     }
 }
 
@@ -167,13 +167,13 @@ pub(super) fn allow_operators_on_managers(transaction: &mut Transaction<'_>, all
     if transaction.state.supports(Feature::OPERATORS_ON_MANAGERS_POLICY)
         && transaction.state.operators_on_managers() != allowed
     {
-        transaction.set_unhashed_part(|state| &mut state.format5.operators_on_managers, allowed);
-        audit_policy(transaction, "operators' programs on managers", allowed);
+        transaction.set_unhashed_field(|state| &mut state.format5.operators_on_managers, allowed);
+        audit_allowed_or_refused(transaction, "operators' programs on managers", allowed);
     }
 }
 
 /// Audits that a feature is allowed or refused in the whole cluster from now on.
-pub(super) fn audit_policy(transaction: &mut Transaction<'_>, feature: &str, allowed: bool) {
+pub(super) fn audit_allowed_or_refused(transaction: &mut Transaction<'_>, feature: &str, allowed: bool) {
     let policy = if allowed { "allowed" } else { "refused" };
     transaction.audit("cluster.update", transaction.cluster_name(), format!("{feature} {policy}"));
 }
@@ -197,7 +197,7 @@ pub(super) fn raise_format(transaction: &mut Transaction<'_>, new_format: u8) {
         initialize_format5(transaction);
     }
     // This changes the format. It must come before the backfills below, which store nothing in an older format.
-    transaction.set_unhashed_part(|state| &mut state.format_offset, new_format - OLDEST_FORMAT);
+    transaction.set_unhashed_field(|state| &mut state.format_offset, new_format - OLDEST_FORMAT);
     if added_formats.contains(&6) {
         transaction.emit_change(ObjectKey::Monitoring);
         transaction.emit_change(ObjectKey::Teams);
@@ -225,10 +225,10 @@ fn initialize_format5(transaction: &mut Transaction<'_>) {
     let format5 = Format5 {
         operators_on_managers: has_operators,
         // If the cluster was restored recently, its changes in other systems stay suspended.
-        outside_held_since_ms: transaction.state.restored_at_ms(),
+        outside_held_since_ms: transaction.state.inferred_restore_time_ms(),
         ..Format5::default()
     };
-    transaction.set_unhashed_part(|state| &mut state.format5, format5);
+    transaction.set_unhashed_field(|state| &mut state.format5, format5);
 }
 
 /// Stops this cluster from making changes in other systems, such as setting new database passwords.
@@ -237,7 +237,7 @@ fn initialize_format5(transaction: &mut Transaction<'_>) {
 /// changes.
 pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
     if transaction.state.supports(Feature::RESTORE_RECORD) {
-        transaction.set_unhashed_part(|state| &mut state.format5.outside_held_since_ms, Some(transaction.now_ms));
+        transaction.set_unhashed_field(|state| &mut state.format5.outside_held_since_ms, Some(transaction.now_ms));
     }
 }
 
@@ -249,9 +249,9 @@ pub(super) fn confirm_old_cluster_gone(transaction: &mut Transaction<'_>) {
     if !is_suspended {
         return;
     }
-    transaction.set_unhashed_part(|state| &mut state.format5.outside_held_since_ms, None);
+    transaction.set_unhashed_field(|state| &mut state.format5.outside_held_since_ms, None);
     if transaction.state.supports(Feature::RESTORE_CONFIRMATION_TIME) {
-        transaction.set_part(
+        transaction.set_hashed_field(
             RESTORE_CONFIRMED,
             |state| &mut state.format8.restore_confirmed_at_ms,
             ObjectKey::Cluster,
@@ -315,8 +315,8 @@ fn reuses_root(cluster: &Cluster, new: &RotateRoot) -> bool {
 /// Checks that a new root comes with two new join tokens. They must be new because a token contains the root's digest,
 /// and they must differ because a token's secret determines the role.
 fn check_tokens_are_new(cluster: &Cluster, new: &RotateRoot) -> Result<(), Refusal> {
-    check_token(&new.worker_token)?;
-    check_token(&new.manager_token)?;
+    check_token_is_complete(&new.worker_token)?;
+    check_token_is_complete(&new.manager_token)?;
     let old_tokens = [&cluster.worker_token, &cluster.manager_token];
     let reuses_token = old_tokens
         .iter()
@@ -380,6 +380,6 @@ pub(super) fn remove_network(transaction: &mut Transaction<'_>, name: &str) -> R
 
 /// Stores a network, or deletes it if `new` is `None`.
 pub(super) fn set_network(transaction: &mut Transaction<'_>, name: &str, new: Option<Network>) {
-    transaction.set_entry(NETWORKS, |state| &mut state.format5.networks, &name.to_owned(), new);
+    transaction.set_map_entry(NETWORKS, |state| &mut state.format5.networks, &name.to_owned(), new);
     transaction.emit_change(ObjectKey::Cluster);
 }

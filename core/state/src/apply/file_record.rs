@@ -48,11 +48,16 @@ impl FileRecord {
 
 /// Starts to track the files that a task on this node is about to receive. If the task will copy their values into
 /// rendered files or a Docker Swarm, also starts to track those copies.
-pub(super) fn assign(transaction: &mut Transaction<'_>, task: &TaskId, node: &NodeId, files: &[SecretFile]) {
+pub(super) fn track_assigned_files(
+    transaction: &mut Transaction<'_>,
+    task: &TaskId,
+    node: &NodeId,
+    files: &[SecretFile],
+) {
     for file in files {
         let key = key_for_file(task, node, file);
-        unconfirmed_copy::open_for_rendered_files(transaction, &key);
-        unconfirmed_copy::swarm::open_for_assigned_file(transaction, &key);
+        unconfirmed_copy::track_rendered_files(transaction, &key);
+        unconfirmed_copy::swarm::track_expected_copy(transaction, &key);
         match transaction.state.file_records().get(&key) {
             // The task already has this version at this path, so at most the file's owner or mode has changed. The
             // content need not be verified again.
@@ -188,7 +193,7 @@ pub(super) fn mark_erased(transaction: &mut Transaction<'_>, key: &FileRecordKey
 /// Records that the erasure of a file will never be confirmed, because its node is being removed. This may destroy a
 /// version that was waiting only for this file.
 pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
-    unconfirmed_copy::open_for_removed_node(transaction, key);
+    unconfirmed_copy::track_file_on_removed_node(transaction, key);
     transaction.edit_file_record(key, |file_record| {
         file_record.reset_to(FileRecordState::Unconfirmed);
         UNCONFIRMED.clone_into(&mut file_record.message);
@@ -221,9 +226,10 @@ pub(super) fn mark_undelivered_as_erased(transaction: &mut Transaction<'_>, task
 
     for key in transaction.file_record_keys_of(task) {
         let Some(file_record) = transaction.state.file_records().get(&key) else { continue };
+        let may_be_failed_erasure = file_record.erasure_pending && waits_for_failed_erasures;
         let is_undelivered = match file_record.state {
             FileRecordState::Pending => true,
-            FileRecordState::Failed => !(file_record.erasure_pending && waits_for_failed_erasures),
+            FileRecordState::Failed => !may_be_failed_erasure,
             FileRecordState::Present | FileRecordState::Erased | FileRecordState::Unconfirmed => false,
         };
         if is_undelivered {

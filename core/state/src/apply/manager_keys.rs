@@ -236,7 +236,7 @@ pub(super) fn record_reported_keys(
         }
         keys.managers.insert(id.clone(), ManagerKeys { at_ms: now_ms, ..reported.clone() });
     });
-    update_key_progress(transaction);
+    finish_dek_orders_and_prune_keys(transaction);
     Ok(())
 }
 
@@ -251,7 +251,7 @@ fn check_reported_keys(state: &State, id: &NodeId, reported: &ManagerKeys) -> Re
         let what = format!("fulfilled DEK order {}", reported.dek_order);
         return Err(Refusal::KeysUnknown { node: node.hostname.clone(), what });
     }
-    // No disk can use a key that has not been confirmed yet.
+    // `kek_epoch` identifies the unlock key that the manager's disk uses. No disk can use an unconfirmed key.
     let (confirmed_epoch, _) = state.keys().confirmed_unlock_key();
     if reported.kek_epoch > confirmed_epoch {
         let what = format!("an unlock key of epoch {}", reported.kek_epoch);
@@ -263,7 +263,7 @@ fn check_reported_keys(state: &State, id: &NodeId, reported: &ManagerKeys) -> Re
 /// Deletes what a node has reported about its keys, because it is no longer a manager or has started over with new
 /// storage.
 ///
-/// The caller must call [`update_key_progress`] once it has changed all nodes.
+/// The caller must call [`finish_dek_orders_and_prune_keys`] once it has changed all nodes.
 pub(super) fn forget_manager(transaction: &mut Transaction<'_>, id: &NodeId) {
     if transaction.state.keys().managers.contains_key(id) {
         transaction.edit_keys(|keys| {
@@ -283,7 +283,7 @@ fn unfinished_orders_mut(keys: &mut ClusterKeys) -> impl Iterator<Item = &mut De
 /// are no longer needed.
 ///
 /// Call it after the set of managers has changed, or a manager has reported new keys.
-pub(super) fn update_key_progress(transaction: &mut Transaction<'_>) {
+pub(super) fn finish_dek_orders_and_prune_keys(transaction: &mut Transaction<'_>) {
     finish_fulfilled_orders(transaction);
     delete_oldest_finished_orders(transaction);
     delete_unneeded_unlock_keys(transaction);

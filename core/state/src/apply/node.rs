@@ -237,7 +237,7 @@ fn demote(transaction: &mut Transaction<'_>, id: &NodeId) -> Result<(), Refusal>
     let node = transaction.state.require(id)?;
     let is_manager = node.role == Role::Manager;
     let has_other_manager =
-        transaction.state.nodes().values().any(|other| other.id != *id && other.is_settled_manager());
+        transaction.state.nodes().values().any(|other| other.id != *id && other.is_manager_and_stays_one());
     if is_manager && !has_other_manager {
         return Err(Refusal::LastManager);
     }
@@ -299,7 +299,7 @@ fn remove_from_raft(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64
     transaction.retire_raft_id(raft_id);
     suspect_machine::add_former_manager(transaction, id);
     manager_keys::forget_manager(transaction, id);
-    manager_keys::update_key_progress(transaction);
+    manager_keys::finish_dek_orders_and_prune_keys(transaction);
 }
 
 /// Removes a worker. Unless `force` is set, it must be down.
@@ -341,7 +341,7 @@ pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &No
     }
 
     install_survivor(transaction, survivor);
-    suspect_machine::add_workers(transaction, transaction.now_ms);
+    suspect_machine::suspect_all_workers(transaction, transaction.now_ms);
     for (id, hostname) in &other_managers {
         suspect_machine::add_former_manager(transaction, id);
         let summary = remove_permanently(transaction, id);
@@ -350,7 +350,7 @@ pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &No
 
     let detail = format!("the only manager; {} removed", counted(other_managers.len(), "other manager"));
     transaction.audit(FORCE_NEW_CLUSTER_ACTION, &survivor.hostname, detail);
-    manager_keys::update_key_progress(transaction);
+    manager_keys::finish_dek_orders_and_prune_keys(transaction);
     Ok(())
 }
 

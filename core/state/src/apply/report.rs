@@ -98,7 +98,8 @@ fn expect_redelivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
 
 /// Whether the file is assigned to a live task and its delivery has not been reported yet.
 fn awaits_delivery(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
-    transaction.state.file_records().get(key).is_some_and(FileRecord::is_on_its_way) && is_assigned(transaction, key)
+    transaction.state.file_records().get(key).is_some_and(FileRecord::is_being_delivered)
+        && is_assigned(transaction, key)
 }
 
 /// Whether the receipt reports a failure that might be a failure to erase the file, as opposed to a failure to write
@@ -201,8 +202,8 @@ fn record_failure(transaction: &mut Transaction<'_>, key: &FileRecordKey, messag
         return;
     }
 
-    // A template that the worker could not expand has no file, so we know that no program has read it.
-    // `Reading::Watched` records exactly that.
+    // A template that the worker could not expand has no file, so no program has read it. Change its read status from
+    // unknown (`None`) to unread (`Watched`).
     let is_unexpanded_template =
         file_record.state == FileRecordState::Pending && transaction.state.is_template(&key.secret);
     if is_unexpanded_template
@@ -371,7 +372,7 @@ fn accepts_reported_state(task: &Task, state: TaskState) -> bool {
 fn release_files_of_finished_task(transaction: &mut Transaction<'_>, task: &TaskId) {
     mark_undelivered_as_erased(transaction, task, "the task ended without it");
     order_erasure_of_task(transaction, task);
-    unconfirmed_copy::swarm::forget_if_rejected(transaction, task);
+    unconfirmed_copy::swarm::forget_copies_of_rejected_task(transaction, task);
 }
 
 /// Describes an erasure for the audit log, with the worker's reason if it gave one.

@@ -96,7 +96,7 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
     }
     // Withdraw both accounts of a database role. Only `versions` have values left to delete, but the files and
     // credentials of every version are affected.
-    credential::include_other_account(transaction, id);
+    credential::list_both_accounts_for_withdrawal(transaction, id);
     let erasure_note = revoke_values(transaction, id, &versions, every_version);
 
     let note = format!("every version, cut from {}, {erasure_note}", counted(services.len(), "service"));

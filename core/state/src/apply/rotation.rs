@@ -51,6 +51,7 @@ pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) 
     let from = secret.current;
     let secret_name = secret.name.to_string();
     let newest_with_same_value = secret.versions.values().rfind(|version| version.fingerprint == new.fingerprint);
+    // The audit record names the earlier version that had the same value, if there is one.
     let same_as = if transaction.state.supports(Feature::AUDIT_OF_REUSED_VALUES) {
         newest_with_same_value.map(|version| version.number)
     } else {

@@ -33,6 +33,7 @@ pub(super) fn describe_changes(old: &RunSpec, new: &RunSpec) -> Vec<String> {
             "stops otherwise",
             old.stop_signal != new.stop_signal || old.stop_grace_ms != new.stop_grace_ms || old.init != new.init,
         ),
+        // `force` is a counter that `service update --force` increases.
         ("replaced by force", old.force != new.force),
     ];
     for (description, is_changed) in other_settings {
@@ -51,6 +52,7 @@ fn describe_executor_change(old: &Executor, new: &Executor) -> String {
     if old.is_swarm()
         && let Executor::Swarm { take_over } = new
     {
+        // The only setting of this executor: whether it also manages secrets that already exist in the Docker Swarm.
         return format!("take-over {}", if *take_over { "on" } else { "off" });
     }
     format!("{} -> {}", old.name(), new.name())

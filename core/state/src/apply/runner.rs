@@ -1,8 +1,8 @@
 //! Lets runners join the cluster, and sets whether the cluster allows runners at all. A runner is a short-lived worker
 //! that holds the secrets of one program, such as a CI job.
 
-use super::admit::{check_ids, insert_joined};
-use super::cluster::audit_policy;
+use super::admit::{check_new_node_ids, insert_joined_node};
+use super::cluster::audit_allowed_or_refused;
 use super::node::{check_key_is_unique, record_certificate};
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
@@ -18,10 +18,10 @@ use crate::store::indexes::{ISSUER_CAS, REMOVED, RUNNER_NODES, RUNNERS};
 /// In both cases, it also deletes the CA certificates that `set_issuer_ca` has stored for this operator.
 pub(super) fn store(transaction: &mut Transaction<'_>, operator: &OperatorId, runner: Option<Runner>) {
     if transaction.state.runner(operator).is_some() || runner.is_some() {
-        transaction.set_entry(RUNNERS, |state| &mut state.format5.runners, operator, runner);
+        transaction.set_map_entry(RUNNERS, |state| &mut state.format5.runners, operator, runner);
     }
     if transaction.state.issuer_ca(operator).is_some() {
-        transaction.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, None);
+        transaction.set_map_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, None);
     }
 }
 
@@ -36,7 +36,7 @@ pub(super) fn set_issuer_ca(
 ) -> Result<(), Refusal> {
     transaction.state.require(operator)?;
     if transaction.state.supports(Feature::ISSUER_CAS) {
-        transaction.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
+        transaction.set_map_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
         transaction.emit_change(ObjectKey::Operator(operator.clone()));
     }
     Ok(())
@@ -65,10 +65,10 @@ pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &O
         return Ok(());
     }
 
-    check_ids(transaction.state, node)?;
+    check_new_node_ids(transaction.state, node)?;
     delete_expired_runner_records(transaction);
-    insert_joined(transaction, node, Role::Worker);
-    transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &node.id, Some(operator_id));
+    insert_joined_node(transaction, node, Role::Worker);
+    transaction.set_map_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &node.id, Some(operator_id));
     transaction.audit("node.join", &node.hostname, format!("as a runner of {operator_name}"));
     Ok(())
 }
@@ -79,8 +79,8 @@ fn delete_expired_runner_records(transaction: &mut Transaction<'_>) {
     let expired_runners: Vec<NodeId> =
         runners.filter(|id| transaction.state.is_runner_record_expired(id, transaction.now_ms)).cloned().collect();
     for id in expired_runners {
-        transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &id, None);
-        transaction.set_entry(REMOVED, |state| &mut state.base.removed, &id.to_string(), None);
+        transaction.set_map_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &id, None);
+        transaction.set_map_entry(REMOVED, |state| &mut state.base.removed, &id.to_string(), None);
     }
 }
 
@@ -91,8 +91,8 @@ pub(super) fn allow(transaction: &mut Transaction<'_>, allowed: bool) {
         return;
     }
     let refused_since_ms = if allowed { None } else { Some(transaction.now_ms) };
-    transaction.set_unhashed_part(|state| &mut state.format5.runners_refused_since_ms, refused_since_ms);
-    audit_policy(transaction, "runners", allowed);
+    transaction.set_unhashed_field(|state| &mut state.format5.runners_refused_since_ms, refused_since_ms);
+    audit_allowed_or_refused(transaction, "runners", allowed);
 }
 
 #[cfg(test)]

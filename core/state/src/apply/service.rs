@@ -292,13 +292,13 @@ fn replace_spec(
         service.previous = previous;
         service.update_status = status;
     });
-    mark_matching_tasks_current(transaction, id);
+    mark_unchanged_tasks_up_to_date(transaction, id);
     transaction.remove_unused_run_specs(id);
 }
 
 /// Marks older tasks as up to date if they happen to run the service's current run spec, as after a rollback. This
 /// keeps them from being replaced for no reason.
-fn mark_matching_tasks_current(transaction: &mut Transaction<'_>, id: &ServiceId) {
+fn mark_unchanged_tasks_up_to_date(transaction: &mut Transaction<'_>, id: &ServiceId) {
     let Some(service) = transaction.state.services().get(id) else {
         return;
     };

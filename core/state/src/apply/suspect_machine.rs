@@ -43,7 +43,7 @@ pub(super) fn add_former_manager(transaction: &mut Transaction<'_>, id: &NodeId)
 ///
 /// This is done after a restore at `since_ms`, because the restored state lacks the deliveries that happened after the
 /// backup was made.
-pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
+pub(super) fn suspect_all_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
     let state = &*transaction.state;
     let workers: Vec<NodeId> = state
         .nodes()
@@ -63,7 +63,7 @@ pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
 }
 
 /// Creates the records of suspect machines that earlier formats did not keep, during the upgrade to format 7. These are
-/// the managers that were removed, and all workers if the cluster was restored.
+/// the managers that were removed, and all workers if the cluster was restored from a backup.
 pub(super) fn backfill(transaction: &mut Transaction<'_>) {
     let removed_managers: Vec<_> =
         transaction.state.removed().values().filter(|tombstone| tombstone.raft_id != NO_RAFT_ID).cloned().collect();
@@ -73,7 +73,7 @@ pub(super) fn backfill(transaction: &mut Transaction<'_>) {
     // It is safe to suspect all workers. Raising the format makes them reconnect and list their files, which clears
     // those that have nothing unknown.
     if let Some(restored_at_ms) = transaction.state.outside_held_since_ms() {
-        add_workers(transaction, restored_at_ms);
+        suspect_all_workers(transaction, restored_at_ms);
     }
 }
 
@@ -173,6 +173,6 @@ fn clear_suspicion(transaction: &mut Transaction<'_>, id: &NodeId) {
 
 /// Stores the record of a suspect machine, or deletes it if `machine` is `None`.
 pub(super) fn store(transaction: &mut Transaction<'_>, id: &NodeId, machine: Option<SuspectMachine>) {
-    transaction.set_entry(SUSPECT_MACHINES, |state| &mut state.format7.suspect_machines, id, machine);
+    transaction.set_map_entry(SUSPECT_MACHINES, |state| &mut state.format7.suspect_machines, id, machine);
     transaction.emit_change(ObjectKey::Cluster);
 }

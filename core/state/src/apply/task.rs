@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::audit::shorten;
-use super::file_record::{assign, key_for_file, order_erasure, order_erasure_of_task, update_insertions};
+use super::file_record::{key_for_file, order_erasure, order_erasure_of_task, track_assigned_files, update_insertions};
 use super::transaction::Transaction;
 use crate::command::{NewTask, TaskChange};
 use crate::model::ids::{NodeId, TaskId};
@@ -34,7 +34,7 @@ pub(super) fn create(transaction: &mut Transaction<'_>, tasks: &[NewTask]) -> Re
         let files = task.files.clone();
         transaction.insert(id.clone(), task);
         if let Some(node) = node {
-            assign(transaction, &id, &node, &files);
+            track_assigned_files(transaction, &id, &node, &files);
         }
     }
     Ok(())
@@ -245,7 +245,7 @@ fn assign_to_node(transaction: &mut Transaction<'_>, id: &TaskId, node: &NodeId)
             task.status.message.clear();
         }
     });
-    assign(transaction, id, node, &files);
+    track_assigned_files(transaction, id, node, &files);
 }
 
 /// Records why a live task has no node yet. Does nothing for a task that has one.
@@ -277,7 +277,7 @@ fn replace_files(transaction: &mut Transaction<'_>, id: &TaskId, files: &[Secret
             order_erasure(transaction, &key);
         }
     }
-    assign(transaction, id, &node, &new_files);
+    track_assigned_files(transaction, id, &node, &new_files);
     update_insertions(transaction, id);
 }
 

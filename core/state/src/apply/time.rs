@@ -97,10 +97,11 @@ fn set_back_reads(transaction: &mut Transaction<'_>) {
 /// each machine became suspect.
 fn set_back_cluster(transaction: &mut Transaction<'_>) {
     let now_ms = transaction.now_ms;
+    // `outside_held_since_ms` is the time of the restore, since which changes in other systems are suspended.
     let restored_at_ms = transaction.state.format5.outside_held_since_ms.map(|since_ms| since_ms.min(now_ms));
-    transaction.set_unhashed_part(|state| &mut state.format5.outside_held_since_ms, restored_at_ms);
+    transaction.set_unhashed_field(|state| &mut state.format5.outside_held_since_ms, restored_at_ms);
     let refused_since_ms = transaction.state.format5.runners_refused_since_ms.map(|since_ms| since_ms.min(now_ms));
-    transaction.set_unhashed_part(|state| &mut state.format5.runners_refused_since_ms, refused_since_ms);
+    transaction.set_unhashed_field(|state| &mut state.format5.runners_refused_since_ms, refused_since_ms);
 
     let future_networks: Vec<Network> =
         transaction.state.networks().values().filter(|network| network.created_at_ms > now_ms).cloned().collect();

@@ -17,7 +17,7 @@ use crate::model::ids::{NodeId, OperatorId, RotationId, ServiceId, TaskId};
 use crate::model::keys::ClusterKeys;
 use crate::model::node::{NO_RAFT_ID, Tombstone};
 use crate::model::unconfirmed_copy::Syncing;
-use crate::store::indexes::{ERASE_OLD, Id, IndexChange, NODE_INFO, READS, REMOVED, SYNCING, hash_part};
+use crate::store::indexes::{ERASE_OLD, Id, IndexChange, NODE_INFO, READS, REMOVED, SYNCING, hash_field};
 use crate::store::{Feature, State};
 
 /// Reverts one write.
@@ -46,6 +46,7 @@ pub(super) struct Transaction<'a> {
 
 impl<'a> Transaction<'a> {
     pub(super) fn new(state: &'a mut State, index: u64, proposal: &'a Proposal) -> Self {
+        // The state's time never goes back, except through the command that corrects a wrong clock.
         let now_ms = match proposal.command {
             Command::SetTimeBack => proposal.at_ms,
             _ => proposal.at_ms.max(state.base.at_ms),
@@ -106,7 +107,7 @@ impl<'a> Transaction<'a> {
     /// Saves an object in the undo log. Must be called before the object is changed.
     fn save_for_undo<I: Id>(&mut self, id: &I) {
         if self.undo_log.is_some() {
-            let old = I::objects(&self.state.base).shared(id).cloned();
+            let old = I::objects(&self.state.base).get_arc(id).cloned();
             let id = id.clone();
             self.on_undo(move |state| drop(state.replace(&id, old)));
         }
@@ -134,7 +135,7 @@ impl<'a> Transaction<'a> {
 
     /// Marks an object as changed without editing it: updates its `version_index` and emits its event. Use it after
     /// changing data that belongs to the object but is stored in a separate map.
-    pub(super) fn touch<I: Id>(&mut self, id: &I) {
+    pub(super) fn mark_changed<I: Id>(&mut self, id: &I) {
         self.edit(id, |_| {});
     }
 
@@ -174,7 +175,7 @@ impl<'a> Transaction<'a> {
 
     fn add_tombstone(&mut self, id: &str, name: String, raft_id: u64) {
         let tombstone = Tombstone { id: id.to_owned(), name, raft_id, removed_at_ms: self.now_ms };
-        self.set_entry(REMOVED, |state| &mut state.base.removed, &id.to_owned(), Some(tombstone));
+        self.set_map_entry(REMOVED, |state| &mut state.base.removed, &id.to_owned(), Some(tombstone));
     }
 
     /// Changes the cluster's settings and updates its `version_index`.
@@ -189,7 +190,7 @@ impl<'a> Transaction<'a> {
     /// Changes the cluster without updating its `version_index`. This is for data that is not a setting, such as the
     /// number of uses of a join token.
     pub(super) fn edit_cluster_unversioned(&mut self, edit: impl FnOnce(&mut Cluster)) {
-        self.edit_part(
+        self.edit_unhashed_field(
             |state| &mut state.base.cluster,
             |cluster| {
                 if let Some(cluster) = cluster {
@@ -202,46 +203,46 @@ impl<'a> Transaction<'a> {
     /// Changes what the state records about the managers' keys. The cluster's `version_index` stays the same, because
     /// this is not a change of the cluster's settings.
     pub(super) fn edit_keys(&mut self, edit: impl FnOnce(&mut ClusterKeys)) {
-        self.edit_part(|state| &mut state.base.keys, edit);
+        self.edit_unhashed_field(|state| &mut state.base.keys, edit);
     }
 
-    /// Replaces the field of the state that `part` selects, and emits an event for the cluster object, even if the
-    /// value is the same. For a field that the incremental hash covers, use [`Self::set_part`] instead.
-    pub(super) fn set_unhashed_part<T: Clone + 'static>(&mut self, part: fn(&mut State) -> &mut T, new: T) {
-        self.edit_part(part, |value| *value = new);
+    /// Replaces the field of the state that `field` selects, and emits an event for the cluster object, even if the
+    /// value is the same. For a field that the incremental hash covers, use [`Self::set_hashed_field`] instead.
+    pub(super) fn set_unhashed_field<T: Clone + 'static>(&mut self, field: fn(&mut State) -> &mut T, new: T) {
+        self.edit_unhashed_field(field, |value| *value = new);
     }
 
-    /// Applies `edit` to the field of the state that `part` selects, and emits an event for the cluster object. This
+    /// Applies `edit` to the field of the state that `field` selects, and emits an event for the cluster object. This
     /// does not update the state's incremental hash.
-    fn edit_part<T: Clone + 'static>(&mut self, part: fn(&mut State) -> &mut T, edit: impl FnOnce(&mut T)) {
+    fn edit_unhashed_field<T: Clone + 'static>(&mut self, field: fn(&mut State) -> &mut T, edit: impl FnOnce(&mut T)) {
         if self.undo_log.is_some() {
-            let old = part(self.state).clone();
-            self.on_undo(move |state| *part(state) = old);
+            let old = field(self.state).clone();
+            self.on_undo(move |state| *field(state) = old);
         }
-        edit(part(self.state));
+        edit(field(self.state));
         self.emit_change(ObjectKey::Cluster);
     }
 
-    /// Replaces the field of the state that `part` selects, and emits an event for `key`. Does nothing if the value is
+    /// Replaces the field of the state that `field` selects, and emits an event for `key`. Does nothing if the value is
     /// the same. `name` identifies the field in the incremental hash.
-    pub(super) fn set_part<T: Default + PartialEq + Serialize + 'static>(
+    pub(super) fn set_hashed_field<T: Default + PartialEq + Serialize + 'static>(
         &mut self,
         name: &'static str,
-        part: fn(&mut State) -> &mut T,
+        field: fn(&mut State) -> &mut T,
         key: ObjectKey,
         new: T,
     ) {
-        if *part(self.state) == new {
+        if *field(self.state) == new {
             return;
         }
-        let old = replace_hashed_part(self.state, name, part, new);
-        self.on_undo(move |state| drop(replace_hashed_part(state, name, part, old)));
+        let old = replace_hashed_field(self.state, name, field, new);
+        self.on_undo(move |state| drop(replace_hashed_field(state, name, field, old)));
         self.emit_change(key);
     }
 
     /// Sets an entry of the map that `map` selects, or removes the entry if `new` is `None`. `name` identifies the map
     /// in the incremental hash. The caller must emit the event.
-    pub(super) fn set_entry<K: Ord + Clone + Serialize + 'static, V: Serialize + 'static>(
+    pub(super) fn set_map_entry<K: Ord + Clone + Serialize + 'static, V: Serialize + 'static>(
         &mut self,
         name: &'static str,
         map: fn(&mut State) -> &mut BTreeMap<K, V>,
@@ -256,7 +257,7 @@ impl<'a> Transaction<'a> {
     /// Records which secrets a task is still syncing into its Docker Swarm. `None` deletes the record.
     pub(super) fn set_syncing(&mut self, task: &TaskId, syncing: Option<Syncing>) {
         if self.state.syncing(task) != syncing.as_ref() {
-            self.set_entry(SYNCING, |state| &mut state.format8.syncing, task, syncing);
+            self.set_map_entry(SYNCING, |state| &mut state.format8.syncing, task, syncing);
             self.emit_change(ObjectKey::Task(task.clone()));
         }
     }
@@ -301,7 +302,7 @@ impl<'a> Transaction<'a> {
     /// Records whether a program has read a file; `None` means unknown. The file record must exist.
     pub(super) fn set_reading(&mut self, key: &FileRecordKey, reading: Option<Reading>) {
         if self.state.supports(Feature::READS) && self.state.reading(key) != reading {
-            self.set_entry(READS, |state| &mut state.format4.reads, key, reading);
+            self.set_map_entry(READS, |state| &mut state.format4.reads, key, reading);
             self.emit_change(ObjectKey::FileRecord(key.clone()));
         }
     }
@@ -330,10 +331,10 @@ impl<'a> Transaction<'a> {
         if self.state.erases_old(id) == erase_old {
             return;
         }
-        write_erase_old(self.state, id.clone(), erase_old);
+        store_erase_old_flag(self.state, id.clone(), erase_old);
         self.emit_change(ObjectKey::Rotation(id.clone()));
         let id = id.clone();
-        self.on_undo(move |state| write_erase_old(state, id, !erase_old));
+        self.on_undo(move |state| store_erase_old_flag(state, id, !erase_old));
     }
 
     /// Replaces what a node has reported about its platform and engine.
@@ -341,7 +342,7 @@ impl<'a> Transaction<'a> {
         if self.state.supports(Feature::NODE_INFO) && self.state.node_info(id) != info {
             // An empty map is stored as no entry, so that equal states have equal encodings.
             let entry = if info.is_empty() { None } else { Some(info.clone()) };
-            self.set_entry(NODE_INFO, |state| &mut state.format4.node_info, id, entry);
+            self.set_map_entry(NODE_INFO, |state| &mut state.format4.node_info, id, entry);
             self.emit_change(ObjectKey::Node(id.clone()));
         }
     }
@@ -353,15 +354,15 @@ impl<'a> Transaction<'a> {
 }
 
 /// Replaces a field of the state, updates the incremental hash, and returns the old value.
-fn replace_hashed_part<T: Default + PartialEq + Serialize>(
+fn replace_hashed_field<T: Default + PartialEq + Serialize>(
     state: &mut State,
     name: &str,
-    part: fn(&mut State) -> &mut T,
+    field: fn(&mut State) -> &mut T,
     new: T,
 ) -> T {
-    hash_part(&mut state.indexes.hash, name, &new, IndexChange::Add);
-    let old = std::mem::replace(part(state), new);
-    hash_part(&mut state.indexes.hash, name, &old, IndexChange::Remove);
+    hash_field(&mut state.indexes.hash, name, &new, IndexChange::Add);
+    let old = std::mem::replace(field(state), new);
+    hash_field(&mut state.indexes.hash, name, &old, IndexChange::Remove);
     old
 }
 
@@ -388,7 +389,7 @@ fn replace_hashed_entry<K: Ord + Clone + Serialize, V: Serialize>(
 
 /// Sets whether the rotation `id` destroys the previous version when it is done, and updates the state's incremental
 /// hash accordingly.
-fn write_erase_old(state: &mut State, id: RotationId, erase_old: bool) {
+fn store_erase_old_flag(state: &mut State, id: RotationId, erase_old: bool) {
     if erase_old {
         state.indexes.hash_entry(ERASE_OLD, &id, &(), IndexChange::Add);
         state.format4.erase_old.insert(id);

@@ -306,8 +306,8 @@ pub(super) fn set_expiry(
         expiries.insert(number, expiry.clone());
     }
     let entry = if expiries.is_empty() { None } else { Some(expiries) };
-    transaction.set_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, entry);
-    transaction.touch(id);
+    transaction.set_map_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, entry);
+    transaction.mark_changed(id);
 
     // If the version was created by this same log entry, its creation has already been audited, and its expiry date
     // needs no separate record.
@@ -334,14 +334,14 @@ pub(super) fn note_same_value(
     let mut fingerprints = transaction.state.format8.same_values.get(id).cloned().unwrap_or_default();
     fingerprints.retain(|number, _| secret.versions.contains_key(number));
     fingerprints.insert(version.number, fingerprint);
-    transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, Some(fingerprints));
-    transaction.touch(id);
+    transaction.set_map_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, Some(fingerprints));
+    transaction.mark_changed(id);
     Ok(())
 }
 
 /// Deletes the data about a secret's values that is stored outside the secret: their expiry dates, and the notes that
 /// two versions have the same value. Call it when the secret is removed.
-pub(super) fn forget_value_metadata(transaction: &mut Transaction<'_>, id: &SecretId) {
-    transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
-    transaction.set_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, None);
+pub(super) fn forget_expiries_and_same_value_notes(transaction: &mut Transaction<'_>, id: &SecretId) {
+    transaction.set_map_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
+    transaction.set_map_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, None);
 }

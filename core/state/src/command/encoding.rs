@@ -84,6 +84,7 @@ impl Command {
                     || new.name.starts_with(SOURCE_PREFIX)
                     || matches!(new.schedule, Some(Schedule::Follow { .. }))
             }
+            // `Some(Some(_))` sets a new schedule.
             Self::UpdateRetention(new) => matches!(new.schedule, Some(Some(Schedule::Follow { .. }))),
             Self::RotateSecret(new) => new.cause == RotationCause::Source,
             // An empty reason means "clear the last failure", which managers of format 3 do not understand.
@@ -117,7 +118,7 @@ fn format_of_spec(spec: &ServiceSpec) -> u8 {
     }
     let needs_format_4 = spec.grants.iter().any(|grant| grant.on_change == OnChange::Auto)
         || matches!(spec.run.executor, Executor::ContainerWith(_))
-        || spec.constraints.iter().any(Constraint::is_on_node_info)
+        || spec.constraints.iter().any(Constraint::tests_platform_or_engine)
         || spec.run.hostname.contains(TEMPLATE_START)
         || spec.run.mounts.iter().any(|mount| mount.source.contains(TEMPLATE_START));
     if needs_format_4 { 4 } else { OLDEST_FORMAT }

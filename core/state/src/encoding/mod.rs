@@ -58,7 +58,7 @@ pub(crate) fn encode(value: &impl Serialize, bytes: Vec<u8>) -> Vec<u8> {
     postcard::to_extend(value, bytes).expect("our types have no unsized sequences and a Vec takes every byte")
 }
 
-/// Checks that this program supports the format.
+/// Checks that this program supports the format. `what` names the data for the error, such as `log entry`.
 pub(crate) fn check_format(what: &'static str, format: u8) -> Result<(), DecodeError> {
     match format {
         OLDEST_FORMAT..=FORMAT => Ok(()),

@@ -7,7 +7,7 @@ mod tests;
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
-use crate::model::audit::{AUDIT_KEPT, AuditRecord, EarlierChanges, chain_hash};
+use crate::model::audit::{AUDIT_KEPT, AuditArchive, AuditRecord, chain_hash};
 use crate::model::cluster::{Cluster, JoinToken};
 use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
 use crate::model::keys::{ClusterKeys, DekOrder, FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, UNFINISHED_ORDERS_MAX};
@@ -309,7 +309,7 @@ fn check_members(state: &State, violations: &mut Vec<String>) {
     if let Some(cluster) = state.cluster() {
         check_tokens(cluster, violations);
         check_roots(cluster, violations);
-        ensure!(violations, state.nodes().values().any(Node::is_settled_manager), "no manager is left");
+        ensure!(violations, state.nodes().values().any(Node::is_manager_and_stays_one), "no manager is left");
     }
 }
 
@@ -455,9 +455,9 @@ pub fn verify_chain(records: impl IntoIterator<Item: Borrow<AuditRecord>>) -> Re
     Ok(())
 }
 
-impl EarlierChanges {
-    /// Whether the archive is intact: every record matches its own hash, and hashing the records in order, starting
-    /// from `base`, gives `head`.
+impl AuditArchive {
+    /// Whether the archive is intact: every record matches its own hash, and the records in order lead from the hash at
+    /// the start of the chain (`base`) to the one at its end (`head`).
     pub(crate) fn is_unbroken(&self) -> bool {
         let mut hash = self.base;
         for record in self.records.iter() {

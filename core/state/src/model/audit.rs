@@ -6,7 +6,7 @@ use wardroom_records::audit::{Outcome, is_operator};
 
 pub use crate::model::audit_records::AuditRecords;
 
-/// How many of the newest audit records the state keeps. The archive of [`EarlierChanges`] has the same limit.
+/// How many of the newest audit records the state keeps. The [`AuditArchive`] has the same limit.
 ///
 /// Older records are deleted. The remaining ones can still be verified, because each contains the hash of the record
 /// before it.
@@ -65,7 +65,7 @@ impl AuditRecord {
 /// Other old records, such as those of deliveries and reads, are deleted. The gaps break the audit log's hash chain, so
 /// the archive has a hash chain of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EarlierChanges {
+pub struct AuditArchive {
     /// The archived records, oldest first. There are at most [`AUDIT_KEPT`].
     pub records: AuditRecords,
     /// The value of the archive's hash chain before its oldest record. Verification starts from this value.
@@ -74,14 +74,14 @@ pub struct EarlierChanges {
     pub head: [u8; 32],
 }
 
-/// The data that is needed to undo one call of [`EarlierChanges::archive`].
+/// The data that is needed to undo one call of [`AuditArchive::archive`].
 pub(crate) struct ArchiveUndo {
     base: [u8; 32],
     head: [u8; 32],
     deleted: Option<AuditRecord>,
 }
 
-impl EarlierChanges {
+impl AuditArchive {
     /// Adds a record that was just dropped from the main audit log, provided that it describes a change by an operator.
     /// If the archive is full, its oldest record is deleted.
     ///
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn earlier_changes_are_bounded_and_verifiable_and_can_be_undone() {
-        let mut earlier = EarlierChanges::default();
+        let mut earlier = AuditArchive::default();
         let records = chain(u64::try_from(AUDIT_KEPT).unwrap() + 3);
         let denied = AuditRecord { outcome: "denied".into(), ..records[0].clone() };
         let delivered = AuditRecord { actor: "worker:n1".into(), ..records[0].clone() };
@@ -204,7 +204,7 @@ mod tests {
         let tampered = |change: fn(&mut Vec<AuditRecord>)| {
             let mut records: Vec<AuditRecord> = before.records.iter().collect();
             change(&mut records);
-            let mut earlier = EarlierChanges { records: AuditRecords::default(), ..before.clone() };
+            let mut earlier = AuditArchive { records: AuditRecords::default(), ..before.clone() };
             for record in &records {
                 earlier.records.push_back(record);
             }

@@ -170,7 +170,7 @@ impl Serialize for AuditRecords {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut records = serializer.serialize_seq(Some(self.len()))?;
         for record in (0..self.len()).filter_map(|position| self.encoded(position)) {
-            records.serialize_element(&RawBytes(record))?;
+            records.serialize_element(&UnprefixedBytes(record))?;
         }
         records.end()
     }
@@ -193,9 +193,9 @@ struct CompactRecord {
 struct Text(#[serde(deserialize_with = "crate::encoding::text::deserialize")] CompactString);
 
 /// Bytes that are written unchanged. They are serialized as a tuple, because postcard writes no length for a tuple.
-struct RawBytes<'a>(&'a [u8]);
+struct UnprefixedBytes<'a>(&'a [u8]);
 
-impl Serialize for RawBytes<'_> {
+impl Serialize for UnprefixedBytes<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut bytes = serializer.serialize_tuple(self.0.len())?;
         for byte in self.0 {

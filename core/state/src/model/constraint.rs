@@ -33,7 +33,7 @@ pub struct Constraint {
 impl Constraint {
     /// Whether the constraint tests the node's platform or a label of its Docker engine. Nodes report this data about
     /// themselves, which is possible since state format 4.
-    pub fn is_on_node_info(&self) -> bool {
+    pub fn tests_platform_or_engine(&self) -> bool {
         let key = self.normalized_key();
         PLATFORM_KEYS.contains(&key.as_str()) || key.starts_with(ENGINE_LABEL_PREFIX)
     }
@@ -86,6 +86,7 @@ impl Constraint {
         } else {
             glob(&pattern, &node_value)
         };
+        // `equal` is true for the operator `==`, and false for `!=`.
         is_match == self.equal
     }
 
@@ -96,7 +97,9 @@ impl Constraint {
             "node.hostname" => Some(&node.hostname),
             ROLE_KEY => Some(node.role.as_str()),
             // The keys of `node_info` have no `node.` prefix: `platform.os`, `engine.labels.disk`.
-            _ if self.is_on_node_info() => node_info.get(key.strip_prefix("node.").unwrap_or(key)).map(String::as_str),
+            _ if self.tests_platform_or_engine() => {
+                node_info.get(key.strip_prefix("node.").unwrap_or(key)).map(String::as_str)
+            }
             _ => node.labels.get(key.strip_prefix(LABEL_PREFIX)?).map(String::as_str),
         }
     }

@@ -170,8 +170,8 @@ impl Identity {
     /// Whether the two are the same key or share an account, so that withdrawing one affects the other.
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Account { from, names, .. }, Self::Account { from: other_from, names: other_names, .. }) => {
-                is_same_role(from, other_from) && !names.is_disjoint(other_names)
+            (Self::Account { from: role, names, .. }, Self::Account { from: other_role, names: other_names, .. }) => {
+                is_same_role(role, other_role) && !names.is_disjoint(other_names)
             }
             _ => self == other,
         }
@@ -202,8 +202,10 @@ impl Identity {
     /// If the second account is the only one left to withdraw, it is returned after all.
     pub fn issued_accounts(&self) -> Vec<&str> {
         match self {
-            Self::Account { names, others: second_account, .. } if !names.is_subset(second_account) => {
-                names.difference(second_account).map(String::as_str).collect()
+            Self::Account { names: to_withdraw, others: second_account, .. }
+                if !to_withdraw.is_subset(second_account) =>
+            {
+                to_withdraw.difference(second_account).map(String::as_str).collect()
             }
             _ => self.accounts(),
         }

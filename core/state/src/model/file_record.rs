@@ -125,7 +125,7 @@ impl FileRecord {
 
     /// Whether the file is still being delivered: it is assigned to a task, the worker has not reported on it yet, and
     /// its erasure has not been ordered.
-    pub(crate) fn is_on_its_way(&self) -> bool {
+    pub(crate) fn is_being_delivered(&self) -> bool {
         self.state == FileRecordState::Pending && !self.erasure_pending
     }
 }

@@ -78,7 +78,7 @@ impl Node {
     }
 
     /// Whether the node is a manager and is not being demoted. A node that is still being promoted does not count.
-    pub(crate) fn is_settled_manager(&self) -> bool {
+    pub(crate) fn is_manager_and_stays_one(&self) -> bool {
         self.role == Role::Manager && self.desired_role == Role::Manager
     }
 }

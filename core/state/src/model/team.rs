@@ -45,7 +45,7 @@ impl Teams {
         let name = name.to_lowercase();
         let name = name.strip_prefix("config/").unwrap_or(&name);
         for (team, patterns) in &self.patterns {
-            let mut name_patterns = patterns.iter().filter(|pattern| !is_source_pattern(pattern));
+            let mut name_patterns = patterns.iter().filter(|pattern| !is_external_path_pattern(pattern));
             if name_patterns.any(|pattern| glob(&pattern.to_lowercase(), name)) {
                 return Some(team);
             }
@@ -60,10 +60,10 @@ impl Teams {
     /// Whether `user` is an admin by being in the Unix group of the local socket. The caller must have checked that the
     /// user is in that group.
     pub fn is_group_admin(&self, user: &str) -> bool {
-        // If the user's name cannot be resolved, we cannot tell whether this is one of the users who were given a
-        // lesser role. If there are such users, do not make this one an admin.
-        let may_have_other_role = user.starts_with(NAMELESS_USER_PREFIX) && self.restricts_group_admins();
-        !self.refuses_group_admins && !self.unix_users.contains_key(user) && !may_have_other_role
+        let has_own_role = self.unix_users.contains_key(user);
+        // Roles are given by name, so a user whose name cannot be resolved might be one of those who have a role.
+        let may_have_own_role = user.starts_with(NAMELESS_USER_PREFIX) && self.restricts_group_admins();
+        !self.refuses_group_admins && !has_own_role && !may_have_own_role
     }
 
     /// Whether some members of the socket's Unix group are not admins.
@@ -74,14 +74,14 @@ impl Teams {
 
 /// Whether a team's pattern matches paths in an external secret store, as `vault:kv/shop/*` does. Other patterns match
 /// the names of secrets and services.
-pub(crate) fn is_source_pattern(pattern: &str) -> bool {
+pub(crate) fn is_external_path_pattern(pattern: &str) -> bool {
     pattern.contains(':')
 }
 
 /// Whether any name matches both patterns, ignoring letter case.
 pub(crate) fn patterns_overlap(one: &str, other: &str) -> bool {
     // A pattern for paths in an external store never competes with a pattern for names.
-    if is_source_pattern(one) != is_source_pattern(other) {
+    if is_external_path_pattern(one) != is_external_path_pattern(other) {
         return false;
     }
     let one = one.to_lowercase();

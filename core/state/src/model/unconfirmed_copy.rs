@@ -19,7 +19,7 @@ use crate::model::ids::SecretId;
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";
 /// How many unconfirmed copies of one version get a record of their own. Further copies are only counted. Otherwise a
 /// CI job that is started and killed in a loop could fill the state with records.
-pub(crate) const NAMED_COPIES_MAX: usize = if cfg!(test) { 3 } else { 100 };
+pub(crate) const COPY_RECORDS_MAX: usize = if cfg!(test) { 3 } else { 100 };
 
 /// The record of a copy of a secret value whose erasure no worker will confirm. It stores names instead of ids, because
 /// it may outlive the secret, the node and the task.
@@ -42,7 +42,7 @@ pub enum Holder {
     RenderedFiles {
         paths: String,
     },
-    /// Stands for all copies of one version beyond `NAMED_COPIES_MAX`, which are only counted. The audit log shows
+    /// Stands for all copies of one version beyond `COPY_RECORDS_MAX`, which are only counted. The audit log shows
     /// where they were delivered.
     Others {
         count: u64,

@@ -110,7 +110,7 @@ impl Service {
             .grants
             .iter()
             .filter(|grant| grant.secret == rotation.secret && grant.pinned.is_none())
-            .filter(|grant| !(self.spec.one_off && grant.on_change == OnChange::Restart))
+            .filter(|grant| !self.spec.one_off || grant.on_change != OnChange::Restart)
             .map(|grant| grant.target.as_str())
     }
 

@@ -24,7 +24,7 @@ const ID_PREFIX_MIN: usize = 6;
 pub struct Lookup<'a> {
     state: &'a State,
     /// The shortest id prefix that selects an object.
-    prefix_min: usize,
+    min_id_prefix_length: usize,
 }
 
 impl<'a> Lookup<'a> {
@@ -83,7 +83,7 @@ impl<'a> Lookup<'a> {
         }
 
         let mut candidates = find_by_name(&reference.to_lowercase());
-        if candidates.is_empty() && reference.len() >= self.prefix_min {
+        if candidates.is_empty() && reference.len() >= self.min_id_prefix_length {
             candidates = objects
                 .starting_at(Bound::Included(&id))
                 .take_while(|(id, _)| id.as_ref().starts_with(reference))
@@ -101,12 +101,12 @@ impl<'a> Lookup<'a> {
 impl State {
     /// Returns a lookup for objects that will only be displayed. As in Docker, any unique id prefix selects one.
     pub fn for_reading(&self) -> Lookup<'_> {
-        Lookup { state: self, prefix_min: 1 }
+        Lookup { state: self, min_id_prefix_length: 1 }
     }
 
     /// Returns a lookup for objects that will be changed or granted, which does not accept short id prefixes.
     fn for_change(&self) -> Lookup<'_> {
-        Lookup { state: self, prefix_min: ID_PREFIX_MIN }
+        Lookup { state: self, min_id_prefix_length: ID_PREFIX_MIN }
     }
 
     /// Finds a secret by its id, its name or an id prefix, in order to change or grant it. Short prefixes are not

@@ -16,20 +16,24 @@ const KIND_LABEL: &str = "kind";
 /// The only kind of source that creates values without changing anything outside the cluster.
 const CERTIFICATE_KIND: &str = "certificate";
 /// How long after a restore a state of format 3 or 4 is treated as restored. These formats do not record a restore, so
-/// it has to be inferred; see `State::restored_at_ms`.
+/// it has to be inferred; see `State::inferred_restore_time_ms`.
 const RECENT_RESTORE_MS: i64 = 600_000;
 
 impl State {
     /// If the cluster has stopped making changes in other systems because it was restored from a backup, returns since
     /// when. Returns `None` if it may make such changes.
     pub fn outside_held_since_ms(&self) -> Option<i64> {
-        if self.supports(Feature::RESTORE_RECORD) { self.format5.outside_held_since_ms } else { self.restored_at_ms() }
+        if self.supports(Feature::RESTORE_RECORD) {
+            self.format5.outside_held_since_ms
+        } else {
+            self.inferred_restore_time_ms()
+        }
     }
 
     /// If this schedule must not create new values because the cluster was restored, returns since when. Returns `None`
     /// if the schedule may run.
     pub fn schedule_suspended_since_ms(&self, schedule: &Schedule) -> Option<i64> {
-        if !schedule.may_change_outside() {
+        if !schedule.may_change_other_systems() {
             return None;
         }
         // Issuing a certificate changes nothing in another system.
@@ -62,7 +66,7 @@ impl State {
     ///
     /// The state counts as restored if it has a single manager, and that manager was added recently by
     /// `Command::ForceNewCluster`.
-    pub(crate) fn restored_at_ms(&self) -> Option<i64> {
+    pub(crate) fn inferred_restore_time_ms(&self) -> Option<i64> {
         let mut managers = self.managers();
         let only_manager = managers.next()?;
         if managers.next().is_some() {

@@ -47,6 +47,7 @@ impl Validity {
     /// The delay before the next attempt, after a rotation that was due at `due_ms` has failed. It is the time for
     /// which the rotation was overdue, within limits, so it doubles with each failure.
     fn delay_after_failed_rotation(self, due_ms: i64, failed_at_ms: i64) -> i64 {
+        // The shortest delay is 2% of the value's lifetime, but between a second and an hour.
         let min_delay_ms = (self.lifetime_ms() / 50).clamp(SECOND_MS, HOUR_MS);
         let overdue_ms = failed_at_ms.saturating_sub(due_ms);
         self.shorten_delay(overdue_ms.clamp(min_delay_ms, DAY_MS), failed_at_ms, min_delay_ms)

@@ -51,6 +51,7 @@ impl State {
     /// Checks that the operator's token is valid and may admit one more runner.
     pub fn check_new_runner(&self, operator: &Operator, now_ms: i64) -> Result<&Runner, Refusal> {
         let runner = self.check_runner(operator, now_ms)?;
+        // `runner_nodes` maps each runner to the operator whose token it joined with.
         let admitted_count = self
             .format5
             .runner_nodes

@@ -33,8 +33,9 @@ pub struct SecretSummary<'a> {
 }
 
 impl State {
-    /// Builds the summary for a client whose clock shows `now_ms`. The login credentials of external sources are stored
-    /// as secrets too, but are neither included nor counted.
+    /// Selects the secrets that may need attention at `now_ms`, and only counts the others, so that a client need not
+    /// fetch them all. The login credentials of external sources are stored as secrets too, but are neither included
+    /// nor counted.
     pub fn secret_summary(&self, now_ms: i64) -> SecretSummary<'_> {
         let from_start = "";
         let sources: BTreeSet<&SecretId> =
@@ -46,7 +47,7 @@ impl State {
         // A secret that is past its maximum age is normally overdue. But if it may be rotated only during certain
         // hours, it may just be waiting for them, so always include it and let the client decide.
         let lowest_id = SecretId::new("");
-        let past_max_age = self.indexes.secrets.aging.range(..(now_ms, lowest_id)).map(|(_, id)| id);
+        let past_max_age = self.indexes.secrets.by_max_age_deadline.range(..(now_ms, lowest_id)).map(|(_, id)| id);
         included.extend(past_max_age.clone().filter(|id| self.rotate_hours(id).is_some()));
         let overdue: Vec<&SecretId> =
             past_max_age.filter(|id| !included.contains(id) && !sources.contains(id)).collect();

@@ -6,7 +6,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::encoding::{TYPICAL_ENCODED_SIZE, encode};
-use crate::model::audit::EarlierChanges;
+use crate::model::audit::AuditArchive;
 use crate::store::{BaseState, Feature, Format5, Format6, Format7, Format8, State};
 
 impl State {
@@ -61,7 +61,7 @@ impl State {
             same_values: _,
             syncing: _,
         } = &self.format8;
-        let EarlierChanges { records: _, base: archive_base, head: archive_head } = earlier_changes;
+        let AuditArchive { records: _, base: archive_base, head: archive_head } = earlier_changes;
 
         let policies = (operators_on_managers, outside_held_since_ms, runners_refused_since_ms);
         let settings = (cluster, retired_raft_ids, keys, policies);

@@ -48,7 +48,7 @@ impl State {
         self.encode_content(out)
     }
 
-    /// Passes the encoded format and content to `sink`, without the index of the last entry.
+    /// Passes the encoded format and content to `sink`, without the Raft index of the last applied entry.
     pub(crate) fn encode_without_index(&self, sink: &mut dyn FnMut(&[u8])) {
         encode_pieces(sink, |out| {
             self.format().serialize(&mut *out)?;
@@ -139,6 +139,7 @@ impl State {
             format6: self.format6.clone(),
             format7: self.format7.clone(),
             format8: self.format8.clone(),
+            // Indexes are not encoded, so the copy needs none.
             indexes: Indexes::default(),
         })
     }

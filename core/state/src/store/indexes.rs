@@ -72,7 +72,7 @@ pub(crate) struct SecretIndexes {
     /// destroyed.
     pub(crate) expiring: BTreeSet<ExpiringVersion>,
     /// Secrets with a maximum age, sorted by when their current version reaches it.
-    pub(crate) aging: BTreeSet<(i64, SecretId)>,
+    pub(crate) by_max_age_deadline: BTreeSet<(i64, SecretId)>,
     /// Secrets without a current version.
     pub(crate) without_value: BTreeSet<SecretId>,
     /// Secrets whose last rotation failed or could not begin, or whose revoked versions are not erased everywhere.
@@ -94,11 +94,12 @@ impl SecretIndexes {
             Some(current) if secret.max_age_ms > 0 => {
                 let max_age_ms = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
                 let due_ms = current.created_at_ms.saturating_add(max_age_ms);
-                update_set(&mut self.aging, (due_ms, id.clone()), change);
+                update_set(&mut self.by_max_age_deadline, (due_ms, id.clone()), change);
             }
             Some(_) => {}
         }
 
+        // `keep_ms` is how long an old version is kept. 0 means no limit.
         if secret.keep_ms > 0 {
             let keep_ms = i64::try_from(secret.keep_ms).unwrap_or(i64::MAX);
             for version in secret.versions.values().filter(|version| version.is_old()) {
@@ -125,7 +126,7 @@ impl Indexes {
     }
 
     fn add_all<I: Id>(&mut self, base: &BaseState) {
-        for (id, object) in I::objects(base).iter_shared() {
+        for (id, object) in I::objects(base).iter_arcs() {
             id.update_indexes(object, self, IndexChange::Add);
         }
     }
@@ -133,7 +134,7 @@ impl Indexes {
     /// Adds an object to the indexes and the hash, or removes it from them.
     pub(crate) fn update<I: Id>(&mut self, id: &I, object: &Arc<I::Object>, change: IndexChange) {
         #[cfg(test)]
-        INDEXED.set(INDEXED.get() + 1);
+        UPDATE_CALL_COUNT.set(UPDATE_CALL_COUNT.get() + 1);
         self.hash_entry(I::MAP, id, &**object, change);
         id.update_indexes(object, self, change);
     }
@@ -165,33 +166,33 @@ pub(crate) fn hash_all_entries(state: &State) -> SetHash {
     hash_all(&mut hash, UNCONFIRMED_COPIES, &format6.unconfirmed_copies);
     hash_all(&mut hash, ISSUER_CAS, &format6.issuer_cas);
     hash_all(&mut hash, VALUE_EXPIRIES, &format6.value_expiries);
-    hash_part(&mut hash, MONITORING, &format6.monitoring, IndexChange::Add);
-    hash_part(&mut hash, TEAMS, &format6.teams, IndexChange::Add);
+    hash_field(&mut hash, MONITORING, &format6.monitoring, IndexChange::Add);
+    hash_field(&mut hash, TEAMS, &format6.teams, IndexChange::Add);
     hash_all(&mut hash, SUSPECT_MACHINES, &format7.suspect_machines);
     hash_all(&mut hash, RETIRE_HOOKS, &format7.retire_hooks);
     hash_all(&mut hash, OPEN_ACCESS, &format7.access.open);
     hash_all(&mut hash, ENDED_ACCESS, &format7.access.ended);
-    hash_part(&mut hash, ACCESS_SINCE, &format7.access.complete_since_ms, IndexChange::Add);
+    hash_field(&mut hash, ACCESS_SINCE, &format7.access.complete_since_ms, IndexChange::Add);
     hash_all(&mut hash, CREDENTIALS, &format8.credentials);
     hash_all(&mut hash, REMOVED_WITH_CREDENTIALS, &format8.removed_with_credentials);
     hash_all(&mut hash, ROTATE_HOURS, &format8.rotate_hours);
     hash_all(&mut hash, SAME_VALUES, &format8.same_values);
     hash_all(&mut hash, SYNCING, &format8.syncing);
-    hash_part(&mut hash, RESTORE_CONFIRMED, &format8.restore_confirmed_at_ms, IndexChange::Add);
+    hash_field(&mut hash, RESTORE_CONFIRMED, &format8.restore_confirmed_at_ms, IndexChange::Add);
     hash_all(&mut hash, ERASE_OLD, format4.erase_old.iter().map(|rotation| (rotation, &())));
     hash
 }
 
 /// Adds a field of the state to the hash, or removes it. A field with its default value is skipped, so that fields of
 /// newer formats do not change the hash of an older state.
-pub(crate) fn hash_part<T: Default + PartialEq + Serialize>(
+pub(crate) fn hash_field<T: Default + PartialEq + Serialize>(
     hash: &mut SetHash,
     name: &str,
-    part: &T,
+    field: &T,
     change: IndexChange,
 ) {
-    if *part != T::default() {
-        hash.update(&(name, part), change);
+    if *field != T::default() {
+        hash.update(&(name, field), change);
     }
 }
 
@@ -231,7 +232,7 @@ pub(crate) const ERASE_OLD: &str = "erase_old";
 thread_local! {
     /// Counts the calls of [`Indexes::update`], to test that the cost of a change does not depend on the size of the
     /// state.
-    pub(crate) static INDEXED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+    pub(crate) static UPDATE_CALL_COUNT: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 /// Adds a value to the group with this key, or removes it.
@@ -421,7 +422,7 @@ impl State {
 
     /// Changes an object and updates the indexes. Returns whether the object exists.
     pub(crate) fn edit<I: Id>(&mut self, id: &I, edit: impl FnOnce(&mut I::Object)) -> bool {
-        let Some(object) = I::objects_mut(&mut self.base).shared_mut(id) else {
+        let Some(object) = I::objects_mut(&mut self.base).get_arc_mut(id) else {
             return false;
         };
         // The name index holds a second `Arc` to the object. Removing the object from the indexes first drops that

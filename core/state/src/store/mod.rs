@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use self::feature::Feature;
 use crate::encoding::OLDEST_FORMAT;
 use crate::model::access::AccessHistory;
-use crate::model::audit::{AuditRecord, AuditRecords, EarlierChanges};
+use crate::model::audit::{AuditArchive, AuditRecord, AuditRecords};
 use crate::model::cluster::{Cluster, JoinToken};
 use crate::model::credential::{Credential, CredentialKey};
 use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
@@ -103,7 +103,7 @@ pub(crate) struct Format5 {
     /// Since when the cluster makes no changes in other systems because it was restored; see
     /// [`State::outside_held_since_ms`].
     pub(crate) outside_held_since_ms: Option<i64>,
-    pub(crate) earlier_changes: EarlierChanges,
+    pub(crate) earlier_changes: AuditArchive,
     /// The token of each operator with the runner role, and the secrets that the token can fetch.
     pub(crate) runners: BTreeMap<OperatorId, Runner>,
     /// For each runner (a short-lived worker), the operator whose token it joined with. An entry stays for some time
@@ -306,7 +306,7 @@ impl State {
     }
 
     /// The archived audit records of changes by operators, which are too old to be among [`Self::audit`].
-    pub fn earlier_changes(&self) -> &EarlierChanges {
+    pub fn earlier_changes(&self) -> &AuditArchive {
         &self.format5.earlier_changes
     }
 
@@ -495,6 +495,7 @@ impl State {
         certificate.issuer == key_id || (certificate.issuer.is_empty() && self.oldest_root_key_id() == Some(key_id))
     }
 
+    /// The key id of the oldest root CA that is still trusted: a replaced (`retiring`) one, or else the current one.
     fn oldest_root_key_id(&self) -> Option<&str> {
         let cluster = self.cluster()?;
         match cluster.retiring.first() {

@@ -47,7 +47,7 @@ impl<K: Ord, V> Objects<K, V> {
     }
 
     /// The reference-counted object, which can be cloned without copying it.
-    pub(crate) fn shared(&self, id: &K) -> Option<&Arc<V>> {
+    pub(crate) fn get_arc(&self, id: &K) -> Option<&Arc<V>> {
         self.0.get(id).map(|(_, object)| object)
     }
 
@@ -60,10 +60,10 @@ impl<K: Ord, V> Objects<K, V> {
     }
 
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + Clone {
-        self.iter_shared().map(|(_, object)| &**object)
+        self.iter_arcs().map(|(_, object)| &**object)
     }
 
-    pub(crate) fn iter_shared(&self) -> impl DoubleEndedIterator<Item = (&K, &Arc<V>)> + Clone {
+    pub(crate) fn iter_arcs(&self) -> impl DoubleEndedIterator<Item = (&K, &Arc<V>)> + Clone {
         self.0.iter().map(|(id, object)| (id, object))
     }
 
@@ -82,13 +82,13 @@ impl<K: Ord + Clone, V: Clone> Objects<K, V> {
         self.0.insert(id, object.into());
     }
 
-    pub(crate) fn shared_mut(&mut self, id: &K) -> Option<&mut Arc<V>> {
+    pub(crate) fn get_arc_mut(&mut self, id: &K) -> Option<&mut Arc<V>> {
         self.0.get_mut(id)
     }
 
     #[cfg(test)]
     pub(crate) fn get_mut(&mut self, id: &K) -> Option<&mut V> {
-        self.shared_mut(id).map(Arc::make_mut)
+        self.get_arc_mut(id).map(Arc::make_mut)
     }
 
     #[cfg(test)]

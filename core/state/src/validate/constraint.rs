@@ -42,7 +42,7 @@ impl Constraint {
         let value = self.value.trim();
         let is_supported_key = matches!(key.as_str(), "node.id" | "node.hostname" | ROLE_KEY)
             || key.starts_with(LABEL_PREFIX)
-            || self.is_on_node_info();
+            || self.tests_platform_or_engine();
         if !is_supported_key {
             return Some("its key is unknown");
         }

@@ -70,12 +70,12 @@ fn check_hostname(name: &str) -> Result<(), Refusal> {
 }
 
 /// Whether the engine accepts the name for a network or volume.
-fn is_engine_name(name: &str) -> bool {
+fn is_valid_docker_name(name: &str) -> bool {
     starts_with_alphanumeric(name) && name.len() <= NAME_MAX && is_alphanumeric_or(name, b"_.-")
 }
 
 fn check_network_name(name: &str) -> Result<(), Refusal> {
-    require(is_engine_name(name), "network", || format!("'{}' is not a network name", escape_input(name)))
+    require(is_valid_docker_name(name), "network", || format!("'{}' is not a network name", escape_input(name)))
 }
 
 fn check_networks(networks: &[String]) -> Result<(), Refusal> {
@@ -143,7 +143,7 @@ fn check_mount_source(mount: &Mount) -> Result<(), Refusal> {
         MountKind::Volume => {
             let is_anonymous = source.is_empty();
             let is_template = source.contains(TEMPLATE_START);
-            require(is_anonymous || is_template || is_engine_name(source), "mount", || {
+            require(is_anonymous || is_template || is_valid_docker_name(source), "mount", || {
                 format!("'{}' is not a volume name; use [a-zA-Z0-9][a-zA-Z0-9_.-]", escape_input(source))
             })
         }

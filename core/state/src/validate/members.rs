@@ -1,7 +1,7 @@
 //! Checks hostnames, addresses, operator names, teams and cluster settings.
 
 use super::{SECRET_NAME_MAX, escape_input, has_space_or_control, is_alphanumeric_or, starts_with_alphanumeric};
-use crate::model::team::is_source_pattern;
+use crate::model::team::is_external_path_pattern;
 use crate::refusal::Refusal;
 
 pub const HOSTNAME_MAX: usize = 255;
@@ -91,7 +91,7 @@ pub fn team_patterns(patterns: &[String]) -> Result<(), Refusal> {
 }
 
 fn is_valid_team_pattern(pattern: &str) -> bool {
-    let punctuation: &[u8] = if is_source_pattern(pattern) { b"-_.*:/@+=" } else { b"-_.*" };
+    let punctuation: &[u8] = if is_external_path_pattern(pattern) { b"-_.*:/@+=" } else { b"-_.*" };
     is_valid_pattern(pattern, punctuation)
 }
 

@@ -7,7 +7,7 @@ use crate::refusal::Refusal;
 const PERIOD_MAX_MS: u64 = 365 * 86_400_000;
 pub(super) const PERIOD_LIMIT: &str = "at most 365 days";
 /// A ratio of 1 in parts per million.
-const WHOLE_PPM: u32 = 1_000_000;
+const ONE_IN_PPM: u32 = 1_000_000;
 
 pub(super) fn is_within_period_limit(ms: u64) -> bool {
     ms <= PERIOD_MAX_MS
@@ -37,7 +37,7 @@ fn check_roll_settings(kind: &str, settings: &RollSettings) -> Result<(), Refusa
     let part = format!("{kind} settings");
     let has_valid_periods = is_within_period_limit(settings.delay_ms) && is_within_period_limit(settings.monitor_ms);
     require(has_valid_periods, &part, || format!("its delay and monitor must be {PERIOD_LIMIT}"))?;
-    let has_valid_ratio = settings.max_failure_ppm <= WHOLE_PPM;
+    let has_valid_ratio = settings.max_failure_ppm <= ONE_IN_PPM;
     require(has_valid_ratio, &part, || format!("{kind}-maxfailureratio cannot be less than 0 or bigger than 1"))
 }
 

@@ -56,13 +56,13 @@ impl Receiver {
 
 impl Monitoring {
     /// Gives the message the next number in the cluster's sequence of messages.
-    fn assign_number(&mut self, message: Message) -> Message {
+    fn with_next_sequence_number(&mut self, message: Message) -> Message {
         self.last_message += 1;
         Message { number: self.last_message, ..message }
     }
 
     fn notify_receivers(&mut self, message: Message) {
-        let message = self.assign_number(message);
+        let message = self.with_next_sequence_number(message);
         for receiver in self.receivers.values_mut() {
             receiver.enqueue(message.clone());
         }
@@ -75,7 +75,7 @@ impl Monitoring {
         let messages: Vec<Message> =
             notified_findings.map(|finding| finding.message(MessageKind::Began, now_ms)).collect();
         for message in messages {
-            receiver.enqueue(self.assign_number(message));
+            receiver.enqueue(self.with_next_sequence_number(message));
         }
     }
 }
@@ -91,7 +91,7 @@ impl Transaction<'_> {
         let actor = self.actor;
         let origin = if actor.from.is_empty() { String::new() } else { format!(" from {}", actor.from) };
         let message = Message {
-            number: 0,
+            number: 0, // assigned by `notify_receivers`
             kind: MessageKind::Event,
             at_ms: self.now_ms,
             since_ms: self.now_ms,
@@ -226,6 +226,7 @@ pub(super) fn note_delivery(transaction: &mut Transaction<'_>, name: &str, deliv
                 receiver.failure = None;
                 receiver.delivered = Some((now_ms, TEST_MESSAGE.to_owned()));
             }
+            // A heartbeat carries no alert. It only shows that the receiver can be reached.
             Delivery::Heartbeat => receiver.failure = None,
             Delivery::Failed(error) => receiver.record_failure(error, now_ms),
             // The receiver will never accept this message. Drop it, so that it does not block the later ones.

@@ -49,11 +49,13 @@ impl Transaction<'_> {
     pub(super) fn edit_monitoring(&mut self, edit: impl FnOnce(&mut Monitoring)) {
         let mut monitoring = self.state.monitoring().clone();
         edit(&mut monitoring);
-        self.set_part(MONITORING, |state| &mut state.format6.monitoring, ObjectKey::Monitoring, monitoring);
+        self.set_hashed_field(MONITORING, |state| &mut state.format6.monitoring, ObjectKey::Monitoring, monitoring);
     }
 }
 
 /// Changes the alert settings that are set in `new`, keeps the others, and raises an alert about the change.
+///
+/// `hours` and `networks` say when and from where operators are expected to connect.
 fn configure(transaction: &mut Transaction<'_>, new: &MonitoringSettings) {
     let mut settings = transaction.state.monitoring().settings.clone();
     let mut changes = ChangeList::default();
@@ -63,11 +65,11 @@ fn configure(transaction: &mut Transaction<'_>, new: &MonitoringSettings) {
     }
     if let Some(hours) = &new.hours {
         settings.hours = Some(hours.clone());
-        changes.push(format!("hours {}", or_any(hours)));
+        changes.push(format!("hours {}", any_if_empty(hours)));
     }
     if let Some(networks) = &new.networks {
         settings.networks = Some(networks.clone());
-        changes.push(format!("networks {}", or_any(&networks.join(" "))));
+        changes.push(format!("networks {}", any_if_empty(&networks.join(" "))));
     }
 
     transaction.edit_monitoring(|monitoring| monitoring.settings = settings);
@@ -76,7 +78,7 @@ fn configure(transaction: &mut Transaction<'_>, new: &MonitoringSettings) {
     transaction.alert(alerts::ALERTS_CHANGED, &format!("the settings of alerts were changed to {detail}"));
 }
 
-fn or_any(text: &str) -> &str {
+fn any_if_empty(text: &str) -> &str {
     if text.is_empty() { "any" } else { text }
 }
 

@@ -127,6 +127,7 @@ fn current_accesses(state: &State, subject: &Subject) -> Vec<Access> {
     }
 }
 
+/// Collects what an operator may do, and until when. Only a runner's token is limited to a list of secrets.
 fn operator_rights(state: &State, operator: &Operator) -> Rights {
     let (secrets, expires_ms) = match state.runner(&operator.id) {
         Some(runner) => (runner.secrets.clone(), runner.expires_at_ms),
@@ -185,16 +186,22 @@ fn end_period(transaction: &mut Transaction<'_>, period: Period) {
 fn set_open_periods(transaction: &mut Transaction<'_>, subject: &Subject, periods: Vec<Period>) {
     let entry = if periods.is_empty() { None } else { Some(periods) };
     if transaction.state.access_history().open.get(subject) != entry.as_ref() {
-        transaction.set_entry(OPEN_ACCESS, |state| &mut state.format7.access.open, subject, entry);
+        transaction.set_map_entry(OPEN_ACCESS, |state| &mut state.format7.access.open, subject, entry);
+        // Clients get the access history together with the teams.
         transaction.emit_change(ObjectKey::Teams);
     }
 }
 
 fn set_ended_period(transaction: &mut Transaction<'_>, number: u64, period: Option<Period>) {
-    transaction.set_entry(ENDED_ACCESS, |state| &mut state.format7.access.ended, &number, period);
+    transaction.set_map_entry(ENDED_ACCESS, |state| &mut state.format7.access.ended, &number, period);
     transaction.emit_change(ObjectKey::Teams);
 }
 
 fn set_complete_since(transaction: &mut Transaction<'_>, since_ms: i64) {
-    transaction.set_part(ACCESS_SINCE, |state| &mut state.format7.access.complete_since_ms, ObjectKey::Teams, since_ms);
+    transaction.set_hashed_field(
+        ACCESS_SINCE,
+        |state| &mut state.format7.access.complete_since_ms,
+        ObjectKey::Teams,
+        since_ms,
+    );
 }

@@ -1,6 +1,6 @@
 //! Changes teams, their members, and the roles of Unix users.
 
-use crate::apply::cluster::audit_policy;
+use crate::apply::cluster::audit_allowed_or_refused;
 use crate::apply::transaction::Transaction;
 use crate::command::TeamChange;
 use crate::event::ObjectKey;
@@ -35,7 +35,7 @@ impl Transaction<'_> {
     pub(super) fn edit_teams(&mut self, edit: impl FnOnce(&mut Teams)) {
         let mut teams = self.state.teams().clone();
         edit(&mut teams);
-        self.set_part(TEAMS, |state| &mut state.format6.teams, ObjectKey::Teams, teams);
+        self.set_hashed_field(TEAMS, |state| &mut state.format6.teams, ObjectKey::Teams, teams);
     }
 
     /// Marks every service and task as changed, so that subscribers read them again.
@@ -191,7 +191,7 @@ fn set_unix_user(transaction: &mut Transaction<'_>, id: &OperatorId, user: &str)
 }
 
 /// Changes the role of an operator who is a local Unix user. This is refused for other operators, because their role is
-/// written into their certificate.
+/// written into their certificate. The runner role is refused too, because it needs a token.
 fn set_role(transaction: &mut Transaction<'_>, id: &OperatorId, role: OperatorRole) -> Result<(), Refusal> {
     let operator = transaction.state.require(id)?.clone();
     if operator.role == role {
@@ -219,7 +219,7 @@ fn allow_group_admins(transaction: &mut Transaction<'_>, allowed: bool) {
         return;
     }
     transaction.edit_teams(|teams| teams.refuses_group_admins = !allowed);
-    audit_policy(transaction, "admins by the socket's group", allowed);
+    audit_allowed_or_refused(transaction, "admins by the socket's group", allowed);
     if allowed {
         transaction.alert("new-admin", "the users of the socket's group are admins again");
     }

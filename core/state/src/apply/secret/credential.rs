@@ -111,8 +111,8 @@ fn track(
 fn move_earlier_records_to_other_account(transaction: &mut Transaction<'_>, id: &SecretId, issued: &Identity) {
     for key in keys_where(transaction, id, |_, earlier| earlier.works() && issued.covers(&earlier.identity)) {
         edit(transaction, &key, |earlier| {
-            if let Identity::Account { names, others, .. } = &mut earlier.identity {
-                std::mem::swap(names, others);
+            if let Identity::Account { names: to_withdraw, others: other_account, .. } = &mut earlier.identity {
+                std::mem::swap(to_withdraw, other_account);
             }
         });
     }
@@ -188,7 +188,8 @@ fn is_identity_in_use(state: &State, id: &SecretId, identity: &Identity) -> bool
 /// If the credential has stopped working, also destroys the values of those versions.
 fn end_withdrawal(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &StepResult) -> Result<(), Refusal> {
     let credential = require_open(transaction.state, key)?;
-    if !credential.is_running {
+    let is_being_withdrawn = credential.is_running;
+    if !is_being_withdrawn {
         return Err(Refusal::OutOfSequence);
     }
     let identity = credential.identity.clone();
@@ -474,12 +475,12 @@ fn copy_value_for_hook(state: &State, key: &CredentialKey) -> Option<RetainedVal
 ///
 /// The second account may be enabled although no version uses it: a rotation can enable it, and then fail before the
 /// new version is stored.
-pub(in crate::apply) fn include_other_account(transaction: &mut Transaction<'_>, id: &SecretId) {
+pub(in crate::apply) fn list_both_accounts_for_withdrawal(transaction: &mut Transaction<'_>, id: &SecretId) {
     let Some(current) = transaction.state.current_version_number(id) else { return };
     let key = CredentialKey { secret: id.clone(), version: current, kind: Kind::Account };
     edit(transaction, &key, |credential| {
-        if let Identity::Account { names, others, .. } = &mut credential.identity {
-            names.extend(others.iter().cloned());
+        if let Identity::Account { names: to_withdraw, others: second_account, .. } = &mut credential.identity {
+            to_withdraw.extend(second_account.iter().cloned());
         }
     });
 }
@@ -502,13 +503,14 @@ pub(in crate::apply) fn mark_shredded(transaction: &mut Transaction<'_>, id: &Se
 /// issued again. An operator has to revoke the secret explicitly first.
 pub(super) fn check_keys_are_retired(transaction: &Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let mut credentials = transaction.state.credentials_of(id);
-    let newest_open_key = credentials.rfind(|(key, credential)| key.kind == Kind::Key && credential.is_open());
-    let Some((key, credential)) = newest_open_key else {
+    let newest_unretired_key = credentials.rfind(|(key, credential)| key.kind == Kind::Key && credential.is_open());
+    let Some((key, credential)) = newest_unretired_key else {
         return Ok(());
     };
 
     let secret = credential.secret_name.clone();
     if credential.is_revoked {
+        // An operator has revoked the version, but the hook has not succeeded yet.
         return Err(Refusal::NotRetired { secret, version: key.version });
     }
     Err(Refusal::KeyStillWorks { secret, version: key.version })
@@ -518,7 +520,7 @@ pub(super) fn check_keys_are_retired(transaction: &Transaction<'_>, id: &SecretI
 pub(super) fn forget_finished_of_removed_secret(transaction: &mut Transaction<'_>, id: &SecretId) {
     let keys: Vec<CredentialKey> = transaction.state.credentials_of(id).map(|(key, _)| key.clone()).collect();
     for key in keys {
-        // Storing the record again deletes it unless it is open.
+        // `store_for_removed_secret` deletes a finished record, and keeps an unfinished one.
         let credential = transaction.state.credential(&key).cloned();
         store_for_removed_secret(transaction, &key, credential);
     }
@@ -561,7 +563,7 @@ fn edit(transaction: &mut Transaction<'_>, key: &CredentialKey, change: impl FnO
 /// secret, and a change that an operator is about to confirm would be refused as out of date.
 fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Option<Credential>) {
     if transaction.state.secrets().contains_key(&key.secret) {
-        transaction.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential);
+        transaction.set_map_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential);
         transaction.emit_change(ObjectKey::Secret(key.secret.clone()));
     } else {
         store_for_removed_secret(transaction, key, credential);
@@ -575,14 +577,14 @@ fn store_for_removed_secret(transaction: &mut Transaction<'_>, key: &CredentialK
         Some(credential) if credential.is_open() => Some(credential),
         _ => None,
     };
-    transaction.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, open_credential);
+    transaction.set_map_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, open_credential);
 
     let id = &key.secret;
     let removed_at_ms =
         transaction.state.format8.removed_with_credentials.get(id).copied().unwrap_or(transaction.now_ms);
     let has_credentials = transaction.state.credentials_of(id).next().is_some();
     let entry = if has_credentials { Some(removed_at_ms) } else { None };
-    transaction.set_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.format8.removed_with_credentials, id, entry);
+    transaction.set_map_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.format8.removed_with_credentials, id, entry);
     // Clients get the credentials of removed secrets as part of the cluster object.
     transaction.emit_change(ObjectKey::Cluster);
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use super::audit::{ChangeList, Outcome, counted, format_duration, shorten};
 use super::transaction::Transaction;
-use super::version::{destroy_surplus_versions, every_version, forget_value_metadata};
+use super::version::{destroy_surplus_versions, every_version, forget_expiries_and_same_value_notes};
 use super::{check_unchanged, file_record};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
 use crate::model::credential::{Kind, is_same_role};
@@ -51,7 +51,7 @@ pub(super) fn create(transaction: &mut Transaction<'_>, new: &CreateSecret) -> R
         versions,
         max_age_ms: new.max_age_ms,
         keep_versions: KEEP_VERSIONS,
-        // For these two, 0 means no time limit.
+        // No time limit on how long a disconnected worker keeps the value, nor on how long old versions are kept.
         lease_ms: 0,
         keep_ms: 0,
         template: new.template,
@@ -97,14 +97,14 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result
     check_unused_in_swarms(transaction.state, secret)?;
     retire::remove_hook_with_secret(transaction, id)?;
 
-    let rollback_note = drop_previous_specs(transaction, id);
+    let rollback_note = drop_rollback_specs_using(transaction, id);
     remove_from_tasks(transaction, id);
     remove_rotations(transaction, id);
     let pending_count = order_erasure_of_all_files(transaction, id, &name);
-    forget_value_metadata(transaction, id);
-    transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
+    forget_expiries_and_same_value_notes(transaction, id);
+    transaction.set_map_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
 
-    credential::include_other_account(transaction, id);
+    credential::list_both_accounts_for_withdrawal(transaction, id);
     credential::revoke(transaction, id, every_version);
     transaction.remove(id);
     credential::forget_finished_of_removed_secret(transaction, id);
@@ -161,7 +161,7 @@ fn check_unused_in_swarms(state: &State, secret: &Secret) -> Result<(), Refusal>
 /// instead of restoring a spec with a missing secret.
 ///
 /// Returns a note for the audit record that names these services, such as `, no way back for web`.
-fn drop_previous_specs(transaction: &mut Transaction<'_>, id: &SecretId) -> String {
+fn drop_rollback_specs_using(transaction: &mut Transaction<'_>, id: &SecretId) -> String {
     // The caller has checked that no current spec uses the secret, so these services have it only in the previous one.
     let services = transaction.state.services_with(id).map(|service| (service.id.clone(), service.spec.name.clone()));
     let (service_ids, mut names): (Vec<ServiceId>, Vec<String>) = services.unzip();
@@ -262,12 +262,12 @@ fn describe_update(state: &State, secret: &Secret, new: &UpdateSecret) -> Change
 pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRetention) -> Result<(), Refusal> {
     let secret = transaction.state.require(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
+    // In `new.schedule`, `None` keeps the schedule, `Some(None)` removes it, and `Some(Some(_))` replaces it.
     if let Some(Some(schedule)) = &new.schedule {
         check_schedule(schedule, secret.max_age_ms)?;
     }
 
     let old_schedule = secret.schedule.as_deref();
-    // `None` keeps the schedule, and `Some(None)` removes it.
     let new_schedule = match &new.schedule {
         Some(requested) => requested.as_ref(),
         None => old_schedule,
@@ -329,8 +329,8 @@ pub(super) fn set_rotate_hours(
 ) -> Result<(), Refusal> {
     transaction.state.require(id)?;
     if transaction.state.rotate_hours(id) != hours {
-        transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, hours.map(str::to_owned));
-        transaction.touch(id);
+        transaction.set_map_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, hours.map(str::to_owned));
+        transaction.mark_changed(id);
         audit_update(transaction, id, format!("rotation hours {}", shorten(hours.unwrap_or("any"), 200)));
     }
     Ok(())

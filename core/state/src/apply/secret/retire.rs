@@ -38,7 +38,7 @@ use crate::store::indexes::RETIRE_HOOKS;
 use crate::store::{Feature, State};
 use crate::validate;
 
-const FAILED_ACTION: &str = "secret.retire.failed";
+const RETIRE_FAILED_ACTION: &str = "secret.retire.failed";
 
 impl State {
     /// The old versions that the secret's retire hook still has to retire. If several have the same value, only the
@@ -187,7 +187,7 @@ fn set_hook(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> Res
         Some(existing) => existing.clone(),
         None => RetireHook {
             name: String::new(),
-            exempt: exempt_versions(transaction.state, secret),
+            exempt: versions_exempt_from_new_hook(transaction.state, secret),
             attempts: BTreeMap::new(),
         },
     };
@@ -205,7 +205,7 @@ fn set_hook(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> Res
 
 /// Returns the versions that a newly set retire hook will leave alone. These are all old versions, except those that
 /// the running rotation is moving from or to.
-fn exempt_versions(state: &State, secret: &Secret) -> BTreeSet<u32> {
+fn versions_exempt_from_new_hook(state: &State, secret: &Secret) -> BTreeSet<u32> {
     let old_versions = secret.versions.values().filter(|version| version.is_old());
     let mut exempt: BTreeSet<u32> = old_versions.map(|version| version.number).collect();
     if let Some(rotation) = state.running_rotation(&secret.id) {
@@ -279,7 +279,12 @@ fn end_attempt(
         return destroy_retired_value(transaction, id, number, hook);
     };
     let error = shorten(error, 500);
-    transaction.audit_outcome(FAILED_ACTION, name, Outcome::Failed, format!("v{number}: hook {}: {error}", hook.name));
+    transaction.audit_outcome(
+        RETIRE_FAILED_ACTION,
+        name,
+        Outcome::Failed,
+        format!("v{number}: hook {}: {error}", hook.name),
+    );
     let failed_at_ms = transaction.now_ms;
     edit_attempt(transaction, id, number, |attempt| {
         let failures = attempt.failures.saturating_add(1);
@@ -368,7 +373,7 @@ pub(in crate::apply) fn audit_unretired_versions(
         if is_selected(number) && !has_credential {
             let name = transaction.state.secret_name(id).to_owned();
             let detail = format!("v{number}: {cause} before it was retired, and may still be valid at its provider");
-            transaction.audit_outcome(FAILED_ACTION, name, Outcome::Failed, detail);
+            transaction.audit_outcome(RETIRE_FAILED_ACTION, name, Outcome::Failed, detail);
         }
     }
 }
@@ -387,7 +392,7 @@ fn edit_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, e
 fn store_hook(transaction: &mut Transaction<'_>, id: &SecretId, hook: Option<RetireHook>) -> bool {
     let is_changed = transaction.state.retire_hooks().get(id) != hook.as_ref();
     if is_changed {
-        transaction.set_entry(RETIRE_HOOKS, |state| &mut state.format7.retire_hooks, id, hook);
+        transaction.set_map_entry(RETIRE_HOOKS, |state| &mut state.format7.retire_hooks, id, hook);
         transaction.emit_change(ObjectKey::Secret(id.clone()));
     }
     is_changed

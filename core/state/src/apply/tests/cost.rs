@@ -3,7 +3,7 @@
 use crate::command::{Actor, Command, Proposal, UpdateRetention};
 use crate::model::secret::Schedule;
 use crate::store::State;
-use crate::store::indexes::INDEXED;
+use crate::store::indexes::UPDATE_CALL_COUNT;
 use crate::testing::{Script, create, rotate, secret};
 
 /// A state with that many secrets, of which only `db` has a retention time and a schedule.
@@ -27,12 +27,12 @@ fn state_with(secrets: usize) -> State {
 
 /// Returns how many objects were indexed again.
 fn apply(state: &mut State, command: Command) -> usize {
-    let before = INDEXED.get();
+    let before = UPDATE_CALL_COUNT.get();
     let index = state.index() + 1;
     let actor = Actor { name: "admin:root".into(), from: "local".into() };
     // A refusal costs something, too.
     let _ = state.apply(index, &Proposal { at_ms: state.at_ms() + 1, actor, command });
-    INDEXED.get() - before
+    UPDATE_CALL_COUNT.get() - before
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //!   write into other files. It outlives its task, version and secret, so that a value is not reported as erased while
 //!   such a copy may exist.
 //! - A record is closed only if `render` has checked its files or an admin writes it off. Both are audited.
-//! - Beyond [`NAMED_COPIES_MAX`] copies of one version, further ones are only counted, so that the state stays bounded.
+//! - Beyond [`COPY_RECORDS_MAX`] copies of one version, further ones are only counted, so that the state stays bounded.
 //!
 //! # Assumptions
 //!
@@ -24,7 +24,7 @@ use super::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::file_record::{FileRecordKey, FileRecordState};
 use crate::model::ids::{NodeId, OperatorId, TaskId};
-use crate::model::unconfirmed_copy::{Closure, Holder, NAMED_COPIES_MAX, RENDERED_FILES_LABEL, UnconfirmedCopy};
+use crate::model::unconfirmed_copy::{COPY_RECORDS_MAX, Closure, Holder, RENDERED_FILES_LABEL, UnconfirmedCopy};
 use crate::store::indexes::UNCONFIRMED_COPIES;
 use crate::store::{Feature, State};
 
@@ -35,12 +35,12 @@ const RENDERED_TARGET: &str = "../rendered";
 
 /// Starts to track a file as an unconfirmed copy, because its node is being removed and will never confirm the erasure.
 /// The caller must set the file record to `Unconfirmed`.
-pub(super) fn open_for_removed_node(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+pub(super) fn track_file_on_removed_node(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let holder = match transaction.state.format5.runner_nodes.get(&key.node) {
         Some(operator) => Holder::LostRunner { operator: operator_name(transaction.state, operator) },
         None => Holder::RemovedNode,
     };
-    open(transaction, key, holder);
+    start_tracking(transaction, key, holder);
 }
 
 /// The name of an existing or removed operator, or an empty string if it is unknown.
@@ -62,13 +62,13 @@ pub(super) fn backfill_removed_nodes(transaction: &mut Transaction<'_>) {
         .map(|(key, _)| key.clone())
         .collect();
     for key in &keys {
-        open_for_removed_node(transaction, key);
+        track_file_on_removed_node(transaction, key);
     }
 }
 
 /// If the file `source` is delivered to a task of `wardroom render`, starts to track the files into which that command
 /// writes the value. Does nothing for other tasks.
-pub(super) fn open_for_rendered_files(transaction: &mut Transaction<'_>, source: &FileRecordKey) {
+pub(super) fn track_rendered_files(transaction: &mut Transaction<'_>, source: &FileRecordKey) {
     let Some(task) = transaction.state.tasks().get(&source.task) else { return };
     let Some(service) = transaction.state.services().get(&task.service) else { return };
     if !service.spec.one_off {
@@ -78,7 +78,7 @@ pub(super) fn open_for_rendered_files(transaction: &mut Transaction<'_>, source:
 
     let holder = Holder::RenderedFiles { paths: shorten(paths, PATHS_CHARACTERS_MAX) };
     let key = FileRecordKey { target: RENDERED_TARGET.to_owned(), ..source.clone() };
-    let is_new_record = open(transaction, &key, holder);
+    let is_new_record = start_tracking(transaction, &key, holder);
     if is_new_record {
         file_record::insert(transaction, key, FileRecordState::Unconfirmed);
     }
@@ -88,7 +88,7 @@ pub(super) fn open_for_rendered_files(transaction: &mut Transaction<'_>, source:
 ///
 /// Returns `false` if the record exists already, if the state's format is older than 6, or if the version has so many
 /// copies that this one is only counted.
-fn open(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) -> bool {
+fn start_tracking(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) -> bool {
     let state = &*transaction.state;
     if !state.supports(Feature::UNCONFIRMED_COPIES) || state.unconfirmed_copy(key).is_some() {
         return false;
@@ -97,8 +97,8 @@ fn open(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) 
     let secret_name = state.secret_name_of_file(key).unwrap_or_default().to_owned();
     let file_records = state.file_records_of_version(&key.secret, key.version);
     let copy_count = file_records.filter(|(other, _)| state.unconfirmed_copy(other).is_some()).count();
-    if copy_count >= NAMED_COPIES_MAX {
-        count_unnamed_copy(transaction, key, secret_name);
+    if copy_count >= COPY_RECORDS_MAX {
+        count_copy_without_record(transaction, key, secret_name);
         return false;
     }
 
@@ -108,11 +108,11 @@ fn open(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) 
     true
 }
 
-/// Counts a copy without giving it a record of its own, because its version already has `NAMED_COPIES_MAX` such
+/// Counts a copy without giving it a record of its own, because its version already has `COPY_RECORDS_MAX` such
 /// records.
 ///
 /// The count is kept in one extra record for the version, whose key has an empty node, task and target.
-fn count_unnamed_copy(transaction: &mut Transaction<'_>, copy_key: &FileRecordKey, secret_name: String) {
+fn count_copy_without_record(transaction: &mut Transaction<'_>, copy_key: &FileRecordKey, secret_name: String) {
     let counter_key = FileRecordKey::new(&copy_key.secret, copy_key.version, &NodeId::new(""), &TaskId::new(""), "");
     let old_count = match transaction.state.unconfirmed_copy(&counter_key) {
         Some(UnconfirmedCopy { holder: Holder::Others { count }, .. }) => *count,
@@ -171,6 +171,6 @@ fn remove(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
 }
 
 fn store(transaction: &mut Transaction<'_>, key: &FileRecordKey, copy: Option<UnconfirmedCopy>) {
-    transaction.set_entry(UNCONFIRMED_COPIES, |state| &mut state.format6.unconfirmed_copies, key, copy);
+    transaction.set_map_entry(UNCONFIRMED_COPIES, |state| &mut state.format6.unconfirmed_copies, key, copy);
     transaction.emit_change(ObjectKey::FileRecord(key.clone()));
 }

@@ -30,9 +30,9 @@ use crate::model::unconfirmed_copy::{Holder, SwarmCopy, UnconfirmedCopy};
 /// contains `..`, so a worker's receipt can never refer to this record.
 const SWARM_TARGET: &str = "../swarm";
 
-/// If the task of a newly assigned file syncs it into a Docker Swarm, opens a record for that copy. Does nothing if the
-/// service already has a record for this version.
-pub(in crate::apply) fn open_for_assigned_file(transaction: &mut Transaction<'_>, file: &FileRecordKey) {
+/// If the task of a newly assigned file will copy its value into a Docker Swarm, creates a record for that copy. Does
+/// nothing if the task's service already has a record for this version.
+pub(in crate::apply) fn track_expected_copy(transaction: &mut Transaction<'_>, file: &FileRecordKey) {
     let Some(service) = sync_service_name(transaction, &file.task) else { return };
     let has_record = transaction
         .state
@@ -48,7 +48,7 @@ pub(in crate::apply) fn open_for_assigned_file(transaction: &mut Transaction<'_>
 
 /// If the worker has rejected the task, stops tracking the Swarm copies that were expected from it but never reported.
 /// A rejected task never ran, so it wrote nothing to the Swarm.
-pub(in crate::apply) fn forget_if_rejected(transaction: &mut Transaction<'_>, task: &TaskId) {
+pub(in crate::apply) fn forget_copies_of_rejected_task(transaction: &mut Transaction<'_>, task: &TaskId) {
     let is_rejected = transaction.state.tasks().get(task).is_some_and(|task| task.status.state == TaskState::Rejected);
     if !is_rejected {
         return;
@@ -111,7 +111,7 @@ fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &Swarm
     if report.is_complete {
         let empty_copy = SwarmCopy::default();
         for RecordedCopy { key, copy } in &unreported {
-            if !is_on_its_way(transaction, &report.task, key) {
+            if !is_being_delivered(transaction, &report.task, key) {
                 audit_changes(transaction, key, copy, &empty_copy);
                 remove(transaction, key);
             }
@@ -142,9 +142,10 @@ fn update_record(
         None => (None, SwarmCopy::default()),
     };
 
-    // Keep two things from the old record. `revoked` is decided by the managers, not by the reporting task. And
-    // `reverted_at_ms` may have been observed by an earlier task, which a new task knows nothing about.
+    // The managers decide whether a copy is revoked, so a report cannot change that.
     copy.revoked = old_copy.revoked;
+    // `reverted_at_ms` is when a service of the Swarm was last found back on an earlier version of the secret, or 0.
+    // Keep the later time, because a new task does not know what its predecessor found.
     for service in &mut copy.services {
         let old_reverted_at_ms = match old_copy.services.iter().find(|old| old.name == service.name) {
             Some(old) => old.reverted_at_ms,
@@ -175,9 +176,9 @@ fn swarm_copy<'a>(transaction: &'a Transaction<'_>, key: &FileRecordKey) -> Opti
 
 /// Whether the version in `copy_key` is still being delivered to the task. If so, a report that does not mention the
 /// copy may simply have been made too early.
-fn is_on_its_way(transaction: &Transaction<'_>, task: &TaskId, copy_key: &FileRecordKey) -> bool {
+fn is_being_delivered(transaction: &Transaction<'_>, task: &TaskId, copy_key: &FileRecordKey) -> bool {
     let mut file_records = transaction.state.file_records_of_task(task);
-    file_records.any(|(key, file_record)| key.has_same_version(copy_key) && file_record.is_on_its_way())
+    file_records.any(|(key, file_record)| key.has_same_version(copy_key) && file_record.is_being_delivered())
 }
 
 /// Stores the record of a copy in a Docker Swarm under `key`. If `old_key` is given, the record is moved from there,
@@ -227,7 +228,8 @@ fn audit_changes(transaction: &mut Transaction<'_>, key: &FileRecordKey, old: &S
     }
 }
 
-/// Where in the Swarm the value is: in Docker's store, and in the Swarm's services.
+/// Lists where in the Swarm the value is: Docker's secret store, if it is stored there under any name, and each of the
+/// Swarm's services that has it.
 fn locations(copy: &SwarmCopy) -> Vec<String> {
     let mut locations = Vec::new();
     if !copy.names.is_empty() {

@@ -98,7 +98,7 @@ impl Schedule {
     }
 
     /// Whether creating the next value may change something outside the cluster, such as a database account.
-    pub fn may_change_outside(&self) -> bool {
+    pub fn may_change_other_systems(&self) -> bool {
         matches!(self, Self::Hook(_) | Self::Follow { every_ms: 0, .. })
     }
 }
