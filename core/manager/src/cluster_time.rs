@@ -46,8 +46,8 @@ impl ClusterTime {
     /// of the last change in it.
     pub(crate) fn now_ms(&self, state: &State) -> i64 {
         let has_stopped_waiting = self.started.elapsed() >= CLOCKS_TIMEOUT;
-        let now_ms = match self.confirmed_ms(state) {
-            Some(confirmed_ms) => confirmed_ms,
+        let now_ms = match self.leader_or_median_ms(state) {
+            Some(leader_or_median_ms) => leader_or_median_ms,
             // This manager has not reached any other manager since it started. It still needs a time, for example to
             // report that it is cut off, so it falls back to its own clock.
             None if has_stopped_waiting => self.clock.now_ms(),
@@ -59,8 +59,8 @@ impl ClusterTime {
     /// Returns the timestamp for a new change. Unlike [`Self::now_ms`], it never falls back to this manager's own
     /// clock, because a wrong time that has entered the state is hard to take back.
     pub(crate) fn change_timestamp_ms(&self, state: &State) -> i64 {
-        match self.confirmed_ms(state) {
-            Some(confirmed_ms) => confirmed_ms.max(state.at_ms()),
+        match self.leader_or_median_ms(state) {
+            Some(leader_or_median_ms) => leader_or_median_ms.max(state.at_ms()),
             None => state.at_ms(),
         }
     }
@@ -68,9 +68,9 @@ impl ClusterTime {
     /// Returns the leader's time if this manager has it, and otherwise the median of the managers' clocks. Returns
     /// `None` if neither is available.
     ///
-    /// This also corrects the stored leader's time if it was only an estimate, or if it disagrees with `state`. Only
-    /// the end of an estimate notifies the receivers of [`Self::corrections`].
-    fn confirmed_ms(&self, state: &State) -> Option<i64> {
+    /// The leader's time is stored in `steady`. If it was only an estimate, this replaces it with the median and
+    /// notifies the receivers of [`Self::corrections`]. If it disagrees with `state`, it is corrected silently.
+    fn leader_or_median_ms(&self, state: &State) -> Option<i64> {
         if is_planted("time.own-clock") {
             return Some(self.clock.now_ms());
         }
@@ -81,7 +81,7 @@ impl ClusterTime {
             // This manager may have become leader before any other manager reported its clock. Its time is then only an
             // estimate, so switch to the managers' clocks as soon as one has been reported.
             let mut has_switched = false;
-            if steady.waits_for_clocks
+            if steady.is_estimate
                 && let Some(agreed_ms) = self.agreed_ms(state, now)
             {
                 *steady = SteadyTime::new(agreed_ms, now);
@@ -96,7 +96,7 @@ impl ClusterTime {
     /// Returns whether the cluster's time is only an estimate, based on the timestamp of the last change. That is the
     /// case until this manager has received either the leader's time or another manager's clock.
     pub(crate) fn is_provisional(&self, state: &State) -> bool {
-        let has_steady_time = self.steady.borrow().is_some_and(|steady| !steady.waits_for_clocks);
+        let has_steady_time = self.steady.borrow().is_some_and(|steady| !steady.is_estimate);
         !has_steady_time && self.agreed_ms(state, Instant::now()).is_none()
     }
 
@@ -112,9 +112,9 @@ impl ClusterTime {
     pub(crate) fn begin_term(&self, state: &State) {
         let now = Instant::now();
         let agreed_ms = self.agreed_ms(state, now);
-        // `sync_with_state` raises `i64::MIN` to the timestamp of the last change.
+        // Without an agreed time, start at the lowest one. `sync_with_state` raises it to that of the last change.
         let mut steady = SteadyTime::new(agreed_ms.unwrap_or(i64::MIN), now);
-        steady.waits_for_clocks = agreed_ms.is_none();
+        steady.is_estimate = agreed_ms.is_none();
         steady.sync_with_state(state.at_ms(), now);
         self.steady.send_replace(Some(steady));
     }
@@ -183,12 +183,12 @@ pub(crate) struct SteadyTime {
     last_state_ms: i64,
     /// Whether this time is only an estimate. It was taken from the last change in the cluster state, because no other
     /// manager had reported its clock yet.
-    waits_for_clocks: bool,
+    is_estimate: bool,
 }
 
 impl SteadyTime {
     fn new(base_ms: i64, set_at: Instant) -> Self {
-        Self { base_ms, set_at, last_state_ms: i64::MIN, waits_for_clocks: false }
+        Self { base_ms, set_at, last_state_ms: i64::MIN, is_estimate: false }
     }
 
     /// Returns the time at the instant `now`, in Unix milliseconds.

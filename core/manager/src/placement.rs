@@ -14,7 +14,7 @@ use wardroom_state::model::service::{Mode, Port, Protocol, RunSpec, Service, Ser
 use wardroom_state::model::task::Task;
 
 use crate::replica::Changes;
-use crate::wire::own_networks;
+use crate::wire::networks_created_by_workers;
 
 /// Counts the resources that unfinished tasks use on the nodes. It is updated with each change of the state, so that a
 /// new task can be placed without scanning all other tasks.
@@ -24,7 +24,7 @@ pub(crate) struct Usage {
     counts: ResourceCounts,
     /// The tasks of replicated services whose node is down, with their service. They are not counted as using
     /// resources, and wait to be replaced on another node.
-    unreachable: BTreeMap<TaskId, ServiceId>,
+    tasks_on_down_nodes: BTreeMap<TaskId, ServiceId>,
 }
 
 /// How many tasks use each resource.
@@ -72,7 +72,7 @@ impl Usage {
 
     /// Returns the replicated services that have a task on a node that is down. Another node may take over such a task.
     pub(crate) fn services_to_move(&self) -> impl Iterator<Item = &ServiceId> {
-        self.unreachable.values()
+        self.tasks_on_down_nodes.values()
     }
 
     /// Recounts one task: subtracts the resources that it used before, and adds those that it uses in `state`.
@@ -86,7 +86,7 @@ impl Usage {
         if state.is_unreachable(task) {
             // Slot 0 marks a task of a global service. Such a task belongs to its node, and is never moved to another.
             if task.slot != 0 {
-                self.unreachable.insert(id.clone(), task.service.clone());
+                self.tasks_on_down_nodes.insert(id.clone(), task.service.clone());
             }
             return;
         }
@@ -106,7 +106,7 @@ impl Usage {
                 self.counts.remove(&resource);
             }
         }
-        self.unreachable.remove(id);
+        self.tasks_on_down_nodes.remove(id);
     }
 }
 
@@ -135,7 +135,7 @@ fn resources_of_task(state: &State, task: &Task) -> Option<Vec<Resource>> {
 fn live_task_resources(state: &State, service: &Service, run: &RunSpec, node: &NodeId) -> Vec<Resource> {
     let engine = engine_id(state, node);
     let mut resources = port_resources(run, engine);
-    for name in own_networks(&service.spec.run) {
+    for name in networks_created_by_workers(&service.spec.run) {
         resources.push(Resource::Network { engine: engine.to_owned(), name });
     }
     resources.push(Resource::Node(node.clone()));
@@ -228,7 +228,7 @@ fn last_swarm_attempt_ms(state: &State, service: &Service, node: &NodeId) -> Opt
 
 /// Returns the networks that workers create for this service, and that another service uses too.
 fn shared_networks(state: &State, service: &Service) -> Vec<String> {
-    let mut networks = own_networks(&service.spec.run);
+    let mut networks = networks_created_by_workers(&service.spec.run);
     networks.retain(|network| {
         state.services().values().any(|other| other.id != service.id && other.spec.run.networks.contains(network))
     });
@@ -246,7 +246,7 @@ pub(crate) fn awaits_stack_until_ms(state: &State, service: &Service, now_ms: i6
         return None;
     }
     let has_only_unshared_networks =
-        !own_networks(&service.spec.run).is_empty() && shared_networks(state, service).is_empty();
+        !networks_created_by_workers(&service.spec.run).is_empty() && shared_networks(state, service).is_empty();
     if !has_only_unshared_networks {
         return None;
     }

@@ -128,7 +128,7 @@ impl Changes {
 #[derive(Default)]
 struct RecentChanges {
     /// `entries` contains every change after this index.
-    complete_after: u64,
+    has_all_changes_after: u64,
     entries: VecDeque<Arc<Applied>>,
 }
 
@@ -138,14 +138,14 @@ impl RecentChanges {
         if self.entries.len() > BACKLOG
             && let Some(dropped) = self.entries.pop_front()
         {
-            self.complete_after = dropped.index;
+            self.has_all_changes_after = dropped.index;
         }
     }
 
     /// Returns the last event of each object that has changed after `index`, oldest first. Returns `None` if some of
     /// those changes are no longer stored.
     fn after(&self, index: u64) -> Option<Vec<Event>> {
-        if index < self.complete_after {
+        if index < self.has_all_changes_after {
             return None;
         }
         let first = self.entries.partition_point(|applied| applied.index <= index);
@@ -285,7 +285,7 @@ impl Replica {
     pub(crate) fn replace(&self, index: u64, state: State) {
         let mut current = self.0.state.write();
         *current = state;
-        *self.0.recent.lock() = RecentChanges { complete_after: index, entries: VecDeque::new() };
+        *self.0.recent.lock() = RecentChanges { has_all_changes_after: index, entries: VecDeque::new() };
         let applied = Applied { index, events: Vec::new(), replaced: true };
         let _ = self.0.applied.send(Arc::new(applied));
         self.0.index.send_replace(Some(index));

@@ -39,7 +39,7 @@ fn version_in_use(state: &State, task: &Task, file: &SecretFile) -> VersionInUse
 }
 
 /// Returns which version the task's program will be using right after a new version has replaced the file at `target`.
-pub(crate) fn version_in_use_after_swap(state: &State, task: &Task, target: &str) -> VersionInUse {
+pub(crate) fn version_in_use_after_file_change(state: &State, task: &Task, target: &str) -> VersionInUse {
     // Once the file is replaced, none of the versions that the task has had so far is the current one.
     find_version_in_use(state, task, target, |_| false)
 }

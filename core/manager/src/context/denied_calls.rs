@@ -46,14 +46,14 @@ pub(crate) struct DeniedCalls(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    counters: Mutex<BTreeMap<Kind, Counter>>,
+    counters: Mutex<BTreeMap<DeniedCallKind, Counter>>,
     /// Wakes the loop that writes the records.
     added: Notify,
 }
 
 /// Denied calls that agree in all of these fields share one counter.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Kind {
+struct DeniedCallKind {
     caller: String,
     path: String,
     reason: String,
@@ -86,8 +86,8 @@ impl Counter {
         Self { caller, path: path.to_owned(), reason: reason.to_owned(), count: 0, due_at: Instant::now() }
     }
 
-    fn kind(&self) -> Kind {
-        Kind { caller: caller_key(&self.caller), path: self.path.clone(), reason: self.reason.clone() }
+    fn kind(&self) -> DeniedCallKind {
+        DeniedCallKind { caller: caller_key(&self.caller), path: self.path.clone(), reason: self.reason.clone() }
     }
 
     /// Chooses the counter for a denied call, so that the number of counters stays limited.
@@ -95,7 +95,7 @@ impl Counter {
     /// Returns `self` if `counters` already has its kind, or has room for it. If the caller has too many counters, the
     /// call goes to one catch-all counter for that caller. If there is no room for the chosen counter either, the call
     /// goes to one catch-all counter for all callers.
-    fn apply_limits(mut self, counters: &BTreeMap<Kind, Self>) -> Self {
+    fn apply_limits(mut self, counters: &BTreeMap<DeniedCallKind, Self>) -> Self {
         if !counters.contains_key(&self.kind()) && is_caller_limit_reached(&self.caller, counters) {
             let reason = "Permission denied: too many different refusals to record each";
             self = Self::new(self.caller, MANY_METHODS, reason);
@@ -110,14 +110,14 @@ impl Counter {
 }
 
 /// Returns whether the caller already has as many counters as one caller may have.
-fn is_caller_limit_reached(caller: &Caller, counters: &BTreeMap<Kind, Counter>) -> bool {
+fn is_caller_limit_reached(caller: &Caller, counters: &BTreeMap<DeniedCallKind, Counter>) -> bool {
     let limit = if is_anonymous(caller) { KINDS_PER_ANONYMOUS_CALLER_MAX } else { KINDS_PER_CALLER_MAX };
     let key = caller_key(caller);
     counters.keys().filter(|kind| kind.caller == key).count() >= limit
 }
 
 /// Returns whether all counters are taken or, for an anonymous caller, all those that anonymous callers may use.
-fn is_total_limit_reached(caller: &Caller, counters: &BTreeMap<Kind, Counter>) -> bool {
+fn is_total_limit_reached(caller: &Caller, counters: &BTreeMap<DeniedCallKind, Counter>) -> bool {
     if counters.len() >= KINDS_MAX {
         return true;
     }

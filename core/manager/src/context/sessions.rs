@@ -102,9 +102,9 @@ struct Session {
 }
 
 /// This manager accepts sessions as long as this guard exists. Dropping it ends all sessions.
-pub(crate) struct SessionTerm(Sessions);
+pub(crate) struct LeaderTermGuard(Sessions);
 
-impl Drop for SessionTerm {
+impl Drop for LeaderTermGuard {
     fn drop(&mut self) {
         let Self(Sessions(table)) = self;
         if let Some(term) = table.lock().term.take() {
@@ -121,11 +121,11 @@ impl Drop for Session {
 
 impl Sessions {
     /// Starts accepting sessions, until the returned guard is dropped. Call this when this manager becomes the leader.
-    pub(crate) fn begin_term(&self, now: Instant) -> SessionTerm {
+    pub(crate) fn begin_term(&self, now: Instant) -> LeaderTermGuard {
         let ended = CancellationToken::new();
         let term = Term { since: now, period: None, previous_period: None, ended, sessions: BTreeMap::new() };
         self.0.lock().term = Some(term);
-        SessionTerm(self.clone())
+        LeaderTermGuard(self.clone())
     }
 
     /// Checks that a worker may open a session now. If it may, the attempt counts towards its rate limit, even if the

@@ -32,8 +32,9 @@ impl SourceStatuses {
         self.0.borrow().values().cloned().collect()
     }
 
-    /// Records the result of a request to a source, unless the previous check has likewise succeeded or failed a moment
-    /// ago. A success also clears any error about the source's credentials.
+    /// Adds the result of a request to the source's list of recent checks. A success that closely follows a success is
+    /// left out, and so is a failure that closely follows a failure. Any success clears the error about the source's
+    /// credentials.
     pub(crate) fn record_check(&self, source: &str, check: SourceCheck) {
         self.edit(source, |status| {
             let has_succeeded = check.error.is_empty();

@@ -37,7 +37,7 @@ pub(super) enum RehearsalEnd {
     /// The handler was about to propose this command.
     Proposes(Box<Command>),
     /// The handler was about to do something outside the replicated state, such as sending a test message.
-    ActsOutside,
+    HasExternalEffect,
 }
 
 impl Deref for Call {
@@ -88,7 +88,7 @@ impl Call {
     /// A handler calls this before any side effect outside the replicated state, such as sending a test message.
     pub(crate) async fn stop_if_rehearsal(&self) {
         if let Some(sender) = &self.rehearsal {
-            stop_handler::<()>(sender, RehearsalEnd::ActsOutside).await;
+            stop_handler::<()>(sender, RehearsalEnd::HasExternalEffect).await;
         }
     }
 
@@ -155,7 +155,7 @@ impl Call {
     /// at which the plan was made.
     pub(crate) async fn carry_out(&self, plan: &Plan, plan_only: bool, commands: Vec<Command>) -> Result<u64, Failure> {
         if plan_only {
-            self.rehearse(plan, commands)?;
+            self.check_commands_on_copy(plan, commands)?;
             return Ok(plan.proto.index);
         }
         plan.check_runnable()?;
@@ -164,7 +164,7 @@ impl Call {
 
     /// Tries the commands on a copy of the state, so that a preview fails with the same error as the real change would.
     /// Does nothing if the plan is blocked, because such a plan already says why it cannot run.
-    pub(crate) fn rehearse(&self, plan: &Plan, commands: Vec<Command>) -> Result<(), Failure> {
+    pub(crate) fn check_commands_on_copy(&self, plan: &Plan, commands: Vec<Command>) -> Result<(), Failure> {
         if !plan.proto.runnable {
             return Ok(());
         }

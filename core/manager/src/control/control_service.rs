@@ -232,6 +232,7 @@ impl Control for ControlHandler {
         &self,
         request: Request<v1::ScheduleBackupsRequest>,
     ) -> RpcResult<v1::ScheduleBackupsRequest> {
+        // The handler tests the backup directory, so it has to run on the leader, which writes the backups.
         forward::write_on_leader(&self.context, request, forward::LATE_ANSWER_TIMEOUT, monitoring::backups::schedule)
             .await
     }

@@ -55,7 +55,7 @@ where
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     let caller = Caller::from_request(&request);
-    if caller.forwarded || !can_handle_write(context).await {
+    if caller.forwarded || !can_run_write_handler_here(context).await {
         return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
     }
     // Only check that there is a leader. Without one, fail now with the error that `write_on_leader` would return.
@@ -94,7 +94,7 @@ where
     let is_allowed = context.replica.read(|state| team_rules::check(state, &caller, request.get_ref()).is_ok());
     let skips_catch_up = is_allowed
         && !caller.forwarded
-        && can_handle_write(context).await
+        && can_run_write_handler_here(context).await
         && may_skip_catch_up(context, &leadership).await;
     if skips_catch_up {
         let fast_context =
@@ -126,7 +126,7 @@ async fn may_skip_catch_up(context: &Context, leadership: &Leadership) -> bool {
 ///
 /// All managers must be new enough to accept forwarded proposals (format 4), and this manager needs enough disk space
 /// to keep up with the log.
-async fn can_handle_write(context: &Context) -> bool {
+async fn can_run_write_handler_here(context: &Context) -> bool {
     context.replica.read(State::has_format_4) && context.consensus.log.check_space(0).await == DiskSpace::Enough
 }
 

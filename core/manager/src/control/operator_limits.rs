@@ -27,7 +27,11 @@ use crate::wire::error::Failure;
 
 /// Returns the spec with the placement constraints that the caller's role or team requires, or denies the call.
 /// `before` is the service's current spec.
-pub(super) fn restrict(call: &Call, spec: ServiceSpec, before: Option<&ServiceSpec>) -> Result<ServiceSpec, Failure> {
+pub(super) fn restrict_for_caller(
+    call: &Call,
+    spec: ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> Result<ServiceSpec, Failure> {
     let result = call.replica.read(|state| restrict_spec(state, &call.caller, spec, before));
     result.map_err(|reason| call.deny(reason))
 }
@@ -44,7 +48,7 @@ pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &Serv
             let reason = "its previous spec could reach the workers of other teams; update it instead";
             return Err(member.denial(format!("roll back service {}", current.name), reason));
         }
-        service_limits::check_rollback_keeps_shares(member, previous, current)
+        service_limits::check_rollback_keeps_shared_secrets(member, previous, current)
     });
     result.map_err(|reason| call.deny(reason))
 }
@@ -140,7 +144,7 @@ fn is_for_workers_only(spec: &ServiceSpec) -> bool {
 /// Whether an update keeps the same program and configs in a service that was already allowed on managers. An admin or
 /// an earlier release must have allowed that, so the update need not be restricted to workers.
 fn was_allowed_on_managers(state: &State, before: &ServiceSpec, after: &ServiceSpec) -> bool {
-    service_limits::runs_the_same(&before.run, &after.run)
+    service_limits::is_same_apart_from_forced_restart(&before.run, &after.run)
         && config_grants(state, before).eq(config_grants(state, after))
         && !is_for_workers_only(before)
 }

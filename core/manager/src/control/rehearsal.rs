@@ -77,8 +77,8 @@ impl Rehearsal<'_> {
             Rpc::UpdateOperator => self.run(call, operators::update).await,
             Rpc::UpdateSecret => self.run(call, secrets::update).await,
             Rpc::UpdateTeam => self.run(call, teams::update).await,
-            Rpc::StepDown => self.run(call, without_handler::<v1::StepDownRequest>).await,
-            Rpc::UpdateCluster => self.run(call, without_handler::<v1::UpdateClusterRequest>).await,
+            Rpc::StepDown => self.run(call, check_only_rights_and_quorum::<v1::StepDownRequest>).await,
+            Rpc::UpdateCluster => self.run(call, check_only_rights_and_quorum::<v1::UpdateClusterRequest>).await,
             // Only recipients can be checked here. A backup without them is encrypted with a passphrase.
             Rpc::Backup => {
                 let request: v1::BackupRequest = call.decode_request()?;
@@ -89,6 +89,7 @@ impl Rehearsal<'_> {
                 encryption.map_err(|error| Failure::invalid(error.to_string()))?;
                 Ok(true)
             }
+            // The other methods have no dry run.
             _ => Ok(false),
         }
     }
@@ -135,13 +136,13 @@ async fn run_until_stopped(
     };
     match end {
         RehearsalEnd::Proposes(command) => call.apply_to_copy(state_copy, *command).map(|()| true),
-        RehearsalEnd::ActsOutside => Ok(false),
+        RehearsalEnd::HasExternalEffect => Ok(false),
     }
 }
 
 /// The dry-run substitute for a handler that cannot be run safely. It stops at once, so that only the caller's rights
 /// and the quorum are checked.
-async fn without_handler<R: Send>(call: Call, _: R) -> CallResult<()> {
+async fn check_only_rights_and_quorum<R: Send>(call: Call, _: R) -> CallResult<()> {
     call.stop_if_rehearsal().await;
     Ok(())
 }

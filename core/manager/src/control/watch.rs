@@ -35,13 +35,13 @@ pub(crate) struct Watcher {
     replica: Replica,
     caller: Caller,
     applied_index: watch::Receiver<Option<u64>>,
-    kinds: Kinds,
+    kinds: WatchedKinds,
     /// The Raft index up to which the client has received changes, or `None` if it has not received its first snapshot
     /// yet.
     cursor: Option<u64>,
     /// Set if the client has asked for a summary of the secrets and has not received it yet. Building the summary needs
     /// this clock.
-    summary_clock: Option<ClusterTime>,
+    clock_for_pending_summary: Option<ClusterTime>,
     /// Whether the client has received the summary, but not yet the full snapshot.
     has_only_summary: bool,
     managers: Option<watch::Receiver<StatusTable>>,
@@ -66,9 +66,9 @@ impl Watcher {
             applied_index: replica.subscribe_index(),
             replica,
             caller,
-            kinds: Kinds { requested: request.kinds.iter().copied().collect() },
+            kinds: WatchedKinds { requested: request.kinds.iter().copied().collect() },
             cursor: if can_resume { Some(request.resume_index) } else { None },
-            summary_clock: if request.summary_first && !can_resume { Some(time) } else { None },
+            clock_for_pending_summary: if request.summary_first && !can_resume { Some(time) } else { None },
             has_only_summary: false,
             managers,
             sent_revision: 0,
@@ -84,6 +84,7 @@ impl Watcher {
             }
             if self.has_only_summary {
                 self.has_only_summary = false;
+                // Give a client that needs only the summary time to disconnect, before we build the full snapshot.
                 tokio::time::sleep(SNAPSHOT_DELAY).await;
             }
             // Mark the index as seen before reading the state, so that any later change ends the wait below.
@@ -138,7 +139,7 @@ impl Watcher {
     /// Builds the summary message if the client has asked for one and there are enough secrets to make it worthwhile.
     /// Only the first call can return a message.
     fn take_summary(&mut self) -> Option<v1::WatchMessage> {
-        let clock = self.summary_clock.take()?;
+        let clock = self.clock_for_pending_summary.take()?;
         self.replica.read(|state| {
             if !self.kinds.includes_many_secrets(state) {
                 return None;
@@ -172,12 +173,12 @@ struct TooLargeToConvert(Box<State>);
 
 /// The kinds of objects that a client wants.
 #[derive(Clone)]
-struct Kinds {
+struct WatchedKinds {
     /// Values of [`v1::Kind`]. An empty set stands for all kinds.
     requested: BTreeSet<i32>,
 }
 
-impl Kinds {
+impl WatchedKinds {
     /// Builds a watch message from those state `events` that concern the kinds of objects that the client wants. If
     /// there are none, the message has no body.
     fn changes_message(&self, state: &State, events: &[Event]) -> v1::WatchMessage {

@@ -291,6 +291,7 @@ impl Proposer {
 
     /// Sends an encoded proposal to another manager that leads in `term`, and returns its reply.
     async fn forward(&self, leader: Peer, term: u64, proposal: Vec<u8>, deadline: Instant) -> LeaderReply {
+        // If we have not caught up, we cannot know whether the API caller has been removed. So the leader checks that.
         let unchecked_caller = match &self.route {
             Route::WithoutCatchUp { caller_id, .. } => Some(caller_id.clone()),
             Route::Local | Route::AnyLeader => None,
@@ -458,7 +459,8 @@ impl Proposer {
         Ok(v1::ProposeResponse { more: responses, ..first_response })
     }
 
-    /// On the leader: writes one forwarded proposal, and returns the response for its sender.
+    /// On the leader: writes one forwarded proposal, and returns the response for its sender. A sender that has not
+    /// caught up with the log sets `unchecked_caller`, and its proposal is not accepted if it turns out to be outdated.
     async fn write_forwarded(&self, proposal: Proposal, request: v1::ProposeRequest) -> v1::ProposeResponse {
         if let Some(caller_id) = &request.unchecked_caller
             && self.is_based_on_outdated_state(&proposal, caller_id)

@@ -230,7 +230,8 @@ impl LocalProposer {
             return Err(ProposeError::NoQuorum);
         };
         let proposal = Proposal { at_ms, actor: system_actor(), command: Command::SetTimeBack };
-        let (index, outcome) = self.write(encode_proposal(&proposal), None, deadline).await?;
+        let no_permit = None;
+        let (index, outcome) = self.write(encode_proposal(&proposal), no_permit, deadline).await?;
         Committed::from_outcome(index, outcome)?;
         Ok(())
     }
@@ -292,8 +293,9 @@ impl LocalProposer {
     /// Whether a proposal of `bytes` bytes still fits on enough voters, at a time when a quorum cannot be formed
     /// without managers whose disks are nearly full.
     ///
-    /// A small proposal only has to fit on a quorum. A large one must also fit on as many voters as are not stuck
-    /// already. A voter that cannot write it would get no later entry either, not even a removal that would free space.
+    /// A small proposal only has to fit on a quorum. For a large one, the voters without room for it must also not
+    /// outnumber those that are already stuck, that is, have stopped replicating. A voter that cannot write it would
+    /// get no later entry either, not even a removal that would free space.
     fn fits_on_enough_voters(
         &self,
         members: &Members,
@@ -378,7 +380,8 @@ impl LocalProposer {
         }
     }
 
-    /// Returns once a quorum has confirmed that this manager leads, and everything committed before is applied here.
+    /// Waits until a quorum has confirmed that this manager leads, and everything committed before is applied here.
+    /// Returns the index of the last of those entries.
     pub(crate) async fn confirm_leadership(&self) -> Result<u64, ProposeError> {
         let confirmation = tokio::time::timeout(DEADLINE, async {
             let _guard = self.proposal_lock.read().await;

@@ -19,7 +19,7 @@ use super::networks::network_to_proto;
 
 pub(super) fn cluster_to_proto(state: &State) -> Option<v1::Object> {
     let cluster: &Cluster = state.cluster()?;
-    let proto = copied!(cluster => v1::Cluster [
+    let proto = copy_fields!(cluster => v1::Cluster [
         name created_at_ms root_fingerprint root_not_after_ms autolock heartbeat_ms version_index root_certificate
         certificate_lifetime_ms task_history snapshot_every refuse_env
     ] {
@@ -47,13 +47,14 @@ pub(super) fn cluster_to_proto(state: &State) -> Option<v1::Object> {
     Some(proto.into())
 }
 
-/// Converts a suspect machine. In the values that were written off, version 0 stands for all versions of the secret.
+/// Converts the record of a machine that may still hold secret values, such as a former manager. `written_off` lists
+/// the values for which an admin has accepted that risk, where version 0 stands for all versions of the secret.
 fn suspect_machine_to_proto((id, machine): (&NodeId, &SuspectMachine)) -> v1::SuspectMachine {
     let written_off = machine
         .written_off
         .iter()
         .map(|values| v1::SecretValues { secret_id: values.secret.to_string(), version: values.version.unwrap_or(0) });
-    copied!(machine => v1::SuspectMachine [hostname since_ms] {
+    copy_fields!(machine => v1::SuspectMachine [hostname since_ms] {
         node_id: id.to_string(),
         location: machine.location(),
         written_off: written_off.collect(),
@@ -88,7 +89,7 @@ fn retiring_root_to_proto(state: &State, root: &RetiringRoot) -> v1::RetiringRoo
 
 /// Describes a join token without its secret: its creation time, its expiry and its uses.
 pub(crate) fn join_token_info(role: Role, token: &JoinToken) -> v1::JoinTokenInfo {
-    copied!(token => v1::JoinTokenInfo [created_at_ms expires_at_ms max_uses uses] {
+    copy_fields!(token => v1::JoinTokenInfo [created_at_ms expires_at_ms max_uses uses] {
         role: role.to_proto().into(),
     })
 }
@@ -99,7 +100,7 @@ pub(crate) fn node_to_proto(state: &State, node: &Node) -> v1::Object {
         Some(operator) => RunnerHostname { operator, machine: &node.hostname }.to_string(),
         None => node.hostname.clone(),
     };
-    copied!(node => v1::Node [
+    copy_fields!(node => v1::Node [
         message state_since_ms address raft_id labels created_at_ms version_index runs_tasks version
     ] {
         id: node.id.to_string(),
@@ -125,7 +126,7 @@ pub(crate) fn operator_to_proto(state: &State, operator: &Operator) -> v1::Objec
         Some(runner) if runner.expires_at_ms != i64::MAX => runner.expires_at_ms,
         _ => 0,
     };
-    copied!(operator => v1::Operator [name created_at_ms created_by version_index] {
+    copy_fields!(operator => v1::Operator [name created_at_ms created_by version_index] {
         id: operator.id.to_string(),
         role: operator.role.to_proto().into(),
         certificate_fingerprint: operator.certificate.fingerprint.clone(),
@@ -171,15 +172,19 @@ pub(crate) fn access_history_to_proto(state: &State) -> Option<v1::AccessHistory
         let from_ms = period.from_ms;
         let until_ms = period.until_ms.unwrap_or(0);
         match &period.access {
-            Access::Operator(rights) => history.operators.push(copied!(rights => v1::AccessPeriod [name secrets] {
-                role: rights.role.to_proto().into(),
-                team: rights.team.clone().map(|(name, patterns)| v1::Team { name, patterns }),
-                expires_ms: rights.expires_ms.unwrap_or(0),
-                from_ms,
-                until_ms,
-            })),
+            Access::Operator(rights) => {
+                history.operators.push(copy_fields!(rights => v1::AccessPeriod [name secrets] {
+                    role: rights.role.to_proto().into(),
+                    team: rights.team.clone().map(|(name, patterns)| v1::Team { name, patterns }),
+                    expires_ms: rights.expires_ms.unwrap_or(0),
+                    from_ms,
+                    until_ms,
+                }));
+            }
             Access::Share(share) => {
-                history.shares.push(copied!(share => v1::SharePeriod [team service secret] { from_ms, until_ms, }));
+                history
+                    .shares
+                    .push(copy_fields!(share => v1::SharePeriod [team service secret] { from_ms, until_ms, }));
             }
         }
     }
@@ -218,7 +223,7 @@ pub(super) fn cluster_keys_to_proto(state: &State) -> v1::ClusterKeys {
 }
 
 fn manager_keys_to_proto(node: &NodeId, keys: &ManagerKeys) -> v1::ManagerKeys {
-    copied!(keys => v1::ManagerKeys [dek_epoch dek_created_at_ms at_ms] {
+    copy_fields!(keys => v1::ManagerKeys [dek_epoch dek_created_at_ms at_ms] {
         locks: keys.needs_unlock_key,
         order: keys.dek_order,
         node_id: node.to_string(),
@@ -227,6 +232,8 @@ fn manager_keys_to_proto(node: &NodeId, keys: &ManagerKeys) -> v1::ManagerKeys {
     })
 }
 
+/// Converts an order to all managers to replace their disk key (DEK), with the managers that have done so (`done`) and
+/// those that have not yet (`owing`).
 fn dek_order_to_proto(state: &State, order: &DekOrder) -> v1::DekOrder {
     let mut proto = v1::DekOrder {
         number: order.number,

@@ -33,21 +33,21 @@ pub(crate) fn monitoring_to_proto(state: &State) -> Option<v1::Monitoring> {
 }
 
 fn finding_to_proto(finding: &Finding) -> v1::Finding {
-    copied!(finding => v1::Finding [name since_ms what why command] {
+    copy_fields!(finding => v1::Finding [name since_ms what why command] {
         severity: finding.severity.to_proto().into(),
         secret_ids: finding.secrets.iter().map(ToString::to_string).collect(),
     })
 }
 
 fn mute_to_proto((name, mute): (&String, &Mute)) -> v1::Mute {
-    copied!(mute => v1::Mute [reason by until_ms] { name: name.clone(), })
+    copy_fields!(mute => v1::Mute [reason by until_ms] { name: name.clone(), })
 }
 
 fn receiver_to_proto(state: &State, name: &str, receiver: &Receiver) -> v1::Receiver {
     let (delivered_at_ms, delivered) = receiver.delivered.clone().unwrap_or_default();
     let (failing_since_ms, error) = receiver.failure.clone().unwrap_or_default();
     let destination = &receiver.destination;
-    copied!(destination => v1::Receiver [target heartbeat_ms] {
+    copy_fields!(destination => v1::Receiver [target heartbeat_ms] {
         name: name.to_owned(),
         is_held: state.is_receiver_suspended(receiver),
         kind: destination.kind.to_proto().into(),
@@ -62,12 +62,12 @@ fn receiver_to_proto(state: &State, name: &str, receiver: &Receiver) -> v1::Rece
 }
 
 fn forwarder_to_proto((name, forwarder): (&String, &Forwarder)) -> v1::Forwarder {
-    copied!(forwarder => v1::Forwarder [sequence at_ms] { name: name.clone(), })
+    copy_fields!(forwarder => v1::Forwarder [sequence at_ms] { name: name.clone(), })
 }
 
 fn backup_schedule_to_proto(schedule: &BackupSchedule) -> v1::BackupSchedule {
     let (failed_at_ms, error) = schedule.failure.clone().unwrap_or_default();
-    copied!(schedule => v1::BackupSchedule [every_ms recipients keep since_ms] {
+    copy_fields!(schedule => v1::BackupSchedule [every_ms recipients keep since_ms] {
         folder: schedule.directory.clone(),
         failed_at_ms,
         error,
@@ -75,7 +75,7 @@ fn backup_schedule_to_proto(schedule: &BackupSchedule) -> v1::BackupSchedule {
 }
 
 fn backup_to_proto(backup: &Backup) -> v1::BackupRecord {
-    copied!(backup => v1::BackupRecord [index bytes at_ms by] {
+    copy_fields!(backup => v1::BackupRecord [index bytes at_ms by] {
         hostname: backup.file.hostname.clone(),
         file: backup.file.path.clone(),
         scheduled: backup.is_scheduled,
@@ -84,7 +84,7 @@ fn backup_to_proto(backup: &Backup) -> v1::BackupRecord {
 }
 
 pub(crate) fn former_operator_to_proto(former: &FormerOperator) -> v1::FormerOperator {
-    copied!(former => v1::FormerOperator [name actor removed_at_ms patterns] {
+    copy_fields!(former => v1::FormerOperator [name actor removed_at_ms patterns] {
         shared_ids: former.shared.iter().map(ToString::to_string).collect(),
     })
 }

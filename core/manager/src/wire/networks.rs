@@ -24,7 +24,7 @@ pub(crate) fn encode_network_settings(network: v1::ClusterNetwork) -> Vec<u8> {
 ///
 /// A name that the cluster does not know is left as it is, because the network may exist in a worker's own Docker
 /// Engine.
-pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec) {
+pub(crate) fn add_shared_network_settings(state: &State, run: &mut v1::RunSpec) {
     if !state.supports(Feature::NETWORKS) || run.executor() != v1::Executor::Container {
         return;
     }
@@ -113,11 +113,11 @@ mod tests {
         let alias = v1::NetworkUse { name: "edge".into(), aliases: vec!["a".into()], ..Default::default() };
         for sent in [container(&["edge", "host"], vec![]), container(&["edge"], vec![alias])] {
             let mut run = sent.clone();
-            complete_networks(&cluster.state, &mut run);
+            add_shared_network_settings(&cluster.state, &mut run);
             assert_eq!(run.options.as_ref().unwrap().networks[0].own, Some(internal()));
             let spec = v1::ServiceSpec { name: "web".into(), run: Some(run), ..Default::default() };
             let stored = wire::requested_service_spec(&cluster.state, spec, &[]).unwrap().run;
-            assert_eq!(wire::own_networks(&stored), ["edge"]);
+            assert_eq!(wire::networks_created_by_workers(&stored), ["edge"]);
             let shown = run_spec::run_spec_for_clients(&stored);
             let sent_options = sent.options.filter(|options| !options.networks.is_empty());
             assert_eq!((shown.networks, shown.options), (sent.networks, sent_options));
@@ -129,7 +129,7 @@ mod tests {
         let mut cluster = cluster();
         let completed = |cluster: &TestCluster| {
             let mut run = container(&["shop_back"], vec![]);
-            complete_networks(&cluster.state, &mut run);
+            add_shared_network_settings(&cluster.state, &mut run);
             run
         };
         assert_eq!(completed(&cluster), container(&["shop_back"], vec![]));

@@ -38,6 +38,7 @@ fn event_to_change(state: &State, event: &Event) -> v1::Change {
     match event {
         Event::Put(key) => match find_object(state, key) {
             Some(object) => put_change(object),
+            // The object has been removed since this event.
             None => removal_change(key),
         },
         Event::Removed(key) => removal_change(key),
@@ -142,7 +143,7 @@ fn count_to_proto(count: usize) -> u64 {
 
 pub(crate) fn audit_record_to_proto(record: impl Borrow<AuditRecord>) -> v1::Object {
     let record = record.borrow();
-    copied!(record => v1::AuditRecord [sequence index at_ms actor from action object outcome detail] {
+    copy_fields!(record => v1::AuditRecord [sequence index at_ms actor from action object outcome detail] {
         previous: hex(&record.previous),
         hash: hex(&record.hash),
     })

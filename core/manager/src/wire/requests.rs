@@ -39,11 +39,12 @@ pub(crate) fn requested_service_spec(
         spec.grants.iter().map(|grant| requested_grant(state, grant, before)).collect::<Result<Vec<_>, _>>()?;
     limits::check_constraint_count(spec.constraints.len())?;
     let mut constraints = spec.constraints.iter().map(|text| Constraint::parse(text)).collect::<Result<Vec<_>, _>>()?;
+    // Older state formats store a constraint in a normalized form, and not as the user wrote it.
     if !state.supports(Feature::VERBATIM_CONSTRAINTS) {
         constraints = constraints.iter().map(Constraint::normalized).collect();
     }
 
-    let spec = copied!(spec => ServiceSpec [name labels max_per_node one_off] {
+    let spec = copy_fields!(spec => ServiceSpec [name labels max_per_node one_off] {
         constraints,
         run,
         mode: if spec.global { Mode::Global } else { Mode::Replicated(spec.replicas) },

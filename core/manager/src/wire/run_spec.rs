@@ -14,7 +14,7 @@ use crate::wire::error::Failure;
 
 pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
     let executor = requested_executor(&run)?;
-    Ok(copied!(run => RunSpec [
+    Ok(copy_fields!(run => RunSpec [
         image entrypoint command env user groups dir hostname init read_only networks container_labels stop_grace_ms
         force
     ] {
@@ -22,7 +22,7 @@ pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
         mounts: run.mounts.into_iter().map(requested_mount).collect::<Result<_, _>>()?,
         ports: run.ports.iter().map(requested_port).collect::<Result<_, _>>()?,
         stop_signal: normalize_signal(&run.stop_signal),
-        health: run.health.map(|check| copied!(check => HealthCheck [
+        health: run.health.map(|check| copy_fields!(check => HealthCheck [
             test interval_ms timeout_ms start_period_ms retries
         ] {})),
         reload: run.reload.map(requested_reload).transpose()?,
@@ -134,7 +134,7 @@ fn decode_other_options(run: &RunSpec) -> v1::RunSpec {
 }
 
 /// Names of the networks that workers create for a service.
-pub(crate) fn own_networks(run: &RunSpec) -> Vec<String> {
+pub(crate) fn networks_created_by_workers(run: &RunSpec) -> Vec<String> {
     let networks = decode_other_options(run).options.unwrap_or_default().networks;
     networks.into_iter().filter(|network| network.own.is_some()).map(|network| network.name).collect()
 }
@@ -150,14 +150,14 @@ pub(super) fn own_network_settings(run: &RunSpec, name: &str) -> Option<v1::Netw
 
 /// Whether the tasks can control the machine on which they run.
 pub(crate) fn controls_machine(run: &RunSpec) -> bool {
-    control_of_machine(run).is_some()
+    setting_that_controls_machine(run).is_some()
 }
 
 /// Names the first setting that would let a service's tasks take over their host, or returns `None` if there is none.
 ///
 /// Plain processes and reload hooks count, because they run as the worker's user. So do containers with access to the
 /// host's files, devices or processes.
-fn control_of_machine(run: &RunSpec) -> Option<&'static str> {
+fn setting_that_controls_machine(run: &RunSpec) -> Option<&'static str> {
     let other_options = decode_other_options(run);
     let options = other_options.options.unwrap_or_default();
     if run.executor == Executor::Process {
@@ -186,24 +186,25 @@ fn control_of_machine(run: &RunSpec) -> Option<&'static str> {
 
 /// Names the first setting that gives the tasks any access to their machine or to other containers on it, if there is
 /// one. This includes all settings that let them control the machine.
-pub(crate) fn way_out_of_container(state: &State, run: &RunSpec) -> Option<&'static str> {
-    if let Some(setting) = control_of_machine(run) {
+pub(crate) fn setting_that_leaves_container(state: &State, run: &RunSpec) -> Option<&'static str> {
+    if let Some(setting) = setting_that_controls_machine(run) {
         return Some(setting);
     }
     let other_options = decode_other_options(run);
     let options = other_options.options.unwrap_or_default();
-    let own_networks: Vec<(&String, &v1::Network)> =
+    let networks_with_settings: Vec<(&String, &v1::Network)> =
         options.networks.iter().filter_map(|network| Some((&network.name, network.own.as_ref()?))).collect();
 
     if run.networks.iter().any(|network| is_shared_namespace(network)) {
         Some("the network of the host or of another container")
     } else if is_shared_namespace(&options.pid_mode) || is_shared_namespace(&options.ipc_mode) {
         Some("the pid or ipc namespace of another container")
-    } else if own_networks.iter().any(|(_, network)| is_other_driver(&network.driver, &["bridge", "overlay"])) {
+    } else if networks_with_settings.iter().any(|(_, network)| is_other_driver(&network.driver, &["bridge", "overlay"]))
+    {
         Some("the driver of a network")
-    } else if own_networks.iter().any(|(_, network)| !network.driver_options.is_empty()) {
+    } else if networks_with_settings.iter().any(|(_, network)| !network.driver_options.is_empty()) {
         Some("driver options of a network")
-    } else if own_networks.iter().any(|(name, network)| has_own_subnet(state, name, network)) {
+    } else if networks_with_settings.iter().any(|(name, network)| has_own_subnet(state, name, network)) {
         Some("a subnet of its own")
     } else if other_options.mounts.iter().any(|mount| is_other_driver(&mount.driver, &["local"])) {
         Some("the driver of a volume")
@@ -286,7 +287,7 @@ pub(crate) fn requested_restart(policy: Option<v1::RestartPolicy>) -> RestartPol
     let Some(policy) = policy else {
         return RestartPolicy::default();
     };
-    copied!(policy => RestartPolicy [delay_ms max_attempts window_ms] {
+    copy_fields!(policy => RestartPolicy [delay_ms max_attempts window_ms] {
         condition: RestartCondition::from_proto(policy.condition()).unwrap_or(RestartCondition::Any),
     })
 }
@@ -296,19 +297,20 @@ pub(crate) fn requested_roll(settings: Option<v1::RollSettings>) -> RollSettings
     let Some(settings) = settings else {
         return RollSettings::default();
     };
-    copied!(settings => RollSettings [parallelism delay_ms monitor_ms max_failure_ppm] {
+    copy_fields!(settings => RollSettings [parallelism delay_ms monitor_ms max_failure_ppm] {
         on_failure: FailureAction::from_proto(settings.on_failure()).unwrap_or(FailureAction::Pause),
         order: RollOrder::from_proto(settings.order()).unwrap_or(RollOrder::StopFirst),
     })
 }
 
 /// Converts a run spec for clients. It leaves out the registry credentials, even though they are encrypted, and the
-/// network settings that [`complete_networks`](super::complete_networks) has added.
+/// network settings that [`add_shared_network_settings`](super::add_shared_network_settings) has added.
 pub(crate) fn run_spec_for_clients(run: &RunSpec) -> v1::RunSpec {
     let mut proto = self::run_spec_to_proto(run);
     if let Some(options) = &mut proto.options {
         options.credentials.clear();
         options.networks.retain_mut(|network| {
+            // `own` holds a network's settings, and `external` marks those that were copied from elsewhere.
             let has_copied_settings = network.external;
             if !has_copied_settings {
                 return true;
@@ -328,7 +330,7 @@ pub(crate) fn run_spec_to_proto(run: &RunSpec) -> v1::RunSpec {
     // Mounts, ports and the health check may be stored twice: in the state's own fields, and in more detail in the
     // encoded options. Prefer the detailed form if it exists.
     let v1::RunSpec { mounts, ports, health, options, .. } = decode_other_options(run);
-    copied!(run => v1::RunSpec [
+    copy_fields!(run => v1::RunSpec [
         image entrypoint command env user groups dir hostname init read_only networks container_labels stop_signal
         stop_grace_ms force
     ] {
@@ -384,20 +386,20 @@ fn reload_to_proto(reload: &Reload) -> v1::Reload {
 }
 
 pub(crate) fn restart_policy_to_proto(policy: &RestartPolicy) -> v1::RestartPolicy {
-    copied!(policy => v1::RestartPolicy [delay_ms max_attempts window_ms] {
+    copy_fields!(policy => v1::RestartPolicy [delay_ms max_attempts window_ms] {
         condition: policy.condition.to_proto().into(),
     })
 }
 
 pub(crate) fn roll_settings_to_proto(settings: &RollSettings) -> v1::RollSettings {
-    copied!(settings => v1::RollSettings [parallelism delay_ms monitor_ms max_failure_ppm] {
+    copy_fields!(settings => v1::RollSettings [parallelism delay_ms monitor_ms max_failure_ppm] {
         on_failure: settings.on_failure.to_proto().into(),
         order: settings.order.to_proto().into(),
     })
 }
 
 pub(crate) fn update_status_to_proto(status: &UpdateStatus) -> v1::UpdateStatus {
-    copied!(status => v1::UpdateStatus [started_at_ms completed_at_ms message] {
+    copy_fields!(status => v1::UpdateStatus [started_at_ms completed_at_ms message] {
         state: status.state.to_proto().into(),
     })
 }

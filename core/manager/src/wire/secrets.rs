@@ -64,7 +64,7 @@ fn retire_hook_to_proto(state: &State, id: &SecretId) -> Option<v1::RetireHook> 
 /// because the state keeps them elsewhere.
 pub(crate) fn secret_basics_to_proto(secret: &Secret) -> v1::Secret {
     let (schedule_error_at_ms, schedule_error) = secret.schedule_failure.as_deref().cloned().unwrap_or_default();
-    copied!(secret => v1::Secret [
+    copy_fields!(secret => v1::Secret [
         labels max_age_ms keep_versions created_at_ms updated_at_ms version_index lease_ms keep_ms
     ] {
         id: secret.id.as_str().to_owned(),
@@ -120,7 +120,7 @@ fn versions_to_proto(secret: &Secret) -> Vec<v1::Version> {
 /// Converts one version of a secret. `same_as` is the number of the oldest earlier version with the same value, or 0 if
 /// there is none. The fields that the version itself does not store stay empty, for [`secret_to_proto`] to fill in.
 fn version_to_proto(version: &Version, same_as: u32) -> v1::Version {
-    copied!(version => v1::Version [number size created_at_ms state_since_ms] {
+    copy_fields!(version => v1::Version [number size created_at_ms state_since_ms] {
         id: version.id.as_str().to_owned(),
         same_as,
         same_trimmed_as: 0,
@@ -145,7 +145,7 @@ pub(crate) fn rotation_to_proto(state: &State, rotation: &Rotation) -> v1::Objec
             settled: progress.settled,
         }
     });
-    copied!(rotation => v1::Rotation [
+    copy_fields!(rotation => v1::Rotation [
         to actor message started_at_ms finished_at_ms version_index paused
     ] {
         id: rotation.id.to_string(),
@@ -176,7 +176,7 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
     };
     let is_unconfirmed = file_record.state == FileRecordState::Unconfirmed;
     let copy = if is_unconfirmed { Some(unconfirmed_copy_to_proto(state, key)) } else { None };
-    copied!(file_record => v1::FileRecord [since_ms verified message erasure_pending] {
+    copy_fields!(file_record => v1::FileRecord [since_ms verified message erasure_pending] {
         node_id: key.node.to_string(),
         task_id: key.task.to_string(),
         secret_id: key.secret.to_string(),

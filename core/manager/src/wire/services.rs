@@ -10,7 +10,7 @@ use super::run_spec;
 use super::secrets::secret_name;
 
 pub(crate) fn service_to_proto(state: &State, service: &Service) -> v1::Object {
-    copied!(service => v1::Service [created_at_ms updated_at_ms version_index generation] {
+    copy_fields!(service => v1::Service [created_at_ms updated_at_ms version_index generation] {
         id: service.id.to_string(),
         hidden: false,
         spec: Some(spec_to_proto(state, &service.spec)),
@@ -25,7 +25,7 @@ fn spec_to_proto(state: &State, spec: &ServiceSpec) -> v1::ServiceSpec {
         Mode::Replicated(replicas) => (false, replicas),
         Mode::Global => (true, 0),
     };
-    copied!(spec => v1::ServiceSpec [name labels max_per_node one_off] {
+    copy_fields!(spec => v1::ServiceSpec [name labels max_per_node one_off] {
         global,
         replicas,
         grants: spec.grants.iter().map(|grant| grant_to_proto(state, grant)).collect(),
@@ -39,7 +39,7 @@ fn spec_to_proto(state: &State, spec: &ServiceSpec) -> v1::ServiceSpec {
 
 fn grant_to_proto(state: &State, grant: &Grant) -> v1::Grant {
     let (on_change, signal) = on_change_to_proto(&grant.on_change);
-    copied!(grant => v1::Grant [target uid gid mode] {
+    copy_fields!(grant => v1::Grant [target uid gid mode] {
         secret_id: grant.secret.to_string(),
         secret_name: secret_name(state, &grant.secret),
         pinned: grant.pinned.unwrap_or(0),
@@ -50,7 +50,7 @@ fn grant_to_proto(state: &State, grant: &Grant) -> v1::Grant {
 
 pub(crate) fn task_to_proto(state: &State, task: &Task) -> v1::Object {
     let run = state.services().get(&task.service).and_then(|service| service.run_spec_of(task.generation));
-    copied!(task => v1::Task [name slot created_at_ms version_index generation] {
+    copy_fields!(task => v1::Task [name slot created_at_ms version_index generation] {
         id: task.id.to_string(),
         hidden: false,
         service_id: task.service.to_string(),
@@ -72,7 +72,7 @@ pub(crate) fn task_to_proto(state: &State, task: &Task) -> v1::Object {
 
 pub(crate) fn secret_file_to_proto(state: &State, file: &SecretFile) -> v1::SecretFile {
     let (on_change, signal) = on_change_to_proto(&file.on_change);
-    copied!(file => v1::SecretFile [version target uid gid mode] {
+    copy_fields!(file => v1::SecretFile [version target uid gid mode] {
         secret_id: file.secret.to_string(),
         secret_name: secret_name(state, &file.secret),
         version_id: file.version_id.to_string(),

@@ -17,8 +17,8 @@ pub(super) fn swarm_copy_to_proto(copy: &SwarmCopy) -> v1::SwarmCopy {
     let services = copy
         .services
         .iter()
-        .map(|service| copied!(service => v1::SwarmService [name tasks hostnames reverted_at_ms problem] {}));
-    copied!(copy => v1::SwarmCopy [service swarm_id names ids unreachable revoked] {
+        .map(|service| copy_fields!(service => v1::SwarmService [name tasks hostnames reverted_at_ms problem] {}));
+    copy_fields!(copy => v1::SwarmCopy [service swarm_id names ids unreachable revoked] {
         services: services.collect(),
     })
 }
@@ -75,7 +75,7 @@ fn swarm_value_from_proto(value: v1::SwarmValue) -> Result<((SecretId, u32), Swa
     let v1::SwarmCopy { names, ids, services, unreachable, .. } = value.copy.unwrap_or_default();
     let services = services
         .into_iter()
-        .map(|service| copied!(service => SwarmService [name tasks hostnames reverted_at_ms problem] {}));
+        .map(|service| copy_fields!(service => SwarmService [name tasks hostnames reverted_at_ms problem] {}));
     let copy = SwarmCopy { names, ids, services: services.collect(), unreachable, ..SwarmCopy::default() };
     Ok(((SecretId::new(value.secret_id), value.version), copy))
 }

@@ -30,7 +30,8 @@ impl ValueOrigin {
         if id.as_str().ends_with(GENERATED) { Self::Generated } else { Self::Manual }
     }
 
-    /// Turns a random id into the id of a new version with this origin.
+    /// Turns a random id into the id of a new version. If the managers have generated the value, the end of the id is
+    /// overwritten with the marker [`GENERATED`], from which [`Self::of_version`] later reads the origin.
     pub(crate) fn version_id(self, mut random: String) -> VersionId {
         if self == Self::Generated {
             random.replace_range(random.len().saturating_sub(GENERATED.len()).., GENERATED);

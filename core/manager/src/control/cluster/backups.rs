@@ -46,6 +46,7 @@ pub(crate) async fn backup(context: &Context, request: Request<v1::BackupRequest
     let caller = Caller::from_request(&request);
     let mut request = request.into_inner();
     let open = |mut leader: ControlClient<Channel>, request| async move { leader.backup(request).await };
+    // The result is `Ok(None)` if this manager leads.
     let is_leader = match forward::open_leader_stream(context, &caller, &request, START_TIMEOUT, open).await {
         Ok(Some(chunks_from_leader)) => return Ok(chunks_from_leader),
         Ok(None) => true,

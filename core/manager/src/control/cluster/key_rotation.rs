@@ -60,7 +60,7 @@ impl AutolockSettings {
 }
 
 /// The number of the disk key (DEK) rotation that the Raft entry at `index` started, or 0 if it started none.
-pub(crate) fn dek_order_at(context: &Context, index: u64) -> u64 {
+pub(crate) fn dek_rotation_started_by(context: &Context, index: u64) -> u64 {
     context.replica.read(|state| {
         let mut newest_first = state.keys().dek_orders.iter().rev();
         match newest_first.find(|dek_order| dek_order.index == index) {
@@ -93,12 +93,12 @@ pub(crate) async fn keep_unlock_key(
     request: v1::KeepUnlockKeyRequest,
 ) -> CallResult<v1::KeepUnlockKeyResponse> {
     let index = call.propose(Command::ConfirmUnlockKey { epoch: request.epoch }).await?.index;
-    Ok(v1::KeepUnlockKeyResponse { order: dek_order_at(&call, index), index })
+    Ok(v1::KeepUnlockKeyResponse { order: dek_rotation_started_by(&call, index), index })
 }
 
 pub(crate) async fn rotate_dek(call: Call, request: v1::RotateDekRequest) -> CallResult<v1::RotateDekResponse> {
     let plan = call.make_plan(&request.plan_basis, plan::dek_rotation)?;
     let index = call.carry_out(&plan, request.plan_only, vec![Command::OrderDek]).await?;
-    let order = if request.plan_only { 0 } else { dek_order_at(&call, index) };
+    let order = if request.plan_only { 0 } else { dek_rotation_started_by(&call, index) };
     Ok(v1::RotateDekResponse { plan: Some(plan.proto), order, index })
 }

@@ -44,7 +44,7 @@ fn check_may_update(call: &Call, request: &v1::UpdateClusterRequest) -> Result<(
 pub(super) async fn update(call: Call, request: v1::UpdateClusterRequest) -> CallResult<v1::UpdateClusterResponse> {
     check_may_update(&call, &request)?;
     if request.group_admins.is_some() {
-        teams::check_format(&call)?;
+        teams::check_teams_supported(&call)?;
     }
     validate_update(&call, &request)?;
     let autolock_settings = key_rotation::AutolockSettings::read(&call)?;
@@ -59,7 +59,7 @@ pub(super) async fn update(call: Call, request: v1::UpdateClusterRequest) -> Cal
         commands.push(autolock_settings.switch_command(&call, autolock, is_confirmed));
     }
     let confirms_restore = request.old_cluster_gone && !plan_only && plan.proto.runnable;
-    let rotations = if confirms_restore { replace_refused_accounts(&call).await? } else { Vec::new() };
+    let rotations = if confirms_restore { rotations_of_outdated_passwords(&call).await? } else { Vec::new() };
     commands.extend(settings_commands(request));
     commands.extend(rotations);
 
@@ -95,7 +95,7 @@ fn validate_update(call: &Call, request: &v1::UpdateClusterRequest) -> Result<()
 ///
 /// The commands must be part of the same change that confirms the restore. Otherwise syncing would resume first, and
 /// push the outdated passwords into services that still work.
-async fn replace_refused_accounts(call: &Call) -> Result<Vec<Command>, Failure> {
+async fn rotations_of_outdated_passwords(call: &Call) -> Result<Vec<Command>, Failure> {
     let secrets: Vec<Secret> = call.replica.read(|state| {
         let awaits_confirmation = state.outside_held_since_ms().is_some();
         if !awaits_confirmation {

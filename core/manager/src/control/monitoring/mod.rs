@@ -30,7 +30,7 @@ const FORWARDERS_MAX: usize = 24;
 /// Maximum length of a name or a setting, in bytes.
 const TEXT_MAX: usize = 300;
 
-fn check_format(call: &Call) -> Result<(), Failure> {
+fn check_monitoring_supported(call: &Call) -> Result<(), Failure> {
     if u32::from(call.replica.read(State::format)) < MONITORING_FORMAT {
         return Err(Failure::precondition(
             "not all managers support alerts and scheduled backups yet; upgrade the older ones first",
@@ -41,7 +41,7 @@ fn check_format(call: &Call) -> Result<(), Failure> {
 
 /// Proposes a change of the monitoring state if all managers support it. Returns the index of the change.
 async fn propose_change(call: &Call, change: MonitoringChange) -> Result<u64, Failure> {
-    check_format(call)?;
+    check_monitoring_supported(call)?;
     Ok(call.propose(Command::Monitoring(change)).await?.index)
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn update(
     call: Call,
     request: v1::UpdateMonitoringRequest,
 ) -> CallResult<v1::UpdateMonitoringResponse> {
-    check_format(&call)?;
+    check_monitoring_supported(&call)?;
     if request.delay_ms.is_some_and(|delay_ms| !DELAYS_MS.contains(&delay_ms)) {
         return Err(Failure::invalid("the delay must be between a second and an hour"));
     }

@@ -11,7 +11,7 @@ use wardroom_state::model::monitoring::{Delivery, Destination, ReceiverKind};
 use wardroom_state::refusal::{Noun, Refusal};
 use wardroom_state::validate;
 
-use super::{check_format, check_text, propose_change};
+use super::{check_monitoring_supported, check_text, propose_change};
 use crate::control::call::{Call, CallResult};
 use crate::monitoring::delivery;
 use crate::wire::SameNames;
@@ -30,7 +30,7 @@ const ALERTS_PATH: &str = "/api/v2/alerts";
 /// Adds or replaces a receiver, but only if a test message reaches it. If the request gives an existing receiver a new
 /// address, the old address is told so.
 pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> CallResult<v1::AddReceiverResponse> {
-    check_format(&call)?;
+    check_monitoring_supported(&call)?;
     validate::secret_name(&request.name)?;
     let existing =
         call.replica.read(|state| Some(state.monitoring().receivers.get(&request.name)?.destination.clone()));
@@ -62,8 +62,8 @@ fn active_destination(call: &Call, name: &str) -> Option<Destination> {
     })
 }
 
-/// Sends a last message to an alert receiver that was removed or redirected, saying who did that. This way nobody can
-/// silence alerts unnoticed.
+/// Sends a last message to an alert receiver that was removed or redirected, saying what happened (`what`) and who did
+/// it. This way nobody can silence alerts unnoticed. Without an `old_destination`, nothing is sent.
 ///
 /// A failure to send is only logged, because it must be possible to remove a receiver that is down.
 async fn send_final_notice(call: &Call, old_destination: Option<Destination>, what: &str) {

@@ -59,6 +59,7 @@ async fn admit(call: Call, mut request: v1::AdmitRequest) -> CallResult<v1::Admi
     let token_text = take_secret(request.token.take());
     let key_fingerprint = request_key_fingerprint(&request.csr_pem)
         .map_err(|error| Failure::invalid(format!("the certificate request is invalid: {error}")))?;
+    // Join tokens expire by this machine's clock, and runners' tokens by the cluster's.
     let local_ms = call.clock.now_ms();
     let cluster_ms = call.now_ms();
     let token_check =

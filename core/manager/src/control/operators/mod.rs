@@ -104,11 +104,11 @@ fn new_operator(id: &str, request: &v1::AddOperatorRequest, role: OperatorRole) 
 
 fn check_team_and_unix_user(call: &Call, request: &v1::AddOperatorRequest, role: OperatorRole) -> Result<(), Failure> {
     if !request.team.is_empty() {
-        teams::check_format(call)?;
+        teams::check_teams_supported(call)?;
         teams::check_name(&request.team)?;
     }
     if !request.unix_user.is_empty() {
-        teams::check_format(call)?;
+        teams::check_teams_supported(call)?;
         validate::unix_user(&request.unix_user)?;
         if role == OperatorRole::Runner {
             return Err(Failure::invalid("a runner has a token, and cannot be a Unix user"));
@@ -137,13 +137,13 @@ fn add_operator_commands(add: Command, id: &str, request: &v1::AddOperatorReques
 /// Changes an operator's role or team. An empty team in the request removes the operator from its team. If the operator
 /// loses access to secrets, this also records which ones the operator could read until now.
 pub(super) async fn update(call: Call, request: v1::UpdateOperatorRequest) -> CallResult<v1::UpdateOperatorResponse> {
-    teams::check_format(&call)?;
+    teams::check_teams_supported(&call)?;
     let (id, former_access) = call.replica.read(|state| {
         let operator = state.find_operator(&request.reference)?;
         let current_team = state.teams().members.get(&operator.id);
         let joins_other_team = request.team.as_ref().is_some_and(|team| !team.is_empty() && Some(team) != current_team);
         let loses_access = joins_other_team || request.role() == v1::OperatorRole::Viewer;
-        let former_access = if loses_access { former_access_command(state, operator) } else { None };
+        let former_access = if loses_access { record_former_access_command(state, operator) } else { None };
         Ok::<_, Refusal>((operator.id.clone(), former_access))
     })?;
 
@@ -184,7 +184,7 @@ fn certified_role(role: OperatorRole) -> Option<Role> {
 pub(super) async fn remove(call: Call, request: v1::RemoveOperatorRequest) -> CallResult<v1::RemoveOperatorResponse> {
     let (id, former_access) = call.replica.read(|state| {
         let operator = state.find_operator(&request.reference)?;
-        Ok::<_, Refusal>((operator.id.clone(), former_access_command(state, operator)))
+        Ok::<_, Refusal>((operator.id.clone(), record_former_access_command(state, operator)))
     })?;
     let mut commands = vec![Command::RemoveOperator { id: id.clone() }];
     if let Some(command) = former_access {
@@ -196,7 +196,7 @@ pub(super) async fn remove(call: Call, request: v1::RemoveOperatorRequest) -> Ca
 
 /// Returns the command that records which secrets an operator could read before losing access, so that findings can say
 /// which values the operator may still know. Returns `None` for a viewer, or if the state's format has no such records.
-fn former_access_command(state: &State, operator: &Operator) -> Option<Command> {
+fn record_former_access_command(state: &State, operator: &Operator) -> Option<Command> {
     if !state.supports(Feature::FORMER_OPERATORS) {
         return None;
     }

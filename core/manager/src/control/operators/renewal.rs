@@ -5,7 +5,7 @@ use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::operator::OperatorRole;
 
-use super::former_access_command;
+use super::record_former_access_command;
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -63,7 +63,7 @@ pub(super) fn prepare(
     let mut commands = vec![Command::RemoveOperator { id: operator.id.clone() }];
     // A renewal as a viewer takes away any access to secrets that the old role had.
     if role == OperatorRole::Viewer
-        && let Some(command) = former_access_command(state, operator)
+        && let Some(command) = record_former_access_command(state, operator)
     {
         commands.push(command);
     }

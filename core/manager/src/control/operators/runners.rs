@@ -265,7 +265,8 @@ fn resolve_lend_request(
     Ok(LendRequest::Service(Box::new(spec)))
 }
 
-/// The spec of a service with one task, which holds the requested files on the runner's node.
+/// The spec of a service with one task, which holds the requested files on the runner's node. Its labels describe what
+/// the runner does with those files, such as the name of the program that it runs.
 fn runner_service_spec(node: &NodeId, request: v1::LendSecretsRequest) -> v1::ServiceSpec {
     let program = request.program.chars().filter(|c| !c.is_control()).take(PROGRAM_CHARACTERS_MAX).collect();
     let mut labels = BTreeMap::from([("wardroom.run".to_owned(), program)]);

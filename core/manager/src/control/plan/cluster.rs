@@ -8,7 +8,7 @@ use wardroom_state::model::keys::{FIRST_UNLOCK_KEY, ManagerKeys};
 use wardroom_state::model::node::{Node, NodeState};
 use wardroom_state::refusal::Refusal;
 
-use crate::control::plan::{Health, Plan, abbreviate_list, counted, key_inputs};
+use crate::control::plan::{Health, Plan, abbreviate_list, counted, key_fingerprint_inputs};
 use crate::sources::database_path;
 use crate::wire::error::Failure;
 
@@ -50,7 +50,7 @@ pub(crate) fn cluster_update(
     // Include the requested settings in the plan's fingerprint (its basis), so that confirming one plan does not
     // authorize a different request.
     let settings = v1::UpdateClusterRequest { plan_only: false, plan_basis: String::new(), ..request.clone() };
-    Ok(plan.finish(&format!("update {settings:?}"), key_inputs(state)))
+    Ok(plan.finish_with_fingerprint(&format!("update {settings:?}"), key_fingerprint_inputs(state)))
 }
 
 /// Adds a step for each numeric setting that the request changes.
@@ -188,7 +188,7 @@ pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Resu
     // List the hosts on which the old root stays, and those at which the new one arrives.
     plan.proto.stays = hostnames(&unreachable);
     plan.proto.arrives = hostnames(&reachable);
-    Ok(plan.finish("rotate root", [cluster.id.to_string(), cluster.version_index.to_string()]))
+    Ok(plan.finish_with_fingerprint("rotate root", [cluster.id.to_string(), cluster.version_index.to_string()]))
 }
 
 /// Adds a step for each operator with a valid certificate or token, which says how the new root CA affects that
@@ -255,7 +255,7 @@ impl<'a> Managers<'a> {
         plan.add_check(CheckLevel::Warn, "earlier backups can still be decrypted by their recipients");
         plan.proto.stays = hostnames(&self.down);
         plan.proto.arrives = hostnames(&self.reachable);
-        plan.finish(subject, key_inputs(self.state))
+        plan.finish_with_fingerprint(subject, key_fingerprint_inputs(self.state))
     }
 
     /// Adds the steps for a new unlock key, which is created when autolock is turned on or the key is rotated.

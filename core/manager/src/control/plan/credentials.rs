@@ -15,7 +15,7 @@ use crate::wire;
 
 /// Adds the warnings about database accounts and keys to a rotation's plan: what delays the withdrawal of the current
 /// account or key, and each use that will keep it working after the rotation.
-pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, erase_old: bool) {
+pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &Secret, erase_old: bool) {
     warn_about_old_sessions(plan, state, secret);
     let Some(current) = secret.current else { return };
     let kind = if state.retire_hooks().contains_key(&secret.id) {
@@ -51,8 +51,8 @@ pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, e
 /// again, we cannot tell those old sessions from new ones, so we cannot end them.
 fn warn_about_old_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
     let mut old_credentials = state.old_credentials(&secret.id).map(|(_, credential)| credential);
-    // The next value may take the newest account that is disabled and unused. Its sessions are not known to have ended,
-    // or it would be `Closed`.
+    // The next value may take the newest account that is disabled and unused. An account stays in the stage `Disabled`
+    // until its sessions are known to have ended.
     let reusable =
         old_credentials.rfind(|credential| credential.stage == Stage::Disabled && credential.uses.is_empty());
     if let Some(account) = reusable {
@@ -94,12 +94,13 @@ fn warn_about_open_connections(plan: &mut Plan, state: &State, secret: &Secret) 
 
 /// Adds to a revocation's plan the steps that disable database accounts and revoke keys at their provider. `version` is
 /// `None` if the whole secret is revoked.
-pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret, version: Option<u32>) {
+pub(super) fn add_revocation_steps(plan: &mut Plan, state: &State, secret: &Secret, version: Option<u32>) {
     let open_credentials: Vec<_> = state
         .credentials_of(&secret.id)
         .filter(|(key, credential)| credential.is_open() && version.is_none_or(|number| number == key.version))
         .collect();
-    let restore_condition = if state.outside_held_since_ms().is_some() {
+    let awaits_restore_confirmation = state.outside_held_since_ms().is_some();
+    let restore_condition = if awaits_restore_confirmation {
         ", once an administrator confirms that the old cluster is shut down"
     } else {
         ""
@@ -146,7 +147,7 @@ pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret,
 ///
 /// Also warns if one of the `copies` contains an old account or key that still works. Once that copy is written off, it
 /// no longer delays the withdrawal.
-pub(super) fn add_to_write_off(
+pub(super) fn add_write_off_steps(
     plan: &mut Plan,
     state: &State,
     copies: &[FileRecordKey],

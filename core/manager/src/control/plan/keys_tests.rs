@@ -15,7 +15,7 @@ fn health(unreachable: &[&str]) -> Health {
     Health {
         leader: "host-m1".into(),
         unreachable: unreachable.iter().map(ToString::to_string).collect(),
-        confirmed: false,
+        is_leader_confirmed: false,
     }
 }
 

@@ -62,7 +62,7 @@ impl Plan {
     ///
     /// The hash is FNV-1a, which is the same on every manager and in every build. It detects changes, but does not
     /// protect against forgery.
-    fn finish(mut self, subject: &str, inputs: impl IntoIterator<Item = String>) -> Self {
+    fn finish_with_fingerprint(mut self, subject: &str, inputs: impl IntoIterator<Item = String>) -> Self {
         const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
         const FNV_PRIME: u64 = 0x0100_0000_01b3;
         self.proto.runnable = self.check_runnable().is_ok();
@@ -106,7 +106,7 @@ pub(crate) struct Health {
     pub(crate) unreachable: Vec<String>,
     /// Whether a quorum has recently confirmed the leader. If so, we know that enough managers are up, even if
     /// `unreachable` lists some because they have not sent us a status yet.
-    pub(crate) confirmed: bool,
+    pub(crate) is_leader_confirmed: bool,
 }
 
 impl Health {
@@ -131,7 +131,7 @@ impl Health {
             .filter(|(_, entry)| matches!(entry, StatusEntry::Unreachable(_)))
             .map(|(node_id, _)| node_id.to_owned())
             .collect();
-        Ok(Self { leader, unreachable, confirmed: is_leader_confirmed })
+        Ok(Self { leader, unreachable, is_leader_confirmed })
     }
 
     /// Fails if too few managers are reachable for a quorum. The error is `Unavailable`, as for any other request
@@ -157,7 +157,7 @@ impl Health {
         let counts = format!("{} of {} reachable, {quorum} needed", reachable.len(), counted(total, "manager"));
         let names = unreachable.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>().join(", ");
 
-        if reachable.len() < quorum && self.confirmed {
+        if reachable.len() < quorum && self.is_leader_confirmed {
             new_check(v1::CheckLevel::Warn, format!("quorum: confirmed; no status yet from {names}"))
         } else if reachable.len() < quorum {
             new_check(v1::CheckLevel::Blocked, format!("no quorum: {counts}; start {names}"))
@@ -171,17 +171,17 @@ impl Health {
 
 /// The ids and versions that go into the fingerprint of a plan for a secret. They cover the secret, the services that
 /// use it, and those services' tasks and nodes.
-fn secret_inputs(state: &State, secret: &Secret) -> Vec<String> {
+fn secret_fingerprint_inputs(state: &State, secret: &Secret) -> Vec<String> {
     let mut inputs = vec![secret.id.to_string(), secret.version_index.to_string()];
     for service in state.services_with(&secret.id) {
-        inputs.extend(service_inputs(state, service));
+        inputs.extend(service_fingerprint_inputs(state, service));
     }
     inputs
 }
 
 /// The ids and versions that go into the fingerprint of a plan for a service. They cover the service, its live tasks,
 /// and their nodes.
-fn service_inputs(state: &State, service: &Service) -> Vec<String> {
+fn service_fingerprint_inputs(state: &State, service: &Service) -> Vec<String> {
     let mut inputs = vec![service.id.to_string(), service.version_index.to_string()];
     for task in state.tasks_of(&service.id).filter(|task| task.is_live()) {
         inputs.push(task.id.to_string());
@@ -192,7 +192,7 @@ fn service_inputs(state: &State, service: &Service) -> Vec<String> {
 
 /// The ids and versions that go into the fingerprint of a plan for a node. They cover the node, its live tasks, and the
 /// managers.
-fn node_inputs(state: &State, node: &Node) -> Vec<String> {
+fn node_fingerprint_inputs(state: &State, node: &Node) -> Vec<String> {
     let mut inputs = vec![node.id.to_string(), node.version_index.to_string()];
     inputs.extend(state.tasks_on(&node.id).filter(|task| task.is_live()).map(|task| task.id.to_string()));
     inputs.extend(manager_ids(state));
@@ -201,7 +201,7 @@ fn node_inputs(state: &State, node: &Node) -> Vec<String> {
 
 /// The ids and versions that go into the fingerprint of a plan that changes the managers' keys. They cover the cluster
 /// object, its newest unlock key and disk key rotation, and the managers.
-fn key_inputs(state: &State) -> Vec<String> {
+fn key_fingerprint_inputs(state: &State) -> Vec<String> {
     let cluster_version = state.cluster().map(|cluster| cluster.version_index).unwrap_or_default();
     let keys = state.keys();
     let mut inputs =
@@ -215,12 +215,12 @@ fn manager_ids(state: &State) -> impl Iterator<Item = String> {
 }
 
 /// The hostnames of the workers that have files with certain versions of a secret.
-struct Holders {
+struct WorkersWithValue {
     connected: Vec<String>,
     unreachable: Vec<String>,
 }
 
-impl Holders {
+impl WorkersWithValue {
     fn find(state: &State, secret: &SecretId, includes_version: impl Fn(u32) -> bool) -> Self {
         let nodes: BTreeSet<NodeId> = state
             .file_records_of_secret(secret)
@@ -233,7 +233,7 @@ impl Holders {
     }
 
     /// Lists in the plan the hosts that the value leaves at once, and those on which it stays until they reconnect.
-    fn list_in_plan(self, plan: &mut Plan) {
+    fn list_hosts_in_plan(self, plan: &mut Plan) {
         plan.proto.leaves = self.connected;
         plan.proto.stays = self.unreachable;
     }

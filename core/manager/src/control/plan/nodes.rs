@@ -11,7 +11,7 @@ use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
 
 use crate::control::nodes::NodeChange;
-use crate::control::plan::{Health, Plan, counted, new_check, node_inputs};
+use crate::control::plan::{Health, Plan, counted, new_check, node_fingerprint_inputs};
 use crate::membership::QuorumRisk;
 use crate::placement::is_node_eligible;
 
@@ -63,7 +63,7 @@ pub(crate) fn node_update(
     if loses_files {
         plan.proto.leaves = vec![node.hostname.clone()];
     }
-    plan.finish(&format!("update {change:?}"), node_inputs(state, node))
+    plan.finish_with_fingerprint(&format!("update {change:?}"), node_fingerprint_inputs(state, node))
 }
 
 /// Plans the removal of a node. A manager cannot be removed, and a node that is not down only with `force`.
@@ -104,7 +104,7 @@ pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Hea
         plan.add_check(CheckLevel::Warn, text);
     }
     warn_about_stranded_services(&mut plan, state, node, &evictions);
-    plan.finish(&format!("remove {force}"), node_inputs(state, node))
+    plan.finish_with_fingerprint(&format!("remove {force}"), node_fingerprint_inputs(state, node))
 }
 
 fn node_subject(node: &Node) -> String {
@@ -191,7 +191,7 @@ fn add_promotion(plan: &mut Plan, state: &State, node: &Node) {
             "an even number of managers tolerates no more failures than the odd number below it",
         );
     }
-    // A promotion is planned only if the desired role is worker, so a manager's demotion has not finished yet.
+    // Only a node whose desired role is worker can be promoted. If it is still a manager, it is being demoted.
     let is_still_being_demoted = node.role == Role::Manager;
     if is_still_being_demoted {
         let refusal = Refusal::StillDemoting { node: node.hostname.clone() };
@@ -224,6 +224,7 @@ fn add_demotion(plan: &mut Plan, state: &State, node: &Node, risk: Option<&Quoru
     let detail = "loses its vote, then its keys and its copy of the state, and becomes a worker";
     plan.add_step(PlanAction::Cut, subject, detail);
     let before = count_managers(state);
+    // `before` already leaves the node out if its demotion was requested earlier.
     let is_counted = node.desired_role == Role::Manager;
     let after = if is_counted { before.saturating_sub(1) } else { before };
     plan.proto.checks.push(tolerance_check(before, after));

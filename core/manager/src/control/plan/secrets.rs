@@ -12,8 +12,8 @@ use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::cluster::Managers;
 use crate::control::plan::{
-    Health, Holders, Plan, counted, credentials, hostnames, live_tasks, nodes_of, secret_inputs, services, swarms,
-    unconfirmed_copies,
+    Health, Plan, WorkersWithValue, counted, credentials, hostnames, live_tasks, nodes_of, secret_fingerprint_inputs,
+    services, swarms, unconfirmed_copies,
 };
 use crate::sources::{database_path, issuing_path};
 use crate::wire::error::Failure;
@@ -46,7 +46,7 @@ pub(crate) fn rotation(
     }
     add_old_version_steps(&mut plan, state, secret, erase_old);
 
-    let holders = Holders::find(state, &secret.id, |version| Some(version) == secret.current);
+    let holders = WorkersWithValue::find(state, &secret.id, |version| Some(version) == secret.current);
     holders.add_reachability_check(&mut plan);
     if erase_old {
         // A rotation that erases the old value also checks for copies of all earlier values. So the warning covers
@@ -71,11 +71,11 @@ pub(crate) fn rotation(
     if let Some(fingerprint) = fingerprint {
         add_reused_value_check(&mut plan, secret, fingerprint);
     }
-    credentials::add_to_rotation(&mut plan, state, secret, erase_old);
+    credentials::add_rotation_warnings(&mut plan, state, secret, erase_old);
 
-    holders.list_in_plan(&mut plan);
+    holders.list_hosts_in_plan(&mut plan);
     plan.proto.arrives = hostnames(state, &receiving_nodes);
-    Ok(plan.finish("rotate", secret_inputs(state, secret)))
+    Ok(plan.finish_with_fingerprint("rotate", secret_fingerprint_inputs(state, secret)))
 }
 
 /// Adds the plan steps that say how a new version of the secret affects one service. They cover the secret's own files,
@@ -92,7 +92,7 @@ fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secre
             // So describe it as unpinned.
             add_grant_step(plan, state, service, &Grant { pinned: None, ..template.clone() });
             if template.on_change == OnChange::Auto {
-                auto_targets.push(services::insertion_target(template, grant));
+                auto_targets.push(services::target_of_value_in_template(template, grant));
             }
         }
         if grant.on_change == OnChange::Auto {
@@ -164,7 +164,8 @@ fn add_old_version_steps(plan: &mut Plan, state: &State, secret: &Secret, erase_
 /// The secret keeps its newest `keep_versions` versions. With `erase_old`, the current version is destroyed even so,
 /// and with it every other version that has the same value.
 fn add_retention_steps(plan: &mut Plan, secret: &Secret, erase_old: bool) {
-    let newest_first: Vec<&Version> = secret.versions.values().rev().filter(|version| is_retainable(version)).collect();
+    let newest_first: Vec<&Version> =
+        secret.versions.values().rev().filter(|version| counts_toward_keep_limit(version)).collect();
     let keep_count = usize::try_from(secret.keep_versions).unwrap_or(usize::MAX);
     let (retained, surplus) = newest_first.split_at(keep_count.min(newest_first.len()));
 
@@ -191,7 +192,7 @@ fn add_retention_steps(plan: &mut Plan, secret: &Secret, erase_old: bool) {
 }
 
 /// Whether the version still has its value, and so counts toward the number of versions that a secret keeps.
-fn is_retainable(version: &Version) -> bool {
+fn counts_toward_keep_limit(version: &Version) -> bool {
     version.encrypted.is_some()
         && matches!(version.state, VersionState::Current | VersionState::Superseded | VersionState::Failed)
 }
@@ -239,7 +240,7 @@ pub(crate) fn revocation(
     }
     let swarm_copies = swarms::synced_copies(state, &secret.id, version);
     swarms::add_revocation_steps(&mut plan, &swarm_copies);
-    let holders = Holders::find(state, &secret.id, |number| contains_version(&versions, number));
+    let holders = WorkersWithValue::find(state, &secret.id, |number| contains_version(&versions, number));
     for hostname in &holders.connected {
         plan.add_step(PlanAction::Erase, hostname, "overwrites and removes the files, then confirms the erasure");
     }
@@ -247,7 +248,7 @@ pub(crate) fn revocation(
         let detail = "the encrypted value is deleted immediately and cannot be restored";
         plan.add_step(PlanAction::Destroy, format!("version {}", version.number), detail);
     }
-    credentials::add_to_revocation(&mut plan, state, secret, version);
+    credentials::add_revocation_steps(&mut plan, state, secret, version);
 
     holders.add_reachability_check(&mut plan);
     if !swarm_copies.is_empty() {
@@ -279,8 +280,8 @@ pub(crate) fn revocation(
         Some(number) => format!("{verb} {number}"),
         None => verb.to_owned(),
     };
-    holders.list_in_plan(&mut plan);
-    Ok(plan.finish(&subject, secret_inputs(state, secret)))
+    holders.list_hosts_in_plan(&mut plan);
+    Ok(plan.finish_with_fingerprint(&subject, secret_fingerprint_inputs(state, secret)))
 }
 
 /// Adds the steps that say which grants and files one service loses. `requested_version` is `None` if the whole secret
@@ -419,9 +420,9 @@ pub(crate) struct Pruned {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetentionRule {
     /// How many of the newest old versions stay.
-    pub(crate) newest: u32,
+    pub(crate) keep_newest: u32,
     /// Versions that were replaced at this time or later stay too. In Unix milliseconds.
-    pub(crate) since_ms: i64,
+    pub(crate) keep_replaced_since_ms: i64,
 }
 
 /// Plans the pruning of old versions. Also returns the versions to destroy, for each secret that has any.
@@ -452,7 +453,7 @@ pub(crate) fn pruning(
         let numbers: Vec<u32> = to_destroy.iter().map(|(number, _)| *number).collect();
         unconfirmed_copies::warn_about_lost_copies(&mut plan, state, id, |number| numbers.contains(&number));
         inputs.push(format!("{numbers:?}"));
-        inputs.extend(secret_inputs(state, secret));
+        inputs.extend(secret_fingerprint_inputs(state, secret));
         if !to_destroy.is_empty() {
             pruned.push(Pruned { secret: id.clone(), versions: to_destroy });
         }
@@ -460,7 +461,7 @@ pub(crate) fn pruning(
     if plan.proto.steps.is_empty() {
         plan.add_step(PlanAction::Keep, "secrets", "none of the secrets has old versions");
     }
-    Ok((plan.finish("prune", inputs), pruned))
+    Ok((plan.finish_with_fingerprint("prune", inputs), pruned))
 }
 
 /// Returns the old versions that still have a value, oldest first, each with the reason to keep it, if there is one.
@@ -469,13 +470,13 @@ fn apply_retention_rule<'a>(
     secret: &'a Secret,
     rule: RetentionRule,
 ) -> Vec<(&'a Version, Option<String>)> {
-    let keep_count = usize::try_from(rule.newest).unwrap_or(usize::MAX);
+    let keep_count = usize::try_from(rule.keep_newest).unwrap_or(usize::MAX);
     let newest_first = secret.versions.values().rev().filter(|version| version.is_old());
     let mut versions = Vec::new();
     for (position, version) in newest_first.enumerate() {
         let reason_to_keep = if position < keep_count {
             Some(format!("one of the newest {keep_count} versions"))
-        } else if version.state_since_ms >= rule.since_ms {
+        } else if version.state_since_ms >= rule.keep_replaced_since_ms {
             Some("not old enough".to_owned())
         } else {
             state.reason_to_keep(&secret.id, version.number)
@@ -511,7 +512,7 @@ mod pruning_tests {
     use crate::reconcile::cluster_fixture::TestCluster;
 
     fn prune(cluster: &TestCluster, newest: u32, since_ms: i64) -> (v1::Plan, Vec<Pruned>) {
-        let rule = RetentionRule { newest, since_ms };
+        let rule = RetentionRule { keep_newest: newest, keep_replaced_since_ms: since_ms };
         let ids = [SecretId::new("db")];
         let (plan, pruned) = pruning(&cluster.state, &ids, rule, &Health::default()).unwrap();
         (plan.proto, pruned)

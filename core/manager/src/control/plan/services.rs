@@ -13,11 +13,11 @@ use wardroom_state::model::service::{
 use wardroom_state::model::task::Task;
 
 use crate::control::plan::{
-    Health, Plan, abbreviate_list, counted, hostnames, live_tasks, nodes_of, service_inputs, swarms,
+    Health, Plan, abbreviate_list, counted, hostnames, live_tasks, nodes_of, service_fingerprint_inputs, swarms,
 };
 use crate::placement::is_node_eligible;
 use crate::reconcile::rollout_queue::RolloutQueue;
-use crate::stale_values::{VersionInUse, version_in_use_after_swap};
+use crate::stale_values::{VersionInUse, version_in_use_after_file_change};
 use crate::wire::error::Failure;
 
 const MINUTE_MS: i64 = 60_000;
@@ -59,7 +59,7 @@ pub(crate) fn grants(state: &State, updates: &[ServiceUpdate], health: &Health) 
     }
     plan.proto.leaves = leaves.into_iter().collect();
     plan.proto.arrives = arrives.into_iter().collect();
-    Ok(plan.finish("grants", bases))
+    Ok(plan.finish_with_fingerprint("grants", bases))
 }
 
 /// A service and the spec to which it is to be updated.
@@ -107,14 +107,14 @@ impl<'a> SpecUpdate<'a> {
         self.add_grant_warnings(&mut plan);
         self.add_template_warnings(&mut plan);
 
-        let mut inputs = service_inputs(state, service);
+        let mut inputs = service_fingerprint_inputs(state, service);
         for grant in &service.spec.grants {
             let version_index = state.secrets().get(&grant.secret).map(|secret| secret.version_index);
             inputs.push(version_index.unwrap_or(0).to_string());
         }
         // Include the new spec in the plan's fingerprint (its basis), so that confirming one plan does not authorize a
         // different spec.
-        plan.finish(&format!("update {new_spec:?}"), inputs)
+        plan.finish_with_fingerprint(&format!("update {new_spec:?}"), inputs)
     }
 
     /// Adds a step for each file that stays with new settings, is removed or is added. Also lists the hosts that lose
@@ -184,7 +184,7 @@ impl<'a> SpecUpdate<'a> {
             }
             for template in self.state.templates_inserting(self.service, grant) {
                 if template.on_change == OnChange::Auto {
-                    auto_targets.push(insertion_target(template, grant));
+                    auto_targets.push(target_of_value_in_template(template, grant));
                 }
             }
         }
@@ -226,13 +226,13 @@ impl<'a> SpecUpdate<'a> {
         replaces_other_value || self.tasks.iter().any(|task| self.has_read_ungranted_version(task, &grant.target))
     }
 
-    /// Whether the value that the task's program last read from `target` is one that the new spec does not grant. That
-    /// happens if it read the file under an earlier grant, or with `on-change=swap`.
+    /// Whether the value that the task's program last read from the file `target` is one that the new spec does not
+    /// grant. That happens if the file has since got another grant or a newer version, and the program kept running.
     fn has_read_ungranted_version(&self, task: &Task, target: &str) -> bool {
         let state = self.state;
         // These are the records of the file itself and, if it is a template, of each value that it inserts.
         for (key, _) in state.file_records_of_task(&task.id).filter(|(key, _)| key.file_target() == target) {
-            if let VersionInUse::Earlier(last_read, _) = version_in_use_after_swap(state, task, &key.target) {
+            if let VersionInUse::Earlier(last_read, _) = version_in_use_after_file_change(state, task, &key.target) {
                 let grants = self.new_spec.grants.iter().filter(|grant| grant.secret == last_read.secret);
                 let mut granted_versions = grants.filter_map(|grant| state.granted_version(grant));
                 let is_still_granted = granted_versions.any(|version| version.number == last_read.version);
@@ -277,7 +277,10 @@ impl<'a> SpecUpdate<'a> {
                 .tasks
                 .iter()
                 .filter(|task| {
-                    matches!(version_in_use_after_swap(self.state, task, &grant.target), VersionInUse::Earlier(..))
+                    matches!(
+                        version_in_use_after_file_change(self.state, task, &grant.target),
+                        VersionInUse::Earlier(..)
+                    )
                 })
                 .map(|task| task.name.clone())
                 .collect();
@@ -332,7 +335,7 @@ fn has_target(spec: &ServiceSpec, target: &str) -> bool {
 
 /// The pseudo file name under which workers report that the expanded `template` contains the value of the grant
 /// `input`.
-pub(super) fn insertion_target(template: &Grant, input: &Grant) -> String {
+pub(super) fn target_of_value_in_template(template: &Grant, input: &Grant) -> String {
     Insertion { template: &template.target, input: &input.target }.target()
 }
 
@@ -436,7 +439,7 @@ pub(super) fn add_auto_restart_steps(
 fn replacement_reason(state: &State, task: &Task, targets: &[String]) -> Option<String> {
     let mut uncertain_reason = None;
     for target in targets {
-        match version_in_use_after_swap(state, task, target) {
+        match version_in_use_after_file_change(state, task, target) {
             VersionInUse::Earlier(key, at_ms) => {
                 let when = describe_time(at_ms, state.at_ms());
                 return Some(format!("has read version {} of {} {when}", key.version, state.secret_name(&key.secret)));

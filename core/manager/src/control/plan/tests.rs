@@ -142,7 +142,7 @@ fn without_a_quorum_a_plan_is_blocked() {
 #[test]
 fn a_leader_with_a_quorum_needs_no_status_of_the_others() {
     let cluster = cluster();
-    let health = Health { unreachable: vec!["m1".into()], confirmed: true, ..health() };
+    let health = Health { unreachable: vec!["m1".into()], is_leader_confirmed: true, ..health() };
     let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().proto;
     assert!(plan.runnable);
     let warned = texts(&plan, CheckLevel::Warn);

@@ -108,10 +108,10 @@ pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> 
     if !copies.is_empty() || !machines.is_empty() {
         plan.add_check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");
     }
-    super::credentials::add_to_write_off(&mut plan, state, copies, credentials);
+    super::credentials::add_write_off_steps(&mut plan, state, copies, credentials);
 
     let mut inputs: Vec<String> = copies.iter().map(|key| format!("{key:?}")).collect();
     inputs.extend(credentials.iter().map(|key| format!("{key:?}")));
     inputs.extend(machines.iter().map(NodeId::to_string));
-    plan.finish("write off", inputs)
+    plan.finish_with_fingerprint("write off", inputs)
 }

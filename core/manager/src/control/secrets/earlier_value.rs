@@ -83,7 +83,7 @@ fn rollback_refusal(secret_name: &str, problem: &str) -> Failure {
 ///
 /// Adds a warning if the previous rollback moved away from that very version, or if removed operators may know its
 /// value.
-pub(super) fn add_to_plan(plan: &mut Plan, state: &State, secret: &Secret, number: u32) {
+pub(super) fn turn_into_rollback_plan(plan: &mut Plan, state: &State, secret: &Secret, number: u32) {
     for step in plan.proto.steps.iter_mut().filter(|step| step.action() == PlanAction::Create) {
         step.detail = format!("{}, with the value of version {number}", step.detail);
     }

@@ -70,6 +70,7 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from.as_str()),
         _ => None,
     };
+    // If the value is a database account or a provider's key, record that, so that it can be withdrawn later.
     let has_retire_hook = !request.retire_hook.is_empty();
     let first_value = NewValue { secret: &id, version: &version.id, bytes: &value };
     let tracking_commands = identities::track_new_value(&call, &first_value, creating_source, has_retire_hook);

@@ -77,11 +77,12 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
     let mut may_be_revoked = false;
     for version in secret.versions.values().filter(|version| fingerprints.contains(&version.fingerprint)) {
         match state.credential_of(&secret.id, version.number, Kind::Key) {
-            // A hook that has failed may have revoked the key first, and an admin who wrote it off may have done so.
+            // The hook may have revoked the key before it failed. If an admin has written the key off, that admin may
+            // have revoked it by hand.
             Some(key) => may_be_revoked |= key.failure.is_some() || key.stage == Stage::WrittenOff,
             // Retiring a version destroys its value. So without a record, only a version without a value is in doubt.
             None if version.encrypted.is_some() => {}
-            None if was_retired_without_record(state, secret, version) => {
+            None if audit_log_shows_retirement(state, secret, version) => {
                 return Err(Refusal::Retired { secret: secret.name.to_string(), version: version.number });
             }
             None => may_be_revoked = true,
@@ -91,7 +92,7 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
 }
 
 /// Whether the audit log says that the version was retired. Before format 8, that was the only record of it.
-fn was_retired_without_record(state: &State, secret: &Secret, version: &Version) -> bool {
+fn audit_log_shows_retirement(state: &State, secret: &Secret, version: &Version) -> bool {
     let mut records = state.audit().rev().take_while(|record| record.at_ms >= version.created_at_ms);
     records.any(|record| match Event::parse(&record.action, &record.object, "ok", &record.detail) {
         Some(Event::Retired { secret: name, version: number, .. }) => name == secret.name && number == version.number,

@@ -47,8 +47,8 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     check_may_change(&call, &request.reference)?;
     // Disabling the previous database account modifies the secret. So wait for that first, or the version that we read
     // below would be outdated at once.
-    let retry_failed = !request.plan_only;
-    accounts::wait_for_previous_account(&call, &request.reference, retry_failed).await;
+    let retry_if_disabling_failed = !request.plan_only;
+    accounts::wait_for_previous_account(&call, &request.reference, retry_if_disabling_failed).await;
     let secret = call.replica.read(|state| {
         let secret = find_whole_secret(state, &request.reference)?;
         source_checks::check_is_not_followed(secret, requested_value.as_ref())?;
@@ -167,7 +167,7 @@ fn plan_rotation(
         }
         plan.add_checks_that_may_block(value_checks);
         if let Some(number) = value.earlier_version {
-            earlier_value::add_to_plan(&mut plan, state, secret, number);
+            earlier_value::turn_into_rollback_plan(&mut plan, state, secret, number);
         }
         Ok(plan)
     })

@@ -6,7 +6,7 @@ use wardroom_state::command::Command;
 use wardroom_state::model::ids::SecretId;
 
 use crate::control::call::{Call, CallResult};
-use crate::control::cluster::key_rotation::dek_order_at;
+use crate::control::cluster::key_rotation::dek_rotation_started_by;
 use crate::control::plan;
 use crate::control::secrets::{check_may_change, find_whole_secret, source_checks};
 use crate::sources::{accounts, identities, withdrawals};
@@ -30,8 +30,10 @@ struct RevokedSecret {
 }
 
 impl RevokedSecret {
-    /// Fails if the secret holds the credentials with which a source is currently used. The version is the one that the
-    /// request gives by number, or else by a name such as `db_v2`. Without either, all versions are revoked.
+    /// Looks up the secret and the version that the request revokes. The version is given by number, or else by a name
+    /// such as `db_v2`. Without either, all versions are revoked.
+    ///
+    /// Fails if that would revoke the credentials with which the managers currently log in to a source.
     fn read(state: &State, request: &v1::RevokeSecretRequest) -> Result<Self, Failure> {
         let secret = state.find_secret(&request.reference)?;
         let version = match request.version {
@@ -83,12 +85,12 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
         commands.push(accounts::retry_command(&secret));
     }
     if request.plan_only {
-        call.rehearse(&plan, commands)?;
+        call.check_commands_on_copy(&plan, commands)?;
         return Ok(v1::RevokeSecretResponse { index: plan.proto.index, plan: Some(plan.proto), order: 0 });
     }
 
     let index = call.propose_all(commands).await?;
-    let dek_order = if request.shred { dek_order_at(&call, index) } else { 0 };
+    let dek_order = if request.shred { dek_rotation_started_by(&call, index) } else { 0 };
     // The leader disables the accounts, unless the state's format is too old to record them.
     if let Some(from) = untracked_database {
         accounts::close_without_record(&call, &from, &success_note).await?;
@@ -111,7 +113,7 @@ struct RemovedSecret {
     untracked_database: Option<String>,
 }
 
-/// Removes a secret, and waits until its accounts and keys are withdrawn.
+/// Removes a secret, and waits until its database accounts are disabled and its keys are revoked at their provider.
 pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> CallResult<v1::RemoveSecretResponse> {
     check_may_change(&call, &request.reference)?;
     let RemovedSecret { id: secret, success_note, source_path, untracked_database } = call.replica.read(|state| {
@@ -130,13 +132,15 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
         sources::check_may_change_credentials(&call, from)?;
     }
 
+    // First record the accounts and keys that have no record yet, because they cannot be identified without the values.
     let mut commands = identities::track_before_revoke(&call, &secret);
     commands.push(Command::RemoveSecret { secret: secret.clone() });
     let index = call.propose_all(commands).await?;
+    let all_versions = None;
     // The leader disables the accounts, unless the state's format is too old to record them.
     match untracked_database {
         Some(from) => accounts::close_without_record(&call, &from, &success_note).await?,
-        None => withdrawals::await_closed(&call, &secret, None, &success_note).await?,
+        None => withdrawals::await_closed(&call, &secret, all_versions, &success_note).await?,
     }
     Ok(v1::RemoveSecretResponse { id: secret.to_string(), index })
 }

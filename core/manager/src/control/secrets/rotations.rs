@@ -30,9 +30,9 @@ pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> Call
     let secrets = call.replica.read(|state| secrets_to_prune(state, &call.caller, &request.references))?;
     let age_ms = i64::try_from(request.older_than_ms).unwrap_or(i64::MAX);
     let rule = RetentionRule {
-        newest: request.keep.unwrap_or(0),
+        keep_newest: request.keep.unwrap_or(0),
         // Without a minimum age, no version is kept for being recent.
-        since_ms: if age_ms == 0 { i64::MAX } else { call.now_ms().saturating_sub(age_ms) },
+        keep_replaced_since_ms: if age_ms == 0 { i64::MAX } else { call.now_ms().saturating_sub(age_ms) },
     };
     let mut pruned = Vec::new();
     let plan = call.make_plan(&request.plan_basis, |state, health| {

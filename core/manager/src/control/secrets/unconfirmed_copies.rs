@@ -23,7 +23,7 @@ pub(crate) async fn write_off(
     call: Call,
     request: v1::WriteOffCopiesRequest,
 ) -> CallResult<v1::WriteOffCopiesResponse> {
-    check_format(&call)?;
+    check_copy_tracking_supported(&call)?;
     let mut selected = WriteOff::default();
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         selected = select_for_write_off(state, &request)?;
@@ -68,6 +68,7 @@ fn select_for_write_off(state: &State, request: &v1::WriteOffCopiesRequest) -> R
     let selector = Selector { reference, secret, version, hostname };
 
     let copies = selector.copies(state);
+    // The values to write off on lost machines. `None` stands for the values of all secrets.
     let values = secret.map(|id| SecretValues { secret: id.clone(), version });
     let machines = selector.machines(state, values.as_ref());
     // Credentials are selected only if no copy or machine matches. Otherwise an admin who only wants to forget a copy
@@ -172,7 +173,7 @@ pub(crate) async fn confirm_erasure(
     call: Call,
     request: v1::ConfirmErasureRequest,
 ) -> CallResult<v1::ConfirmErasureResponse> {
-    check_format(&call)?;
+    check_copy_tracking_supported(&call)?;
     let copies: Option<Vec<FileRecordKey>> =
         request.file_records.iter().map(|id| list::parse_file_record_id(id)).collect();
     let mut copies = copies.ok_or_else(|| Failure::invalid("invalid holding id"))?;
@@ -182,7 +183,7 @@ pub(crate) async fn confirm_erasure(
     Ok(v1::ConfirmErasureResponse { index: committed.index })
 }
 
-fn check_format(call: &Call) -> Result<(), Failure> {
+fn check_copy_tracking_supported(call: &Call) -> Result<(), Failure> {
     if !call.replica.read(|state| state.supports(Feature::UNCONFIRMED_COPIES)) {
         return Err(Failure::precondition(
             "not all managers support tracking copies yet; upgrade the older ones first",

@@ -26,12 +26,12 @@ pub(crate) async fn check(call: &Call, request: v1::CheckDeploymentRequest) -> C
             Some(config) => format!("config {config}"),
             None => format!("secret {}", secret.name),
         };
-        try_secret(call, &mut state, secret).map_err(|failure| prefix_refusal(&subject, failure))?;
+        apply_secret_to_copy(call, &mut state, secret).map_err(|failure| prefix_refusal(&subject, failure))?;
         tokio::task::yield_now().await;
     }
     for spec in request.services {
         let subject = format!("service {}", spec.name);
-        try_service(call, &mut state, spec).map_err(|failure| prefix_refusal(&subject, failure))?;
+        apply_service_to_copy(call, &mut state, spec).map_err(|failure| prefix_refusal(&subject, failure))?;
         tokio::task::yield_now().await;
     }
     Ok(v1::CheckDeploymentResponse {})
@@ -45,7 +45,7 @@ fn prefix_refusal(subject: &str, failure: Failure) -> Failure {
 }
 
 /// Creates the secret in the copy of the state, or rotates it if it exists.
-fn try_secret(call: &Call, state: &mut State, secret: v1::PlannedSecret) -> Result<(), Failure> {
+fn apply_secret_to_copy(call: &Call, state: &mut State, secret: v1::PlannedSecret) -> Result<(), Failure> {
     validate::secret_name(&secret.name)?;
     wire::limits::check_labels(&secret.labels)?;
     let template = wire::requested_template(&secret.template_driver)?;
@@ -84,7 +84,7 @@ fn try_secret(call: &Call, state: &mut State, secret: v1::PlannedSecret) -> Resu
 }
 
 /// Creates the service in the copy of the state, or updates it if it exists.
-fn try_service(call: &Call, state: &mut State, mut spec: v1::ServiceSpec) -> Result<(), Failure> {
+fn apply_service_to_copy(call: &Call, state: &mut State, mut spec: v1::ServiceSpec) -> Result<(), Failure> {
     let existing = match state.find_service(&spec.name) {
         // `find_service` also matches ids. Only a match by name means that the service exists.
         Ok(service) if service.spec.name.eq_ignore_ascii_case(&spec.name) => Some(service),
@@ -94,12 +94,13 @@ fn try_service(call: &Call, state: &mut State, mut spec: v1::ServiceSpec) -> Res
     let old_grants = before.map(|before| before.grants.as_slice()).unwrap_or_default();
 
     if let Some(run) = &mut spec.run {
-        wire::complete_networks(state, run);
+        wire::add_shared_network_settings(state, run);
     }
     let spec = wire::requested_service_spec(state, spec, old_grants)?;
     let spec = operator_limits::restrict_spec(state, &call.caller, spec, before).map_err(|reason| call.deny(reason))?;
-    service_limits::check_shares_stay(state, &call.caller, &spec, before).map_err(|reason| call.deny(reason))?;
-    super::check_new_settings(&spec, before)?;
+    service_limits::check_keeps_shared_secrets(state, &call.caller, &spec, before)
+        .map_err(|reason| call.deny(reason))?;
+    super::check_no_new_mistakes(&spec, before)?;
 
     let command = match existing {
         Some(service) => Command::UpdateService { id: service.id.clone(), spec, expected: None },

@@ -32,14 +32,14 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
     }
     let spec = call.replica.read(|state| {
         if let Some(run) = &mut requested_spec.run {
-            wire::complete_networks(state, run);
+            wire::add_shared_network_settings(state, run);
         }
         let no_old_grants = &[];
         wire::requested_service_spec(state, requested_spec, no_old_grants)
     })?;
     let no_old_spec = None;
-    let spec = operator_limits::restrict(&call, spec, no_old_spec)?;
-    check_new_settings(&spec, no_old_spec)?;
+    let spec = operator_limits::restrict_for_caller(&call, spec, no_old_spec)?;
+    check_no_new_mistakes(&spec, no_old_spec)?;
     let id = ServiceId::new(call.new_id());
     let committed = call.propose(Command::CreateService { id: id.clone(), spec }).await?;
     Ok(v1::CreateServiceResponse { id: id.to_string(), index: committed.index })
@@ -49,7 +49,7 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
 ///
 /// Earlier releases accepted such settings, and it must remain possible to update the services that have them. For the
 /// same reason, the state machine does not check this.
-fn check_new_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
+fn check_no_new_mistakes(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
     let old_mistakes = before.map(find_mistakes).unwrap_or_default();
     if let Some(mistake) = find_mistakes(spec).iter().find(|mistake| !old_mistakes.contains(mistake)) {
         return Err(Failure::invalid(mistake.to_string()));
@@ -168,8 +168,8 @@ async fn try_update(
             before,
         })
     })?;
-    let spec = operator_limits::restrict(call, spec, Some(&before))?;
-    check_new_settings(&spec, Some(&before))?;
+    let spec = operator_limits::restrict_for_caller(call, spec, Some(&before))?;
+    check_no_new_mistakes(&spec, Some(&before))?;
 
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
@@ -235,7 +235,7 @@ fn updated_spec(state: &State, service: &Service, request: &v1::UpdateServiceReq
             spec.name.clone_from(&service.spec.name);
         }
         if let Some(run) = &mut spec.run {
-            wire::complete_networks(state, run);
+            wire::add_shared_network_settings(state, run);
         }
         return wire::requested_service_spec(state, spec, &service.spec.grants);
     }
@@ -276,8 +276,8 @@ async fn try_update_grants(call: &Call, request: &v1::UpdateGrantsRequest) -> Ca
     let mut updates = call.replica.read(|state| grant_updates(state, &request.changes))?;
     for update in &mut updates {
         let before = call.replica.read(|state| state.services().get(&update.id).map(|service| service.spec.clone()));
-        update.spec = operator_limits::restrict(call, update.spec.clone(), before.as_ref())?;
-        check_new_settings(&update.spec, before.as_ref())?;
+        update.spec = operator_limits::restrict_for_caller(call, update.spec.clone(), before.as_ref())?;
+        check_no_new_mistakes(&update.spec, before.as_ref())?;
     }
     let plan = call.make_plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
     let index = call.carry_out(&plan, request.plan_only, vec![Command::UpdateServices { updates }]).await?;

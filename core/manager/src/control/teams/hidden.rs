@@ -90,6 +90,8 @@ pub(crate) fn adapt_for_caller(
     Some(message)
 }
 
+/// Tells a client who it is logged in as. Returns `None` unless the caller is a local admin or a known operator. The
+/// operator id is empty if the caller has no operator object, as is the case for root.
 fn describe_caller(state: &State, caller: &Caller) -> Option<v1::Caller> {
     let (Identity::Local(name) | Identity::Operator(_, name)) = &caller.identity else { return None };
     let operator_id = match &caller.subject {

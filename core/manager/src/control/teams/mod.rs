@@ -15,7 +15,7 @@ use crate::control::call::{Call, CallResult};
 use crate::wire::error::Failure;
 
 /// Fails unless all managers support teams and the roles of Unix users. An older manager would ignore both.
-pub(super) fn check_format(call: &Call) -> Result<(), Failure> {
+pub(super) fn check_teams_supported(call: &Call) -> Result<(), Failure> {
     if !call.replica.read(|state| state.supports(Feature::TEAMS)) {
         let text = "not all managers support teams and Unix users yet; upgrade the older ones first";
         return Err(Failure::precondition(text));
@@ -30,7 +30,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Failure> {
 }
 
 async fn propose_change(call: &Call, change: TeamChange) -> CallResult<u64> {
-    check_format(call)?;
+    check_teams_supported(call)?;
     Ok(call.propose(Command::Team(change)).await?.index)
 }
 

@@ -33,7 +33,9 @@ pub(crate) fn restrict_spec(
     check_references(member, &spec, before)?;
     let Some(setting) = setting_that_reaches_others(member, &spec) else { return Ok(spec) };
     let is_unchanged = before.is_some_and(|before| {
-        runs_the_same(&before.run, &spec.run) && before.grants == spec.grants && before.constraints == spec.constraints
+        is_same_apart_from_forced_restart(&before.run, &spec.run)
+            && before.grants == spec.grants
+            && before.constraints == spec.constraints
     });
     if is_unchanged {
         // An admin has allowed the service to run like this.
@@ -55,7 +57,7 @@ pub(crate) fn restrict_spec(
 }
 
 /// Whether two run specs are equal, apart from the counter that forces a restart.
-pub(crate) fn runs_the_same(before: &RunSpec, after: &RunSpec) -> bool {
+pub(crate) fn is_same_apart_from_forced_restart(before: &RunSpec, after: &RunSpec) -> bool {
     RunSpec { force: after.force, ..before.clone() } == *after
 }
 
@@ -69,12 +71,12 @@ fn setting_that_reaches_others(member: Member<'_>, spec: &ServiceSpec) -> Option
     if spec.constraints.contains(&team_nodes_constraint(member)) {
         return None;
     }
-    wire::way_out_of_container(member.state, &spec.run)
+    wire::setting_that_leaves_container(member.state, &spec.run)
 }
 
 /// Refuses a team member's deployment if it would drop a secret that an admin has shared with the service. That is easy
 /// to do by accident, and only an admin could grant the secret again.
-pub(crate) fn check_shares_stay(
+pub(crate) fn check_keeps_shared_secrets(
     state: &State,
     caller: &Caller,
     spec: &ServiceSpec,
@@ -95,7 +97,7 @@ pub(crate) fn check_shares_stay(
 
 /// Refuses a team member's rollback if it would drop a secret that an admin has shared with the service, because only
 /// an admin could grant that secret again.
-pub(crate) fn check_rollback_keeps_shares(
+pub(crate) fn check_rollback_keeps_shared_secrets(
     member: Member<'_>,
     previous: &ServiceSpec,
     current: &ServiceSpec,
